@@ -6,7 +6,7 @@ import { Argument, type Command } from 'commander'
 import { generatorCore, keepAwake, mayGoFirst, startPinned } from './brokers/child.ts'
 import { type Broker, startBroker } from './brokers/index.ts'
 import { tlsListener, yieldTlsProcesses } from './brokers/tls.ts'
-import type { Stormed, StormOrder } from './generator/storm.ts'
+import type { StormOrder, StormResult } from './generator/storm.ts'
 import { latencyOf, Probe, type Second } from './probe.ts'
 import { count, figure, table } from './report.ts'
 import { generate } from './run.ts'
@@ -184,7 +184,7 @@ async function crowd({ target }: Broker, _tenant: string, { connections }: Load)
   }
 }
 
-async function connect(order: StormOrder): Promise<() => Promise<Stormed>> {
+async function connect(order: StormOrder): Promise<() => Promise<StormResult>> {
   const child = startPinned(generatorCore, process.execPath, [stormProgram], { ipc: true, yields: true })
   const ended = once(child.process, 'exit').then(() => null)
   const ask = async (question: StormOrder | 'end') => {
@@ -192,7 +192,7 @@ async function connect(order: StormOrder): Promise<() => Promise<Stormed>> {
     child.process.send(question, () => {})
     const answer = await Promise.race([answered, ended])
     if (answer === null) throw new Error(`The noisy clients stopped: ${child.output()}`)
-    return answer[0] as Stormed
+    return answer[0] as StormResult
   }
   await ask(order)
   await delay(leadSeconds * 1000)

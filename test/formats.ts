@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ANSWERS } from '../src/kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../src/kv/store/transport/response-codec.ts'
 import type { Codec } from '../src/rpc/index.ts'
 
 /**
@@ -66,6 +66,6 @@ export function onChannel<Value>({ bytes, write, read }: Codec<Value>): Format<V
 
 /** The encoding of range queries and their results. Field names are part of this format. */
 export const STRUCTURED: Format<unknown> = {
-  encode: (value) => ANSWERS.encode([value]),
-  decode: (bytes) => ANSWERS.decode(bytes)[0],
+  encode: (value) => RESPONSE_CODEC.encode([value]),
+  decode: (bytes) => RESPONSE_CODEC.decode(bytes)[0],
 }

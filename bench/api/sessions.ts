@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import { keepAwake } from '../brokers/child.ts'
-import { Flock } from '../cluster/local-cluster.ts'
+import { LocalCluster } from '../cluster/local-cluster.ts'
 import { disconnectPacket } from '../generator/codec.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { Link, setOnLost } from '../generator/link.ts'
@@ -51,7 +51,7 @@ export function sessionsCommand(program: Command): void {
 }
 
 async function measure(load: Load): Promise<string> {
-  const flock = await Flock.start({ nodes: 3, set: load.set, nodeOptions: [] })
+  const flock = await LocalCluster.start({ nodes: 3, set: load.set, nodeOptions: [] })
   const letSleep = keepAwake()
   try {
     const began = performance.now()
@@ -72,7 +72,7 @@ async function measure(load: Load): Promise<string> {
 }
 
 /** Creates the sessions round-robin across the nodes, and returns how many were created. */
-async function fill(flock: Flock, { sessions, online, fillSeconds }: Load): Promise<number> {
+async function fill(flock: LocalCluster, { sessions, online, fillSeconds }: Load): Promise<number> {
   const endMs = performance.now() + fillSeconds * 1000
   let next = 0
   const worker = async () => {
@@ -98,7 +98,7 @@ function isOnline(i: number, { sessions, online }: Pick<Load, 'sessions' | 'onli
 }
 
 async function measureQuery(
-  flock: Flock,
+  flock: LocalCluster,
   { sessions, rounds }: Pick<Load, 'sessions' | 'rounds'>,
   pathOf: (client: string, topic: string) => string,
 ) {

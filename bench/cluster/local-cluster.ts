@@ -7,7 +7,7 @@ import type { Target } from '../spec.ts'
 import { Ranges, SERVICES } from './ranges.ts'
 import { until } from './until.ts'
 
-export interface FlockOptions {
+export interface LocalClusterOptions {
   nodes: number
   /** `--set` arguments for all nodes. */
   set: readonly string[]
@@ -15,22 +15,22 @@ export interface FlockOptions {
   nodeOptions: readonly string[]
 }
 
-export interface FlockNode {
+export interface LocalClusterNode {
   name: string
   child: Child
   target: Target
 }
 
-export class Flock {
-  readonly nodes: FlockNode[] = []
+export class LocalCluster {
+  readonly nodes: LocalClusterNode[] = []
   /** Time from starting the first process until all nodes were ready. */
   readyMs = 0
   /** Time from starting the first process until every range had all its voters. */
   replicatedMs = 0
 
   /** Starts all nodes concurrently, with the first as the seed. */
-  static async start(options: FlockOptions): Promise<Flock> {
-    const flock = new Flock()
+  static async start(options: LocalClusterOptions): Promise<LocalCluster> {
+    const flock = new LocalCluster()
     try {
       await flock.#start(options)
       return flock
@@ -47,7 +47,7 @@ export class Flock {
     return { ...first!, others }
   }
 
-  get running(): FlockNode[] {
+  get running(): LocalClusterNode[] {
     return this.nodes.filter(({ child }) => child.process.exitCode === null && child.process.signalCode === null)
   }
 
@@ -56,7 +56,7 @@ export class Flock {
     for (const { target } of this.nodes) removeFolder(target.folder!)
   }
 
-  async kill(node: FlockNode): Promise<void> {
+  async kill(node: LocalClusterNode): Promise<void> {
     node.child.process.kill('SIGKILL')
   }
 
@@ -89,7 +89,7 @@ export class Flock {
     return sum
   }
 
-  async #start({ nodes, set, nodeOptions }: FlockOptions): Promise<void> {
+  async #start({ nodes, set, nodeOptions }: LocalClusterOptions): Promise<void> {
     const began = performance.now()
     const seed = await freePort()
     for (let i = 0; i < nodes; i++)
@@ -109,7 +109,7 @@ export class Flock {
     this.replicatedMs = performance.now() - began
   }
 
-  async #text({ target }: FlockNode, path: string): Promise<string> {
+  async #text({ target }: LocalClusterNode, path: string): Promise<string> {
     return await (await fetch(`http://${target.host}:${target.apiPort}${path}`)).text()
   }
 }
@@ -118,7 +118,7 @@ async function launch(
   index: number,
   seed: number | null,
   { port: own, set, nodeOptions }: { port: number; set: readonly string[]; nodeOptions: readonly string[] },
-): Promise<FlockNode> {
+): Promise<LocalClusterNode> {
   const name = `n${index + 1}`
   const [port, apiPort] = [await freePort(), await freePort()]
   const folder = temporaryFolder(name)

@@ -5,12 +5,12 @@ import { Link, setOnLost } from '../generator/link.ts'
 import { rssMib } from '../proc.ts'
 import { generate, type Line } from '../run.ts'
 import type { Result, Spec } from '../spec.ts'
-import { Flock, type FlockOptions } from './local-cluster.ts'
+import { LocalCluster, type LocalClusterOptions } from './local-cluster.ts'
 import { until } from './until.ts'
 
 export type OnLine = (line: Line) => void
 
-export interface LoadOptions extends FlockOptions {
+export interface LoadOptions extends LocalClusterOptions {
   spec: Spec
   /** Split each service into three ranges with different leaders. */
   spread: boolean
@@ -21,7 +21,7 @@ export interface LoadOptions extends FlockOptions {
 /** Runs one scenario, and also reports the elections, suspicions and forwarded messages during it. */
 export async function load(options: LoadOptions, onLine: OnLine, log: (line: string) => void): Promise<Result> {
   const { spec, spread, killAfterSeconds } = options
-  const flock = await Flock.start(options)
+  const flock = await LocalCluster.start(options)
   try {
     const run = randomBytes(3).toString('hex')
     if (spread) await flock.spread(run)
@@ -56,7 +56,7 @@ export async function load(options: LoadOptions, onLine: OnLine, log: (line: str
  * Connects enough new clients that every node owns some of their client ids, and returns the slowest time. Returns
  * Infinity if one is refused.
  */
-async function slowestConnectMs(nodes: Flock['nodes']): Promise<number> {
+async function slowestConnectMs(nodes: LocalCluster['nodes']): Promise<number> {
   const beganMs = performance.now()
   const links = Array.from({ length: 30 }, (_, i) => {
     const { host, port } = nodes[i % nodes.length]!.target
@@ -69,8 +69,8 @@ async function slowestConnectMs(nodes: Flock['nodes']): Promise<number> {
 }
 
 /** Measures the time from process start until the cluster is ready, and until it is fully replicated. */
-export async function start(options: FlockOptions): Promise<{ readyMs: number; replicatedMs: number }> {
-  const flock = await Flock.start(options)
+export async function start(options: LocalClusterOptions): Promise<{ readyMs: number; replicatedMs: number }> {
+  const flock = await LocalCluster.start(options)
   const { readyMs, replicatedMs } = flock
   await flock.stop()
   return { readyMs, replicatedMs }
@@ -99,10 +99,10 @@ const SOURCES = 32
  * message.
  */
 export async function subscriptions(
-  options: FlockOptions & { count: number },
+  options: LocalClusterOptions & { count: number },
   log: (line: string) => void,
 ): Promise<Record<string, number>> {
-  const flock = await Flock.start(options)
+  const flock = await LocalCluster.start(options)
   // Report a lost connection together with the nodes' output.
   setOnLost((error) => {
     log(`${error.message}\n${flock.nodes.map(({ name, child }) => `${name}: ${child.output()}`).join('\n')}`)
@@ -149,7 +149,7 @@ export async function subscriptions(
 }
 
 /** Reads the counters that should barely grow during a healthy run. */
-async function readCounters(flock: Flock, nodes: Flock['nodes']) {
+async function readCounters(flock: LocalCluster, nodes: LocalCluster['nodes']) {
   return {
     terms: await flock.metric('flockmq_range_term', '', nodes),
     suspicions: await flock.metric('flockmq_cluster_state_changes_total', 'state="suspect"', nodes),
@@ -157,6 +157,6 @@ async function readCounters(flock: Flock, nodes: Flock['nodes']) {
   }
 }
 
-function memory(flock: Flock): number {
+function memory(flock: LocalCluster): number {
   return flock.running.reduce((sum, { target }) => sum + (rssMib(target.pid) ?? 0), 0)
 }

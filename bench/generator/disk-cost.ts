@@ -11,7 +11,7 @@ interface Reading {
   written: number | null
 }
 
-export class Ledger {
+export class DiskCostMeter {
   readonly #target: Target
   #opened: Reading = { syncs: null, written: null }
 

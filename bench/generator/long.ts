@@ -9,11 +9,11 @@ import { rssMib } from '../proc.ts'
 import type { Measured, Progress } from '../spec.ts'
 import { disconnectPacket } from './codec.ts'
 import { type Context, closeAll, forEachBounded, openAll, sleep, untilDone } from './context.ts'
-import { Ledger } from './disk-cost.ts'
+import { DiskCostMeter } from './disk-cost.ts'
 import { LatencyRecorder } from './latency.ts'
 import { Meter } from './meter.ts'
 import { createAckedPublishers, createSessions, sessionLink, topicsOfPublisher } from './offline-acks.ts'
-import { oddities } from './steady.ts'
+import { anomalyCounts } from './steady.ts'
 import { StridedTracker } from './tracker.ts'
 import { Flow, runSchedule, Subscriber } from './traffic.ts'
 
@@ -46,7 +46,7 @@ export async function runLong(context: Context): Promise<Measured> {
   if (spec.rate > 0) runSchedule(flow, schedule)
   else for (const publisher of flow.publishers) publisher.pump()
   await sleep(spec.warmup * 1000)
-  const ledger = new Ledger(context.target)
+  const ledger = new DiskCostMeter(context.target)
   await ledger.open()
   meter.open()
   const seconds = await watch(context, queues)
@@ -71,7 +71,7 @@ export async function runLong(context: Context): Promise<Measured> {
   const extra = {
     ...summary(seconds),
     ...{ drained: drained ? 1 : 0, diskEmptyMib: emptyMib, diskAfterDrainMib: afterMib },
-    ...{ ...cost, ...oddities(flow) },
+    ...{ ...cost, ...anomalyCounts(flow) },
   }
   return { ...window, sent, ...queues.account(), extra, series: minutes(seconds) }
 }

@@ -6,10 +6,10 @@
 import type { Measured } from '../spec.ts'
 import { disconnectPacket, PublishRing } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, sleep, untilDone } from './context.ts'
-import { Ledger } from './disk-cost.ts'
+import { DiskCostMeter } from './disk-cost.ts'
 import { probeDisk } from './disk-probe.ts'
 import { Link, type LinkOptions } from './link.ts'
-import { nodeFigures, oddities } from './steady.ts'
+import { anomalyCounts, nodeFigures } from './steady.ts'
 import { StridedTracker, type Tracker } from './tracker.ts'
 import { Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
@@ -25,7 +25,7 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   const disk = probeDisk(context.target.folder)
   const flow = createAckedPublishers(context)
   await openAll(flow.publishers)
-  const ledger = new Ledger(context.target)
+  const ledger = new DiskCostMeter(context.target)
   // Read once during the warm-up, because the first scrape loads code on both sides.
   await ledger.open()
   flow.running = true
@@ -50,7 +50,7 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   )
   const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
   const lateness = late ? { sentLateP99Us: late.p99 } : {}
-  const extra = { ...byNode, ...cost, ...disk, ...lateness, ...oddities(flow) }
+  const extra = { ...byNode, ...cost, ...disk, ...lateness, ...anomalyCounts(flow) }
   return { ...window, sent, ...(await accountFor(context, flow, sent)), extra }
 }
 

@@ -9,10 +9,10 @@ import { join } from 'node:path'
 import type { Measured } from '../spec.ts'
 import { encodePublish, PUBACK } from './codec.ts'
 import { type Context, linkOptions, openAll, untilDone } from './context.ts'
-import { Ledger } from './disk-cost.ts'
+import { DiskCostMeter } from './disk-cost.ts'
 import { Link } from './link.ts'
 import { type Account, createAckedPublishers, createSessions, readBack } from './offline-acks.ts'
-import { oddities } from './steady.ts'
+import { anomalyCounts } from './steady.ts'
 import { OrderedTracker } from './tracker.ts'
 
 const stallMs = 15_000
@@ -32,7 +32,7 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
   const total = spec.messages * spec.connections
   const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
   const stopProgress = meter.progress(context.report)
-  const ledger = new Ledger(context.target)
+  const ledger = new DiskCostMeter(context.target)
   await ledger.open()
   meter.open()
   flow.running = true
@@ -52,7 +52,7 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
     cpuMicrosPerMessage: used === null ? null : (used * window.seconds * 1e4) / inserts,
     sent: total,
     ...checked,
-    extra: { publishesPerSecond: total / window.seconds, ...cost, ...log, ...oddities(flow) },
+    extra: { publishesPerSecond: total / window.seconds, ...cost, ...log, ...anomalyCounts(flow) },
   }
 }
 

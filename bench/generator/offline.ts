@@ -6,7 +6,7 @@ import type { Measured } from '../spec.ts'
 import { disconnectPacket, PublishRing } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
 import { planTraffic } from './plan.ts'
-import { oddities } from './steady.ts'
+import { anomalyCounts } from './steady.ts'
 import { OrderedTracker } from './tracker.ts'
 import { account, Flow, Publisher, Subscriber } from './traffic.ts'
 
@@ -45,7 +45,7 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
   const resumed = subscribers.filter((subscriber) => subscriber.sessionPresent).length
   await closeAll(subscribers, disconnectPacket)
   await forEachBounded(subscribers, (subscriber) => subscriber.open({ clean: true, sessionExpirySeconds: 0 }))
-  const extra = { ...stored, sessionsResumed: resumed, ...oddities(flow) }
+  const extra = { ...stored, sessionsResumed: resumed, ...anomalyCounts(flow) }
   return { ...window, ...account(flow.publishers, [trackers]), extra }
 }
 

@@ -9,7 +9,7 @@ import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 import type { Meter } from './meter.ts'
-import { oddities } from './steady.ts'
+import { anomalyCounts } from './steady.ts'
 import { SharedTracker } from './tracker.ts'
 import { Flow, Publisher } from './traffic.ts'
 
@@ -44,7 +44,7 @@ export async function runRetained(context: Context): Promise<Measured> {
     lost: readers.reduce((sum, reader) => sum + spec.messages - reader.distinct, 0),
     duplicated: readers.reduce((sum, reader) => sum + reader.duplicated, 0),
     outOfOrder: 0,
-    extra: { ...set, ...oddities(flow) },
+    extra: { ...set, ...anomalyCounts(flow) },
   }
 }
 

@@ -43,7 +43,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   return {
     ...window,
     ...account(flow.publishers, trackers),
-    extra: { ...byNode, ...(late ? { sentLateP99Us: late.p99 } : {}), ...oddities(flow) },
+    extra: { ...byNode, ...(late ? { sentLateP99Us: late.p99 } : {}), ...anomalyCounts(flow) },
   }
 }
 
@@ -52,7 +52,7 @@ export function nodeFigures({ target, meter }: Context): Record<string, number> 
   return target.others === undefined ? {} : meter.byNode()
 }
 
-export function oddities(flow: Flow): Record<string, number> {
+export function anomalyCounts(flow: Flow): Record<string, number> {
   return {
     ...(flow.strange > 0 ? { strange: flow.strange } : {}),
     ...(flow.refused > 0 ? { refused: flow.refused } : {}),

@@ -17,7 +17,7 @@ export interface StormOrder {
 }
 
 /** The totals since the order was received. */
-export interface Stormed {
+export interface StormResult {
   accepted: number
   refused: number
   seconds: number
@@ -34,7 +34,7 @@ process.once('message', async (order: StormOrder) => {
   setOnLost(() => {})
   const beganMs = performance.now()
   const report = () =>
-    process.send!({ accepted, refused, seconds: (performance.now() - beganMs) / 1_000 } satisfies Stormed)
+    process.send!({ accepted, refused, seconds: (performance.now() - beganMs) / 1_000 } satisfies StormResult)
   const storms = Array.from({ length: order.stay ? 0 : order.clients }, (_, i) => reconnectLoop(order, i))
   if (order.stay) await Promise.all(Array.from({ length: concurrency }, (_, i) => connectAndStay(order, i)))
   process.once('message', async () => {

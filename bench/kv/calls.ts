@@ -20,7 +20,7 @@ interface Reply {
 }
 
 /** Serves the parent's calls. Runs in the child process. */
-export function answerCalls(handlers: Handlers): void {
+export function serveCalls(handlers: Handlers): void {
   process.on('message', ({ id, call, argument }: Request) => {
     const answer = async () => (handlers[call] as (argument: unknown) => unknown)(argument)
     answer().then(
@@ -33,7 +33,7 @@ export function answerCalls(handlers: Handlers): void {
 }
 
 /** Calls the handlers of a child process. Pending calls fail when it exits. */
-export class Caller<Known extends Handlers> {
+export class ChildCaller<Known extends Handlers> {
   readonly #child: ChildProcess
   readonly #pending = new Map<number, { resolve: (value: never) => void; reject: (error: Error) => void }>()
   #ids = 0

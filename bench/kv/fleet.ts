@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import type { RangeStats } from '../../src/kv/store/health/metrics.ts'
 import { rssMib } from '../proc.ts'
-import { Caller } from './calls.ts'
+import { ChildCaller } from './calls.ts'
 import { Forwarder } from './forwarder.ts'
 import type { ProcessHandlers } from './process.ts'
 
@@ -38,7 +38,7 @@ export class Member {
   readonly #nodeOptions: readonly string[]
   #incarnation = 0
   #child: ChildProcess | null = null
-  #caller: Caller<ProcessHandlers> | null = null
+  #caller: ChildCaller<ProcessHandlers> | null = null
   #closed: Promise<unknown> = Promise.resolve()
 
   constructor(name: string, folder: string | null, program: string, nodeOptions: readonly string[]) {
@@ -52,7 +52,7 @@ export class Member {
     return this.#child!.pid!
   }
 
-  get calls(): Caller<ProcessHandlers> {
+  get calls(): ChildCaller<ProcessHandlers> {
     return this.#caller!
   }
 
@@ -61,7 +61,7 @@ export class Member {
     const child = fork(this.#program, args, { execArgv: [...this.#nodeOptions], serialization: 'advanced' })
     this.#child = child
     this.#closed = once(child, 'exit')
-    this.#caller = new Caller(child)
+    this.#caller = new ChildCaller(child)
     this.up = true
     this.address = await this.#caller.call('address', undefined as never)
   }

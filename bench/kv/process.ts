@@ -16,14 +16,14 @@ import { RangeCalls } from '../../src/kv/remote/range-calls.ts'
 import { StoreLinks } from '../../src/kv/remote/store-links.ts'
 import type { ReplicaChange } from '../../src/kv/store/lifecycle/replica-change.ts'
 import { Store } from '../../src/kv/store/store.ts'
-import { ANSWERS } from '../../src/kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../../src/kv/store/transport/response-codec.ts'
 import { startRpc } from '../../src/rpc/node.ts'
-import { answerCalls } from './calls.ts'
+import { serveCalls } from './calls.ts'
 import { Load, type LoadOptions } from './load.ts'
-import { type Put, records, type Tally, type TallyPage } from './records.ts'
+import { type CountPage, type CountQuery, type Put, records } from './records.ts'
 
-type Transport = RangeTransport<Put, number, Tally, TallyPage>
-export type Client = RoutedClient<Put, number, Tally, TallyPage>
+type Transport = RangeTransport<Put, number, CountQuery, CountPage>
+export type Client = RoutedClient<Put, number, CountQuery, CountPage>
 
 const NO_RESPONSES: never[] = []
 
@@ -31,7 +31,7 @@ const NO_RESPONSES: never[] = []
 const NOWHERE: Transport = {
   propose: (_store, _batch, answer) => answer(notHere(), NO_RESPONSES),
   query: (_store, _request, answer) => answer(notHere(), null),
-  landscape: () => NO_RESPONSES,
+  knownRanges: () => NO_RESPONSES,
   schedule: (flush) => void setImmediate(flush),
 }
 
@@ -76,7 +76,7 @@ const handlers = {
     const splits = cuts.map((cut) => Uint8Array.from(cut))
     const observer = { opened() {}, applied() {}, closed() {} }
     const local = store === null ? NOWHERE : store.open(records, observer, { splits, stores })
-    const codec = { encode: records.encode, decode: records.decode, values: ANSWERS }
+    const codec = { encode: records.encode, decode: records.decode, values: RESPONSE_CODEC }
     const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, () => knownRanges)
     client = new RoutedClient({
       ...{ service: 'inbox', transport, incarnation: `${name}-${incarnation}`, ...common },
@@ -123,4 +123,4 @@ const handlers = {
 
 export type ProcessHandlers = typeof handlers
 
-answerCalls(handlers)
+serveCalls(handlers)

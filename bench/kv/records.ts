@@ -11,12 +11,12 @@ export interface Put {
 }
 
 /** A query for the write counts of the keys from `start` on. */
-export interface Tally {
+export interface CountQuery {
   start: Uint8Array
   limit: number
 }
 
-export interface TallyPage {
+export interface CountPage {
   /** Key and count. */
   found: [key: Uint8Array, count: number][]
   /** The first key of the next page, or null if this is the last. */
@@ -24,7 +24,7 @@ export interface TallyPage {
 }
 
 /** A minimal key-value coprocessor, so that the benchmark measures only replication and the disk. */
-export const records: Coprocessor<Put, number, Tally, TallyPage, null> = {
+export const records: Coprocessor<Put, number, CountQuery, CountPage, null> = {
   service: 'inbox',
   version: 1,
   encode(commands) {
@@ -63,7 +63,7 @@ export const records: Coprocessor<Put, number, Tally, TallyPage, null> = {
     return { writes, responses, effects: [] }
   },
   query({ start, limit }, reader) {
-    const page: TallyPage = { found: [], next: null }
+    const page: CountPage = { found: [], next: null }
     const cursor = reader.cursor()
     for (let on = cursor.seek(start); on; on = cursor.next()) {
       const key = new Uint8Array(cursor.key)

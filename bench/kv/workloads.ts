@@ -5,7 +5,7 @@ import { Fleet, type FleetOptions, type Member } from './fleet.ts'
 import type { Audit, LoadOptions } from './load.ts'
 
 /** Prints a progress line. */
-export type Say = (line: string) => void
+export type ProgressLog = (line: string) => void
 
 const VALUE_BYTES = 200
 const KEYS = 1_000_000
@@ -25,7 +25,7 @@ export interface ThroughputOptions extends FleetOptions {
 export type Figures = Record<string, number | string>
 
 /** Measures the mutations of a client that runs in the first store's process. */
-export async function throughput(options: ThroughputOptions, log: Say): Promise<Figures> {
+export async function throughput(options: ThroughputOptions, log: ProgressLog): Promise<Figures> {
   const { rate, inFlight, warmupMs, ms, ranges } = options
   const fleet = await Fleet.start(options)
   try {
@@ -80,7 +80,7 @@ const SILENT_MS = 2_000
  * Repeatedly fails the store with the most leaders under load, then checks that every acknowledged write exists exactly
  * once.
  */
-export async function failures(options: FailureOptions, log: Say): Promise<Failures> {
+export async function failures(options: FailureOptions, log: ProgressLog): Promise<Failures> {
   const { rounds, failure, rate, ranges } = options
   const fleet = await Fleet.start({ ...options, forwarded: failure === 'cut' })
   try {
@@ -134,7 +134,7 @@ const SAMPLE_MS = 1_000
 const CHANGES_MAX = 100
 
 /** Moves one replica of a large range to a new store, under load. */
-export async function move(options: MoveOptions, log: Say): Promise<{ figures: Figures; rssMib: number[][] }> {
+export async function move(options: MoveOptions, log: ProgressLog): Promise<{ figures: Figures; rssMib: number[][] }> {
   const { bytes, rate, beforeMs } = options
   const fleet = await Fleet.start({ ...options, ranges: 1 })
   const rssMib: number[][] = []
@@ -225,7 +225,7 @@ export interface IdleOptions extends FleetOptions {
 }
 
 /** Measures the CPU of idle ranges in percent of a core, in total and per store. */
-export async function idle(options: IdleOptions, log: Say): Promise<Figures> {
+export async function idle(options: IdleOptions, log: ProgressLog): Promise<Figures> {
   const fleet = await Fleet.start(options)
   try {
     log(`${options.ranges} ranges have leaders; waiting ${options.settleMs / 1_000} s`)

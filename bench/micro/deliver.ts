@@ -9,9 +9,9 @@ import type { TenantId } from '../../src/base/ids.ts'
 import type { Dist } from '../../src/dist/index.ts'
 import { encodePacket, FRAME_READY, FrameReader, PublishView, parsePublish } from '../../src/mqtt/codec/index.ts'
 import { FlushQueue } from '../../src/mqtt/connection/flush-queue.ts'
-import { Traffic } from '../../src/mqtt/connection/traffic-counters.ts'
-import { Output } from '../../src/mqtt/connection/write-buffer.ts'
-import { NodeBroker } from '../../src/mqtt/forward/peer-sender.ts'
+import { TrafficCounters } from '../../src/mqtt/connection/traffic-counters.ts'
+import { WriteBuffer } from '../../src/mqtt/connection/write-buffer.ts'
+import { PeerSender } from '../../src/mqtt/forward/peer-sender.ts'
 import { Receiver } from '../../src/mqtt/forward/receiver.ts'
 import { LocalTable } from '../../src/mqtt/routing/local-table.ts'
 import { Publication } from '../../src/mqtt/routing/publication.ts'
@@ -20,7 +20,7 @@ import type { Subscriber } from '../../src/mqtt/routing/subscriber.ts'
 const TENANT = 'default' as TenantId
 const MESSAGES = Number(process.argv[2] ?? 2_000_000)
 const TURN = 640
-const traffic = new Traffic()
+const traffic = new TrafficCounters()
 const life = { alive: true }
 let endTurn = () => {}
 const queue = new FlushQueue((callback) => {
@@ -29,7 +29,7 @@ const queue = new FlushQueue((callback) => {
 const dist = { touch() {}, changeWith: (_change: unknown, done: (error: null) => void) => done(null) }
 
 function subscriberOf(clientId: string): Subscriber {
-  const output = new Output({ write: () => true, writableBytes: 0 }, queue)
+  const output = new WriteBuffer({ write: () => true, writableBytes: 0 }, queue)
   const plain = { clientPacketBytesMax: Number.POSITIVE_INFINITY, outputBytesMax: 1 << 20, individual: false }
   const calls = { noteLive() {}, dropped() {}, deliver() {}, credit: () => 1 }
   return { version: 4, clientId, output, traffic, streaming: false, ...plain, ...calls }
@@ -40,14 +40,14 @@ interface Batches {
   messages: number
 }
 
-function brokerTo(batches: Batches): NodeBroker {
+function brokerTo(batches: Batches): PeerSender {
   const send = (batch: Buffer) => {
     batches.bytes.push(Buffer.from(batch))
     return 'accepted' as const
   }
   const ignored = { pending() {}, waiting() {}, dropped() {}, passOn() {} }
   const link = { send, bufferedBytes: () => 0, nowMs: () => systemClock.monotonic(), ...ignored }
-  const broker = new NodeBroker('n2', 1, link)
+  const broker = new PeerSender('n2', 1, link)
   broker.joined()
   return broker
 }

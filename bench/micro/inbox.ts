@@ -8,7 +8,7 @@ import { systemClock, systemRandom } from '../../src/base/clock.ts'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
-import { createInbox, type Feed, type InsertTarget, type Owner } from '../../src/inbox/index.ts'
+import { createInbox, type Feed, type InsertTarget, type SessionHandle } from '../../src/inbox/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
 
@@ -27,7 +27,7 @@ const noop = { nodeGone: async () => {}, renewed: async () => {}, memberLost: as
 inbox.start({ ...noop, publishWill: async () => {}, sessionEnded: () => {}, dropped: () => {} })
 
 let connections = 0
-async function attach(name: string): Promise<Owner> {
+async function attach(name: string): Promise<SessionHandle> {
   const attached = await inbox.attach({
     ...{ tenant: TENANT, inbox: name as InboxId, connection: `n1/${++connections}`, node: 'n1', cleanStart: true },
     ...{ expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 } },
@@ -36,7 +36,7 @@ async function attach(name: string): Promise<Owner> {
   return attached.owner
 }
 
-function target({ inbox, incarnation }: Owner): InsertTarget {
+function target({ inbox, incarnation }: SessionHandle): InsertTarget {
   return { inbox, incarnation, qos: 1, retain: false, subscriptionIds: [] }
 }
 

@@ -1,10 +1,10 @@
 import { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
-import { ID_LETTERS, membersNamed } from '../cluster/resolve-member.ts'
+import { ID_PREFIX_LENGTH, resolveMembers } from '../cluster/resolve-member.ts'
 
 /** Translates between node ids and the node names that operators use. */
-export class Names {
+export class NodeNames {
   readonly #members: () => readonly Member[]
 
   constructor(members: () => readonly Member[]) {
@@ -20,10 +20,10 @@ export class Names {
     return name === undefined ? id : displayName(members, id, name)
   }
 
-  /** Finds a node by name, id or id prefix (see {@link membersNamed}). Throws unless exactly one matches. */
+  /** Finds a node by name, id or id prefix (see {@link resolveMembers}). Throws unless exactly one matches. */
   find(nameOrId: string): HostId {
     const members = this.#members().filter(({ state }) => state !== 'left')
-    const found = membersNamed(members, nameOrId)
+    const found = resolveMembers(members, nameOrId)
     if (found.length === 1) return found[0]!.id
     if (found.length > 1) {
       const ids = found.map(({ id, state }) => `${id} (${state})`).join(', ')
@@ -35,7 +35,7 @@ export class Names {
   }
 
   /** Replaces every node id in the text with the node's name. */
-  inText(text: string): string {
+  replaceIds(text: string): string {
     const members = this.#members()
     let named = text
     for (const { id, name } of members)
@@ -46,5 +46,5 @@ export class Names {
 
 function displayName(members: readonly Member[], id: string, name: string): string {
   const isShared = members.some((other) => other.name === name && other.id !== id && other.state !== 'left')
-  return isShared ? `${name} (${id.slice(0, ID_LETTERS)})` : name
+  return isShared ? `${name} (${id.slice(0, ID_PREFIX_LENGTH)})` : name
 }

@@ -11,7 +11,7 @@ const ADDRESSES_MAX = 10_000
 /**
  * Throttles token guessing per address. After a burst of failures, only one token per second is checked, valid or not.
  */
-export class Guesses {
+export class AuthThrottle {
   readonly #clock: Clock
   /** Per address, the monotonic time at which its full allowance is restored. */
   readonly #untilMs = new Map<string, number>()

@@ -3,7 +3,7 @@ import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { isLoopback } from '../base/io/loopback.ts'
 import type { Logger } from '../base/logging.ts'
-import { Guesses } from './auth-throttle.ts'
+import { AuthThrottle } from './auth-throttle.ts'
 import { HttpError } from './problems.ts'
 import { API_ROLES, type ApiCaller, type ApiRequest, type ApiRoute } from './routes.ts'
 
@@ -13,7 +13,7 @@ export interface ApiToken extends ApiCaller {
 }
 
 /** The parts of a request that authentication uses: the peer address and raw headers. */
-export interface Signs {
+export interface RequestCredentials {
   address: string
   authorization: string | undefined
   host: string | undefined
@@ -24,9 +24,9 @@ export interface Signs {
 const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
 
 /** Authenticates API requests by their bearer token. */
-export class Callers {
+export class ApiAuthenticator {
   readonly #tokens: readonly { digest: Buffer; caller: ApiCaller }[]
-  readonly #throttle: Guesses
+  readonly #throttle: AuthThrottle
   readonly #log: Logger
 
   /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */
@@ -34,12 +34,12 @@ export class Callers {
     this.#tokens = tokens.map(({ token, name, role, tenant }) => {
       return { digest: digestOf(token), caller: { name, role, tenant } }
     })
-    this.#throttle = new Guesses(clock)
+    this.#throttle = new AuthThrottle(clock)
     this.#log = log
   }
 
   /** Returns the caller, or throws if authentication fails. */
-  identify({ address, authorization, host, origin }: Signs): ApiCaller {
+  identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
     if (this.#tokens.length === 0) return anonymousCaller(host, origin)
     const given = /^Bearer +(\S+) *$/i.exec(authorization ?? '')?.[1]
     if (given === undefined) {

@@ -1,15 +1,15 @@
-import type { Names } from '../admin/node-names.ts'
+import type { NodeNames } from '../admin/node-names.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { ApiRoute } from './index.ts'
 
 /** Wraps routes so that their error messages show node names instead of node ids. */
-export function namingRoutes(routes: readonly ApiRoute[], names: Pick<Names, 'inText'>): ApiRoute[] {
+export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<NodeNames, 'inText'>): ApiRoute[] {
   const withNames = async <Answer>(answer: () => Answer | Promise<Answer>): Promise<Answer> => {
     try {
       return await answer()
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
-      throw new BrokerError(error.code, names.inText(error.message), { cause: error })
+      throw new BrokerError(error.code, names.replaceIds(error.message), { cause: error })
     }
   }
   return routes.map((route) => {

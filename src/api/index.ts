@@ -9,7 +9,7 @@ import type { MetricSource } from '../base/metrics.ts'
 import { EventLoopDelay } from '../telemetry/event-loop-delay.ts'
 import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
-import { type ApiToken, Callers } from './auth.ts'
+import { ApiAuthenticator, type ApiToken } from './auth.ts'
 import { docsPage, PAGE_POLICY } from './docs-page.ts'
 import { openApi } from './openapi.ts'
 import type { ApiRoute } from './routes.ts'
@@ -64,7 +64,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const delay = new EventLoopDelay()
   const streams = new Streams(clock)
   const tls = await openTls(options)
-  const server = createServer(new Callers(tokens, clock, log), tls?.credentials ?? null, log)
+  const server = createServer(new ApiAuthenticator(tokens, clock, log), tls?.credentials ?? null, log)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
   if (options.probesOnly) server.all('/api/*', guarded('anybody'), refuseApi)
   else {

@@ -4,7 +4,7 @@ import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import { InvariantError } from '../base/assert.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import { type Callers, checkAllowed } from './auth.ts'
+import { type ApiAuthenticator, checkAllowed } from './auth.ts'
 import { HttpError, PROBLEM_TYPE, type Problem, problemOf, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 import type { Streams } from './sse.ts'
@@ -36,7 +36,7 @@ export interface TlsFiles {
 }
 
 /** Creates a server without routes. It authenticates every request and converts errors to problem responses. */
-export function createServer(callers: Callers, tls: TlsFiles | null, log: Logger): FastifyInstance {
+export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, log: Logger): FastifyInstance {
   const http = { maxHeaderSize: HEADER_BYTES_MAX }
   const server = Fastify({
     ...(tls === null ? { http } : { https: { ...http, ...tls } }),

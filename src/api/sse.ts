@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import { whoHasMost } from '../base/fair-eviction.ts'
+import { chooseOwnerToEvict } from '../base/fair-eviction.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 /** Sends events to one stream client. */
@@ -89,7 +89,7 @@ export class Streams implements MetricSource {
 
   #evictFor(owner: string): boolean {
     const open = [...this.#open]
-    const most = whoHasMost(
+    const most = chooseOwnerToEvict(
       open.map((stream) => stream.owner),
       owner,
     )

@@ -1,7 +1,7 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import { ExpiringMap } from './expiring-map.ts'
 
-export interface CredentialMemoryOptions {
+export interface CredentialCacheOptions {
   /**
    * Maximum cached correct passwords. Wrong ones have a separate cache a tenth of that size, so guessing evicts no
    * correct one.
@@ -20,13 +20,13 @@ export interface CredentialMemoryOptions {
  * leaves the process. Entries need no invalidation: a changed password has a new stored hash, so its old entry is never
  * looked up again.
  */
-export class CredentialMemory {
+export class CredentialCache {
   readonly #key = randomBytes(32)
-  readonly #options: CredentialMemoryOptions
+  readonly #options: CredentialCacheOptions
   readonly #accepted: ExpiringMap<true>
   readonly #refused: ExpiringMap<true>
 
-  constructor(options: CredentialMemoryOptions) {
+  constructor(options: CredentialCacheOptions) {
     this.#options = options
     this.#accepted = new ExpiringMap(options.entriesMax)
     this.#refused = new ExpiringMap(Math.ceil(options.entriesMax / 10))

@@ -7,7 +7,7 @@ import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../plugin/contract.ts'
-import { CredentialMemory } from './credential-cache.ts'
+import { CredentialCache } from './credential-cache.ts'
 import { warnAboutFileMounts } from './file-mount.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
@@ -58,7 +58,7 @@ const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
 export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
   readonly pool: HashPool
-  readonly memory = new CredentialMemory(CACHE_OPTIONS)
+  readonly cache = new CredentialCache(CACHE_OPTIONS)
   readonly #options: FileAuthOptions
   /** Shared with every connection's permissions. Each reload replaces `rules`. */
   readonly #current: { rules: FileRuleSet } = { rules: FileRuleSet.empty() }
@@ -168,8 +168,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const { users, decoy } = rules
     const id = userKey(subject.tenant, subject.user)
     const stored = users.get(id)?.password ?? decoy
-    const key = this.memory.keyOf(id, stored.text, password)
-    const known = this.memory.recall(key, this.#options.clock.monotonic())
+    const key = this.cache.keyOf(id, stored.text, password)
+    const known = this.cache.recall(key, this.#options.clock.monotonic())
     if (known === 'accepted') return this.#accept(subject)
     if (known === 'refused') return BAD_CREDENTIALS
     let check = this.#checks.get(key)
@@ -178,7 +178,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
       check = this.pool
         .run(users.has(id) ? subject.tenant : '', () => rules.verify(stored, password))
         .then((right) => {
-          this.memory.remember(key, right, this.#options.clock.monotonic())
+          this.cache.remember(key, right, this.#options.clock.monotonic())
           // The file may have been reloaded during the hash, so check that the stored password is still the same.
           return right && this.#current.rules.users.get(id)?.password?.text === stored.text
         })

@@ -13,14 +13,14 @@ import type {
   PublishDecision,
   SubscribeDecision,
 } from '../plugin/contract.ts'
-import { type Asker, type GuardOptions, isPromise, PluginGuard } from '../plugin/guard.ts'
+import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
 import { isTenantName } from './identity.ts'
 
 type Refused = Extract<AuthResult, { result: 'refused' }>
 
 const UNAVAILABLE: Refused = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
 
-export interface AuthGateOptions extends GuardOptions {
+export interface GuardedAuthOptions extends GuardOptions {
   /** True for a built-in plugin. Its permission checks cannot throw, so they are called without a guard. */
   trusted: boolean
 }
@@ -29,7 +29,7 @@ export interface AuthGateOptions extends GuardOptions {
  * Wraps the auth plugin for the MQTT server, so that it never throws and always responds in time. A plugin failure
  * becomes a temporary refusal: 0x88, or null for a publish check.
  */
-export class AuthGate implements AuthPlugin, MetricSource {
+export class GuardedAuth implements AuthPlugin, MetricSource {
   readonly name: string
   /** Absent if the plugin does not implement it. Clients then get 0x8C (bad authentication method). */
   readonly authenticateExtended?: (request: ExtendedAuthRequest) => Promise<ExtendedAuthResult>
@@ -37,7 +37,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   readonly #guard: PluginGuard
   readonly #trusted: boolean
 
-  constructor(plugin: AuthPlugin, options: AuthGateOptions) {
+  constructor(plugin: AuthPlugin, options: GuardedAuthOptions) {
     this.name = plugin.name
     this.#plugin = plugin
     this.#guard = new PluginGuard(plugin.name, options)
@@ -50,7 +50,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   }
 
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
-    const answer = this.#guard.ask<AuthResult>(
+    const answer = this.#guard.call<AuthResult>(
       'authenticate',
       { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username },
       () => this.#plugin.authenticate(request),
@@ -65,7 +65,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   /** Returns true if the plugin throws, so that a plugin failure does not lose a will. */
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean {
     const ask = () => this.#plugin.mayPublishWill?.(client, will) !== false
-    return this.#guard.askSync('mayPublishWill', client, ask, true)
+    return this.#guard.callSync('mayPublishWill', client, ask, true)
   }
 
   async start(): Promise<void> {
@@ -82,7 +82,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   }
 
   async #extended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
-    const answer = await this.#guard.ask<ExtendedAuthResult>(
+    const answer = await this.#guard.call<ExtendedAuthResult>(
       'authenticateExtended',
       { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username },
       () => this.#plugin.authenticateExtended!(request),
@@ -105,35 +105,35 @@ export class AuthGate implements AuthPlugin, MetricSource {
 class GuardedPermissions implements Permissions {
   readonly #permissions: Permissions
   readonly #guard: PluginGuard
-  readonly #asker: Asker
+  readonly #asker: PluginCaller
 
-  constructor(permissions: Permissions, guard: PluginGuard, asker: Asker) {
+  constructor(permissions: Permissions, guard: PluginGuard, asker: PluginCaller) {
     this.#permissions = permissions
     this.#guard = guard
     this.#asker = asker
   }
 
   get all(): boolean {
-    return this.#guard.askSync('all', this.#asker, () => this.#permissions.all === true, false)
+    return this.#guard.callSync('all', this.#asker, () => this.#permissions.all === true, false)
   }
 
   get atHand(): boolean {
-    return this.#guard.askSync('atHand', this.#asker, () => this.#permissions.atHand === true, false)
+    return this.#guard.callSync('atHand', this.#asker, () => this.#permissions.atHand === true, false)
   }
 
   /** False if the plugin throws, so that a plugin failure does not disconnect clients. */
   get revoked(): boolean {
-    return this.#guard.askSync('revoked', this.#asker, () => this.#permissions.revoked === true, false)
+    return this.#guard.callSync('revoked', this.#asker, () => this.#permissions.revoked === true, false)
   }
 
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
     const ask = () => this.#permissions.publish(topic, qos, retain)
-    return this.#guard.ask<PublishDecision>('publish', this.#asker, ask, isPublishDecision, () => null)
+    return this.#guard.call<PublishDecision>('publish', this.#asker, ask, isPublishDecision, () => null)
   }
 
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision> {
     const ask = () => this.#permissions.subscribe(filter, qos)
-    return this.#guard.ask<SubscribeDecision>(
+    return this.#guard.call<SubscribeDecision>(
       'subscribe',
       this.#asker,
       ask,
@@ -143,7 +143,7 @@ class GuardedPermissions implements Permissions {
   }
 
   receive(topic: string): boolean {
-    return this.#guard.askSync('receive', this.#asker, () => this.#permissions.receive(topic) === true, false)
+    return this.#guard.callSync('receive', this.#asker, () => this.#permissions.receive(topic) === true, false)
   }
 }
 

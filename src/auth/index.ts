@@ -1,5 +1,5 @@
 export { FLAPPING_OPTIONS, FlapGuard, type FlappingOptions } from './flapping.ts'
-export { AuthGate, type AuthGateOptions } from './guard.ts'
+export { GuardedAuth, type GuardedAuthOptions } from './guard.ts'
 export { type CertificateField, type CertificateMapping, isTenantName, splitUserName } from './identity.ts'
 export { checkAnonymousBeyondLoopback, type ListenerAddress } from './none.ts'
 export { hashPassword } from './password.ts'

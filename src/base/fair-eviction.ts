@@ -3,7 +3,7 @@
  * out the others. Returns null if the eviction would leave that owner with fewer items than `requester`.
  * @param owners the owner of each existing item
  */
-export function whoHasMost<Owner>(owners: Iterable<Owner>, requester: Owner): Owner | null {
+export function chooseOwnerToEvict<Owner>(owners: Iterable<Owner>, requester: Owner): Owner | null {
   const counts = new Map<Owner, number>()
   for (const owner of owners) counts.set(owner, (counts.get(owner) ?? 0) + 1)
   let largest: Owner | null = null

@@ -1,7 +1,7 @@
 import { Fifo } from './fifo.ts'
 
 /** A queue that serves tenants round-robin, and the items of each tenant in FIFO order. */
-export class ByTenant<Item extends { readonly tenant: string }> {
+export class TenantFairQueue<Item extends { readonly tenant: string }> {
   count = 0
   /** One queue per tenant. The first entry of the map is served next. */
   readonly #queues = new Map<string, Fifo<Item>>()

@@ -5,7 +5,7 @@
  * outgrows stays there with its entries until the next full collection. The items in it are then promoted and kept for
  * minutes. Here the table holds a {@link Slot} instead, which is cleared on removal (benchmark: `isolation`).
  */
-export class Roster<Item extends object> implements Iterable<Item> {
+export class SlotList<Item extends object> implements Iterable<Item> {
   readonly #slots = new Set<Slot<Item>>()
 
   get size(): number {
@@ -38,7 +38,7 @@ export class Roster<Item extends object> implements Iterable<Item> {
 
 /**
  * An indirection that a long-lived table holds in place of a short-lived item. Clear it when the entry is deleted. See
- * {@link Roster}.
+ * {@link SlotList}.
  */
 export interface Slot<Item> {
   item: Item | null

@@ -1,7 +1,7 @@
 import type { Clock } from './clock.ts'
 
 /** Tracks background tasks, so that shutdown can wait for them. */
-export class UnderWay {
+export class TaskTracker {
   readonly #work = new Set<Promise<unknown>>()
 
   /** @param work must never reject */

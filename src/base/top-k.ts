@@ -9,7 +9,7 @@ const SURROGATES_END = 0xe000
  * Compares strings by their UTF-8 bytes, which is the key order of ranges. JavaScript's `<` differs for code points
  * above U+FFFF.
  */
-export function compareTexts(a: string, b: string): number {
+export function compareUtf8(a: string, b: string): number {
   const length = a.length < b.length ? a.length : b.length
   for (let i = 0; i < length; i++) {
     const one = a.charCodeAt(i)
@@ -23,9 +23,9 @@ export function compareTexts(a: string, b: string): number {
  * Returns a predicate that tests whether a string sorts after `text` in UTF-8 order. If `text` has no code unit from
  * U+D800 up, the native comparison gives the same result at a quarter of the cost.
  */
-export function isBehind(text: string): (other: string) => boolean {
+export function sortsAfter(text: string): (other: string) => boolean {
   for (let i = 0; i < text.length; i++) {
-    if (text.charCodeAt(i) >= SURROGATES_START) return (other) => compareTexts(other, text) > 0
+    if (text.charCodeAt(i) >= SURROGATES_START) return (other) => compareUtf8(other, text) > 0
   }
   return (other) => other > text
 }
@@ -38,7 +38,7 @@ function rank(unit: number): number {
  * Collects the k smallest strings of an unsorted stream, for pagination. It buffers at most 2k strings, and rejects
  * most others with a single comparison.
  */
-export class FirstTexts {
+export class TopKStrings {
   readonly #limit: number
   #kept: string[] = []
   /** Tests whether a string sorts after the k-th smallest one at the last truncation. */
@@ -65,10 +65,10 @@ export class FirstTexts {
   }
 
   #truncate(): void {
-    const sorted = this.#kept.sort(compareTexts)
+    const sorted = this.#kept.sort(compareUtf8)
     if (sorted.length < this.#limit) return
     if (sorted.length > this.#limit) this.#hasMore = true
     this.#kept = sorted.slice(0, this.#limit)
-    this.#isPastLimit = isBehind(this.#kept.at(-1)!)
+    this.#isPastLimit = sortsAfter(this.#kept.at(-1)!)
   }
 }

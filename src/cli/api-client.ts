@@ -21,7 +21,7 @@ export async function getJson(target: Target, path: string): Promise<unknown> {
   return JSON.parse(text)
 }
 
-export interface NodeRequest {
+export interface CliApiRequest {
   /** The action as a verb phrase, such as `list sessions`. It completes the error message "Cannot ...". */
   to: string
   /** Path relative to `/api/v1`. */
@@ -35,12 +35,12 @@ export interface NodeRequest {
 /**
  * Sends an API request to the node that the flags select. An error response fails the command with the API's message.
  */
-export async function askNode<Result>(flags: NodeFlags, request: NodeRequest): Promise<Result> {
-  return await askTarget(targetOf(flags), request)
+export async function apiRequest<Result>(flags: NodeFlags, request: CliApiRequest): Promise<Result> {
+  return await apiRequestTo(targetOf(flags), request)
 }
 
-export async function askTarget<Result>(target: Target, request: NodeRequest): Promise<Result> {
-  const response = await openAnswer(target, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
+export async function apiRequestTo<Result>(target: Target, request: CliApiRequest): Promise<Result> {
+  const response = await openApiStream(target, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
   const result = parsed(await readText(response).catch((error) => failed(target, request, error)))
   return (result as Result | null) ?? failed(target, request, new Error('the response is not JSON'))
 }
@@ -49,7 +49,11 @@ export async function askTarget<Result>(target: Target, request: NodeRequest): P
  * Sends an API request and returns the response stream, which is readable until it ends or `signal` aborts. Throws
  * unless the status is 200.
  */
-export async function openAnswer(target: Target, request: NodeRequest, signal: AbortSignal): Promise<IncomingMessage> {
+export async function openApiStream(
+  target: Target,
+  request: CliApiRequest,
+  signal: AbortSignal,
+): Promise<IncomingMessage> {
   if (target.api === '') failed(target, request, new Error('the node is still starting'))
   const response = await send(target, { ...request, path: `/api/v1${request.path}` }, signal).catch((error) =>
     failed(target, request, error),
@@ -68,7 +72,7 @@ export async function openAnswer(target: Target, request: NodeRequest, signal: A
   throw new CommandError(EXIT.failed, detail)
 }
 
-function failed({ pid, api }: Target, { to }: NodeRequest, cause: Error): never {
+function failed({ pid, api }: Target, { to }: CliApiRequest, cause: Error): never {
   const recipient = pid === null ? 'the node' : `process ${pid}`
   const where = api === '' ? '' : ` at ${api}`
   throw new CommandError(EXIT.failed, `Cannot ${to}: request to ${recipient}${where} failed: ${cause.message}`, {
@@ -76,7 +80,7 @@ function failed({ pid, api }: Target, { to }: NodeRequest, cause: Error): never 
   })
 }
 
-type Sent = Pick<NodeRequest, 'path' | 'method' | 'body'>
+type Sent = Pick<CliApiRequest, 'path' | 'method' | 'body'>
 
 function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent, signal: AbortSignal) {
   const headers: Record<string, string> = token === null ? {} : { authorization: `Bearer ${token}` }

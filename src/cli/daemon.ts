@@ -2,8 +2,8 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
-import { LOG_FILE, prepareDataFolder } from '../node/data-dir/data-dir.ts'
-import { folderError } from '../node/data-dir/errors.ts'
+import { LOG_FILE, prepareDataDirectory } from '../node/data-dir/data-dir.ts'
+import { dataDirectoryError } from '../node/data-dir/errors.ts'
 import { findHolder } from '../node/data-dir/lock.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
@@ -18,7 +18,7 @@ const START_SECONDS_MAX = 120
 export async function startDaemon(flags: ConfigFlags): Promise<number> {
   // Check the configuration and the lock first, so that these errors appear on the terminal before anything is spawned.
   const { config } = loadFlags(flags)
-  const folder = prepareDataFolder(config.node.data)
+  const folder = prepareDataDirectory(config.node.data)
   const holder = findHolder(folder)
   if (holder) {
     throw new BrokerError(
@@ -46,7 +46,7 @@ function spawnDetached(flags: ConfigFlags, folder: string, logFile: string): Chi
   try {
     log = openSync(logFile, 'a', 0o640)
   } catch (error) {
-    throw folderError(folder, error)
+    throw dataDirectoryError(folder, error)
   }
   const child = spawn(process.execPath, [...process.execArgv, process.argv[1]!, ...args], {
     detached: true,
@@ -81,7 +81,7 @@ function waitForMessage(child: ChildProcess, logFile: string): Promise<DaemonMes
  * Sends the start-up result to the `start --daemon` process that spawned this one. Does nothing if no parent is
  * connected.
  */
-export function tellParent(message: DaemonMessage): Promise<void> {
+export function notifyParent(message: DaemonMessage): Promise<void> {
   return new Promise((resolve) => {
     if (!process.send || !process.connected) resolve()
     else process.send(message, undefined, {}, () => resolve())

@@ -1,5 +1,5 @@
 import { CommanderError } from 'commander'
-import { tellParent } from './daemon.ts'
+import { notifyParent } from './daemon.ts'
 import { EXIT } from './exit.ts'
 import { createProgram } from './program.ts'
 import { describeFailure, printFailure } from './report-error.ts'
@@ -17,7 +17,7 @@ export async function run(args: readonly string[]): Promise<number> {
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage
     const failure = describeFailure(error)
     printFailure(failure.message)
-    await tellParent({ type: 'failed', ...failure })
+    await notifyParent({ type: 'failed', ...failure })
     return failure.exitCode
   }
 }

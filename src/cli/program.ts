@@ -3,7 +3,7 @@ import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { version } from '../node/version.ts'
 import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
-import { addOperating } from './commands/cluster.ts'
+import { addClusterCommands } from './commands/cluster.ts'
 import { configCheck } from './commands/config-check.ts'
 import { members, showMember } from './commands/members.ts'
 import { addMessages } from './commands/messages.ts'
@@ -56,7 +56,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addMembers(program, finish)
   addClients(program, finish)
   addMessages(program, finish)
-  addOperating(program, finish)
+  addClusterCommands(program, finish)
   addSettings(program, finish)
   addQuotas(program, finish)
   addTraffic(program, finish)

@@ -1,9 +1,9 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 import type { Readable } from 'node:stream'
-import type { GivenMessage, ShownMessage } from '../admin/messages/dto.ts'
-import type { Published } from '../admin/messages/publisher.ts'
+import type { MessageInput, MessageOutput } from '../admin/messages/dto.ts'
+import type { PublishResult } from '../admin/messages/publisher.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
-import { askTarget, openAnswer } from './api-client.ts'
+import { apiRequestTo, openApiStream } from './api-client.ts'
 import type { ClientFlags } from './client/connect.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -16,13 +16,13 @@ const MQTT_ONLY_FLAGS = [
 ] as const satisfies (keyof ClientFlags)[]
 
 /** The target node and the API path of the tenant. */
-export interface ApiPlace {
+export interface TenantEndpoint {
   target: Target
   path: string
 }
 
 /** Returns null if the command should connect over MQTT instead of the API. */
-export async function apiPlaceOf(flags: ClientFlags): Promise<ApiPlace | null> {
+export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoint | null> {
   if (flags.api === undefined && (flags.url !== undefined || apiUrlOf(flags) === null)) return null
   const wrong = MQTT_ONLY_FLAGS.find((name) => flags[name] !== undefined)
   if (wrong === undefined) return { target: await findTarget(flags), path: tenantPath(flags.tenant ?? DEFAULT_TENANT) }
@@ -34,21 +34,21 @@ export async function apiPlaceOf(flags: ClientFlags): Promise<ApiPlace | null> {
 }
 
 /** Resolves with the PUBACK reason code. An error response fails the command. */
-export async function publishOverApi({ target, path }: ApiPlace, body: GivenMessage): Promise<number> {
+export async function publishOverApi({ target, path }: TenantEndpoint, body: MessageInput): Promise<number> {
   const request = { to: 'publish', path: `${path}/publish`, method: 'POST', body } as const
-  return (await askTarget<Published>(target, request)).reasonCode
+  return (await apiRequestTo<PublishResult>(target, request)).reasonCode
 }
 
 /** Yields messages as they are published, until `signal` aborts. Throws if the node closes the stream. */
 export async function* readOverApi(
-  { target, path }: ApiPlace,
+  { target, path }: TenantEndpoint,
   { filters, retained }: { filters: readonly string[]; retained: boolean },
   signal: AbortSignal,
-): AsyncGenerator<ShownMessage> {
+): AsyncGenerator<MessageOutput> {
   const query = new URLSearchParams({ retained: String(retained) })
   for (const filter of filters) query.append('filter', filter)
   try {
-    const input = await openAnswer(target, { to: 'show messages', path: `${path}/messages?${query}` }, signal)
+    const input = await openApiStream(target, { to: 'show messages', path: `${path}/messages?${query}` }, signal)
     for await (const { event, data } of eventsOf(input)) {
       if (event === 'message' || event === 'retained') yield data
       else if (event === 'dropped')

@@ -22,10 +22,10 @@ export function formatSessions({ sessions, next, silent }: SessionList, nowMs: n
   const table = sessions.length === 0 ? 'No sessions found.\n' : formatTable([header, ...rows], NUMERIC_COLUMNS)
   const more =
     next === null ? '' : formatLine(`More sessions exist: use --after ${JSON.stringify(next)} or raise --limit`)
-  return `${table}${more}${formatSilent(silent)}`
+  return `${table}${more}${formatUnreachableNodes(silent)}`
 }
 
-export function formatSilent(silent: SessionList['silent']): string {
+export function formatUnreachableNodes(silent: SessionList['silent']): string {
   return silent.map(({ node, error }) => formatLine(`node ${node} did not respond: ${error}`)).join('')
 }
 

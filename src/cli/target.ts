@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { API_ROLES } from '../api/routes.ts'
 import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import type { Config } from '../config/index.ts'
-import { findHolder, type Holder } from '../node/data-dir/lock.ts'
+import { findHolder, type LockHolder } from '../node/data-dir/lock.ts'
 import { apiTokens } from '../node/options.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { apiTokenOfEnvironment, apiUrlOfEnvironment, type ConfigFlags, loadFlags } from './load-config.ts'
@@ -52,7 +52,7 @@ export function apiUrlOf({ api, data, config }: NodeFlags): string | null {
 }
 
 /** Returns the process that holds the data directory. Throws if there is none. */
-export function requireHolder(data: string): Holder {
+export function requireHolder(data: string): LockHolder {
   const holder = findHolder(resolve(data))
   if (holder) return holder
   const text = `No node is running on the data directory "${resolve(data)}": select the node with --data or -c`

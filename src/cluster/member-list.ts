@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { HostId } from '../base/ids.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
-import type { HostRecord, HostState, HostView, UnderlayHost } from './underlay/index.ts'
+import type { HostRecord, HostState, HostView, UnderlayDriver } from './underlay/index.ts'
 
 /** A node of the cluster, as this one sees it. */
 export interface Member {
@@ -34,18 +34,18 @@ export interface MemberList {
 }
 
 /** Builds the member list that operators see from the gossip state and each node's metadata. */
-export class Roster {
+export class MemberDirectory {
   /**
    * Tests whether a node was decommissioned. Such a node is shown as `left` even if it died before it could announce
    * that.
    */
-  isGone: (id: HostId) => boolean = () => false
-  readonly #underlay: UnderlayHost
+  isDecommissioned: (id: HostId) => boolean = () => false
+  readonly #underlay: UnderlayDriver
   readonly #clock: Clock
   readonly #clusterName: string
   readonly #startedMs: number
 
-  constructor(underlay: UnderlayHost, clock: Clock, clusterName: string) {
+  constructor(underlay: UnderlayDriver, clock: Clock, clusterName: string) {
     this.#underlay = underlay
     this.#clock = clock
     this.#clusterName = clusterName
@@ -57,7 +57,7 @@ export class Roster {
     const { self, cluster } = this.#underlay
     const nowMs = this.#clock.now()
     const others = this.#underlay.members().map((host) => {
-      const state = host.state === 'dead' && this.isGone(host.id) ? 'left' : host.state
+      const state = host.state === 'dead' && this.isDecommissioned(host.id) ? 'left' : host.state
       return memberOf(host, state, nowMs - (this.#underlay.stateAgeMs(host.id) ?? 0), false)
     })
     const members = [memberOf(self, 'alive', this.#startedMs, true), ...others]

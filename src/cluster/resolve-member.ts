@@ -1,13 +1,13 @@
 import type { Member } from './member-list.ts'
 
 /** Length of the id prefix that tables show. It is also the shortest prefix accepted as a reference to a node. */
-export const ID_LETTERS = 8
+export const ID_PREFIX_LENGTH = 8
 
 /** Finds the members that an operator's argument refers to. Tries the full id, then the name, then an id prefix. */
-export function membersNamed(members: readonly Member[], text: string): readonly Member[] {
+export function resolveMembers(members: readonly Member[], text: string): readonly Member[] {
   const byId = members.filter(({ id }) => id === text)
   if (byId.length > 0) return byId
   const byName = members.filter(({ name }) => name === text)
-  if (byName.length > 0 || text.length < ID_LETTERS) return byName
+  if (byName.length > 0 || text.length < ID_PREFIX_LENGTH) return byName
   return members.filter(({ id }) => id.startsWith(text))
 }

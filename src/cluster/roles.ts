@@ -9,7 +9,7 @@ const MATCHING_ROLES = ['mqtt', 'inbox'] as const
 export const MATCHING: string = MATCHING_ROLES.join()
 
 /** True if a node with these roles matches messages, and so keeps a copy of all routes. */
-export function matches(roles: readonly string[]): boolean {
+export function hasMatchingRole(roles: readonly string[]): boolean {
   return MATCHING_ROLES.some((role) => roles.includes(role))
 }
 

@@ -4,12 +4,12 @@ import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { Dist, DistStats, GroupQueues, Receiver, Route, RouteChange, TopicEntry } from './contract.ts'
 import type { RouteTable } from './match/table.ts'
-import type { Certainty } from './match-barrier.ts'
+import type { MatchBarrier } from './match-barrier.ts'
 import { type RouteCommand, routeCommand } from './store/codec.ts'
-import type { RouteAnswer, RouteOutcome, RouteQuery } from './store/coprocessor.ts'
+import type { RouteOutcome, RouteQuery, RouteQueryResult } from './store/coprocessor.ts'
 import { tenantStart } from './store/schema.ts'
 
-export type RouteRanges = RangeClient<RouteCommand, RouteOutcome, RouteQuery, RouteAnswer>
+export type RouteRanges = RangeClient<RouteCommand, RouteOutcome, RouteQuery, RouteQueryResult>
 
 /** Called with the outcome of every route change that this node requested. */
 export type RouteChanged = (change: RouteChange, error: Error | null) => void
@@ -29,11 +29,11 @@ const COUNT_MAX = 0xffff_ffff
 export class DistClient implements Dist {
   readonly #ranges: RouteRanges
   readonly #table: RouteTable
-  readonly #barrier: Certainty | null
+  readonly #barrier: MatchBarrier | null
   readonly #changed: RouteChanged
 
   /** @param barrier null on a standalone node, whose route table is always complete */
-  constructor(ranges: RouteRanges, table: RouteTable, barrier: Certainty | null, changed: RouteChanged = () => {}) {
+  constructor(ranges: RouteRanges, table: RouteTable, barrier: MatchBarrier | null, changed: RouteChanged = () => {}) {
     this.#changed = changed
     this.#ranges = ranges
     this.#table = table
@@ -73,29 +73,29 @@ export class DistClient implements Dist {
     return this.#table.match(tenant, topic)
   }
 
-  isSure(tenant: TenantId): boolean {
-    return this.#barrier === null || this.#barrier.isSure(tenant)
+  hasMatchLease(tenant: TenantId): boolean {
+    return this.#barrier === null || this.#barrier.hasMatchLease(tenant)
   }
 
   isStarting(tenant: TenantId): boolean {
     return this.#barrier?.isStarting(tenant) ?? false
   }
 
-  whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
+  awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
     if (this.#barrier === null) done(null)
-    else this.#barrier.whenSure(tenant, bytes, done)
+    else this.#barrier.awaitMatchLease(tenant, bytes, done)
   }
 
   doubt(): () => void {
-    return this.#barrier === null ? () => {} : this.#barrier.doubt()
+    return this.#barrier === null ? () => {} : this.#barrier.suspend()
   }
 
   touch(tenant: TenantId, filter: string): void {
     this.#table.touch(tenant, filter)
   }
 
-  weigh(entry: TopicEntry, bytes: number): void {
-    this.#table.weigh(entry, bytes)
+  addCacheCost(entry: TopicEntry, bytes: number): void {
+    this.#table.addCacheCost(entry, bytes)
   }
 
   async routes(
@@ -127,7 +127,7 @@ export class DistClient implements Dist {
       await Promise.all(older.routes.map((route) => this.change({ ...route, op: 'remove' })))
       count += older.routes.length
       next = older.next
-      if (next !== 0) await this.#table.rested()
+      if (next !== 0) await this.#table.yieldToEventLoop()
     }
     return count
   }

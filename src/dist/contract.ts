@@ -22,23 +22,23 @@ export interface Dist {
   match(tenant: TenantId, topic: string): TopicEntry
   /**
    * Whether {@link match} is guaranteed to see every route change acknowledged anywhere in the cluster. Check it for
-   * each QoS 1 and 2 publish, in the same event loop turn as the match. If it is false, wait with {@link whenSure}.
+   * each QoS 1 and 2 publish, in the same event loop turn as the match. If it is false, wait with {@link awaitMatchLease}.
    */
-  isSure(tenant: TenantId): boolean
+  hasMatchLease(tenant: TenantId): boolean
   /**
-   * Calls `done` in an event loop turn in which {@link isSure} is true, or with NO_QUORUM within 5 s. `bytes` is the
+   * Calls `done` in an event loop turn in which {@link hasMatchLease} is true, or with NO_QUORUM within 5 s. `bytes` is the
    * size of the waiting publish. If too many bytes are already waiting, the call fails immediately.
    */
-  whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
+  awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
-   * True from the start of this node until {@link isSure} first holds, or {@link whenSure} first times out. The route
+   * True from the start of this node until {@link hasMatchLease} first holds, or {@link awaitMatchLease} first times out. The route
    * table may be empty or stale during that time, so QoS 0 publishes wait too.
    */
   isStarting?(tenant: TenantId): boolean
   /** Invalidates the cached entries that `filter` matches. Call it when the local subscribers of that filter change. */
   touch(tenant: TenantId, filter: string): void
   /** Charges the match cache for about `bytes` more, which the caller has stored in the entry's `derived` field. */
-  weigh(entry: TopicEntry, bytes: number): void
+  addCacheCost(entry: TopicEntry, bytes: number): void
   /** Lists a tenant's routes page by page, for `explain` and the admin listings. */
   routes(
     tenant: TenantId,

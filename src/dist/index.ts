@@ -4,7 +4,7 @@ import type { ServeOptions } from '../kv/store/options.ts'
 import { DistClient, type RouteChanged, type RouteRanges } from './client.ts'
 import type { Dist, GroupQueues, RouteChange } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
-import { Certainty, type RouteLeases } from './match-barrier.ts'
+import { MatchBarrier, type RouteLeases } from './match-barrier.ts'
 import type { RouteCommand } from './store/codec.ts'
 import { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 
@@ -33,7 +33,7 @@ export interface DistService extends Dist {
   /** Removes the routes of earlier incarnations of a node, and resolves with their count. */
   fence(node: string, incarnation: number): Promise<number>
   /** Suspends QoS 1 and 2 matching while some of this node's routes are missing. Returns a function that resumes it. */
-  doubt(): () => void
+  suspend(): () => void
 }
 
 /**
@@ -54,7 +54,7 @@ export function createDist(options: DistOptions): DistService {
   if (leased === undefined) {
     return new DistClient(serve(routeCoprocessor, table, { commandBytes }), table, null, changed)
   }
-  const barrier = new Certainty({ ...leased, defer, isLoaded: (range) => table.isLoaded(range) })
+  const barrier = new MatchBarrier({ ...leased, defer, isLoaded: (range) => table.isLoaded(range) })
   const { watch } = leased.leases
   const ranges = serve(routeCoprocessor, table, { commandBytes, watch, clientLimits: { attemptMs: ATTEMPT_MS } })
   return new DistClient(ranges, table, barrier, changed)

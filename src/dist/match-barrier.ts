@@ -3,14 +3,14 @@ import { BrokerError } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
-import { tiles } from '../kv/lease/index.ts'
+import { leasesCover } from '../kv/lease/index.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/store/match-leases.ts'
 import { FIRST_KEY, LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /** The match leases held by this node's `dist` replicas. */
 export type RouteLeases = Pick<MatchLeases, 'watch' | 'now' | 'spans' | 'onChange' | 'want'>
 
-export interface CertaintyOptions {
+export interface MatchBarrierOptions {
   leases: RouteLeases
   /** Whether all routes of the range have been loaded into the route table. */
   isLoaded(range: string): boolean
@@ -40,16 +40,16 @@ interface Waiting {
 
 /**
  * Holds back QoS 1 and 2 publishes until the local route table is known to be up to date. That is the case while match
- * leases cover all of the tenant's keys, their routes are loaded, and matching is not suspended by {@link doubt}.
+ * leases cover all of the tenant's keys, their routes are loaded, and matching is not suspended by {@link suspend}.
  *
- * Hot path: {@link isSure} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
+ * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
  */
-export class Certainty {
+export class MatchBarrier {
   /** Total number of publishes that had to wait. */
   waited = 0
   /** Total number of waiting publishes that were rejected. */
   refused = 0
-  readonly #options: CertaintyOptions
+  readonly #options: MatchBarrierOptions
   /** Monotonic time in ms until which leases cover the whole key space. */
   #untilMs = Number.NEGATIVE_INFINITY
   /** Lease expiry per tenant, used while leases cover only part of the key space. */
@@ -64,7 +64,7 @@ export class Certainty {
   #scheduled = false
   #stopPoll: (() => void) | null = null
 
-  constructor(options: CertaintyOptions) {
+  constructor(options: MatchBarrierOptions) {
     this.#options = options
     options.leases.onChange(() => {
       this.#starting &&= untilOf(this.#held(options.leases.now()), FIRST_KEY, LAST_KEY) === null
@@ -80,18 +80,18 @@ export class Certainty {
   /**
    * Whether the tenant's publishes may be matched now. False while earlier ones are waiting, so that none is overtaken.
    */
-  isSure(tenant: TenantId): boolean {
+  hasMatchLease(tenant: TenantId): boolean {
     const nowMs = this.#options.leases.now()
     return nowMs < this.#untilMs || (!this.#waitingOf.has(tenant) && this.#holds(tenant, nowMs))
   }
 
   isStarting(tenant: TenantId): boolean {
-    this.#starting &&= !this.isSure(tenant)
+    this.#starting &&= !this.hasMatchLease(tenant)
     return this.#starting
   }
 
   /** Suspends QoS 1 and 2 matching. Returns a function that resumes it. */
-  doubt(): () => void {
+  suspend(): () => void {
     this.#suspensions++
     this.#clearCachedExpiry()
     return () => {
@@ -100,7 +100,7 @@ export class Certainty {
     }
   }
 
-  whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
+  awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
     this.waited++
     if (this.#waiting.length >= WAITING_MAX || this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
       this.refused++
@@ -189,7 +189,7 @@ function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array
     return !isBefore && (span.start === undefined || compareBytes(span.start, end) < 0)
   })
   if (
-    !tiles(
+    !leasesCover(
       spans.map((span) => ({ start: span.start, end: span.end, held: true })),
       start,
       end,

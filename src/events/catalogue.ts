@@ -238,9 +238,9 @@ export const EVENTS = {
 export type EventType = keyof typeof EVENTS
 
 /** The `reason` in the event of a failed operation. */
-export type FailureWord = 'unavailable' | 'timeout' | 'quota' | 'overload' | 'internal'
+export type EventFailureReason = 'unavailable' | 'timeout' | 'quota' | 'overload' | 'internal'
 
-export function failureWord(error: unknown): FailureWord {
+export function eventFailureReason(error: unknown): EventFailureReason {
   switch (error instanceof BrokerError ? error.code : null) {
     case 'TIMEOUT':
       return 'timeout'

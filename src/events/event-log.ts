@@ -66,7 +66,7 @@ export class EventLog implements EventPlugin {
   }
 
   /** Sets the minimum level. The caller must then add the log to the event bus again. */
-  choose(level: EventLevel): void {
+  setLevel(level: EventLevel): void {
     this.#level = level
     this.types = typesFrom(level)
   }

@@ -5,7 +5,7 @@ export {
   type EventDetail,
   type EventLevel,
   type EventType,
-  failureWord,
+  eventFailureReason,
 } from './catalogue.ts'
 export { DropCounters, OTHER_TENANTS } from './drop-counters.ts'
 export { EventBus, type EventBusOptions } from './event-bus.ts'

@@ -21,6 +21,6 @@ export class ReservedTopics {
 
   has(tenant: TenantId, topic: string): boolean {
     if (topicMatches('$SYS/#', topic)) return !topicMatches(BRIDGE_STATE, topic)
-    return topicMatches('$events/#', topic) || this.#sinks.some((sink) => sink.speaksAt(tenant, topic))
+    return topicMatches('$events/#', topic) || this.#sinks.some((sink) => sink.publishesTo(tenant, topic))
   }
 }

@@ -23,10 +23,10 @@ import type {
   InboxPage,
   InboxStats,
   InboxSubscription,
+  InboxUsageByTenant,
   Insert,
-  Owner,
   PublishNumber,
-  StoredTenants,
+  SessionHandle,
   SubscribeOutcome,
   Will,
   WillPublisher,
@@ -34,21 +34,21 @@ import type {
 import { conflict } from './errors.ts'
 import { TRANSIENT_MEMBERS } from './features.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
-import { MemberGate } from './feed/packet-id-barrier.ts'
-import type { News } from './feed/remote/codec.ts'
-import { Passing } from './feed/remote/qos0-forwarder.ts'
-import { FeedWatches } from './feed/remote/watch-client.ts'
-import { FeedSource } from './feed/remote/watch-server.ts'
-import { FeedHost, type InboxRanges, type RunningFeed } from './feed/scheduler.ts'
-import { QueueFeed } from './feed/session-feed.ts'
-import { LostMembers } from './group-member-gc.ts'
+import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
+import type { FeedUpdate } from './feed/remote/codec.ts'
+import { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
+import { FeedWatchClient } from './feed/remote/watch-client.ts'
+import { FeedWatchServer } from './feed/remote/watch-server.ts'
+import { FeedScheduler, type InboxRanges, type RunningFeed } from './feed/scheduler.ts'
+import { SessionFeed } from './feed/session-feed.ts'
+import { GroupMemberGc } from './group-member-gc.ts'
 import { type InsertDone, insertAll } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
 import { Qos0Router } from './qos0-router.ts'
-import { Attaching } from './session-ownership.ts'
-import type { Answer, Command, Fenced, Response } from './store/command.ts'
+import { SessionOwnership } from './session-ownership.ts'
+import type { Command, Fenced, InboxQueryResult, Response } from './store/command.ts'
 import {
   GROUP_MARK,
   groupInbox,
@@ -59,7 +59,7 @@ import {
   parseStart,
   transientMember,
 } from './store/schema.ts'
-import { Confirms } from './subscription-confirmer.ts'
+import { SubscriptionConfirmer } from './subscription-confirmer.ts'
 
 export interface InboxClientOptions {
   ranges: InboxRanges
@@ -87,7 +87,7 @@ export interface OtherInboxes {
 const WILL_POLL_MS_MIN = 4
 const WILL_POLL_MS_MAX = 250
 
-const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, look: () => {} }
+const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, check: () => {} }
 
 /** Maximum queries per page of a session listing. Each query scans a bounded number of sessions. */
 const LIST_QUERIES_MAX = 20
@@ -98,37 +98,37 @@ const LIST_QUERIES_MAX = 20
  */
 export class InboxClient implements Inbox {
   readonly lease: LeaseWatch
-  readonly stored: StoredTenants
+  readonly stored: InboxUsageByTenant
   readonly #ranges: InboxRanges
   readonly #observer: InboxObserver
   readonly #log: Logger
-  readonly #scheduler: FeedHost
+  readonly #scheduler: FeedScheduler
   readonly #qos0: Qos0Router
-  readonly #watchServer: FeedSource | null = null
+  readonly #watchServer: FeedWatchServer | null = null
   readonly #isOpen: (gate: string) => boolean
   /** The observer's session feeds again, indexed so that a lookup does not have to build a key. */
-  readonly #feeds = new Map<TenantId, Map<InboxId, QueueFeed>>()
+  readonly #feeds = new Map<TenantId, Map<InboxId, SessionFeed>>()
   #publisher: WillPublisher | null = null
   readonly #leases: NodeLeases | null
-  readonly #ownership: Attaching
-  readonly #confirmer: Confirms
+  readonly #ownership: SessionOwnership
+  readonly #confirmer: SubscriptionConfirmer
   readonly #clock: Clock
-  readonly #memberGc: LostMembers
+  readonly #memberGc: GroupMemberGc
 
   constructor({ ranges, observer, clock, defer, log, node, others, leases, isOpen = () => false }: InboxClientOptions) {
     this.#isOpen = isOpen
     this.#leases = leases ?? null
     this.lease = leases?.front ?? NO_LEASES
-    this.#ownership = new Attaching({ ranges, clock, leases: leases?.front ?? null })
+    this.#ownership = new SessionOwnership({ ranges, clock, leases: leases?.front ?? null })
     this.#ranges = ranges
     this.#observer = observer
     this.stored = observer.stored
     this.#log = log
     this.#clock = clock
     const done = () => this.#scheduler.runWoken()
-    const happened = (update: News) => observer.happened(update)
-    const watches = others === undefined ? null : new FeedWatches({ ...others, ranges, clock, happened, done })
-    this.#scheduler = new FeedHost({
+    const happened = (update: FeedUpdate) => observer.onRemoteUpdate(update)
+    const watches = others === undefined ? null : new FeedWatchClient({ ...others, ranges, clock, happened, done })
+    this.#scheduler = new FeedScheduler({
       ...{ ranges, clock, defer, log, node, watches, lease: this.lease },
       nodeIncarnation: () => leases?.front.incarnation ?? 1,
       covers: (key) => observer.covers(key),
@@ -140,7 +140,7 @@ export class InboxClient implements Inbox {
         if (leases !== undefined) leases.front.owners.changing += count
       },
     })
-    this.#confirmer = new Confirms({
+    this.#confirmer = new SubscriptionConfirmer({
       feedOf: (owner) => observer.feedOf(owner),
       tickLater: (lazy) => this.#scheduler.tickLater(lazy),
       send: (owner, filters) => this.#confirm(owner, filters),
@@ -153,17 +153,17 @@ export class InboxClient implements Inbox {
       observer,
       host: this.#scheduler,
       defer,
-      passing: others === undefined ? null : new Passing(others.peers, refused),
+      passing: others === undefined ? null : new Qos0Forwarder(others.peers, refused),
       feedOf: (tenant, inbox) => this.#feeds.get(tenant)?.get(inbox),
       isOpen,
       dropped: (key) => this.#countDropped(key, 'offline'),
     })
     if (others !== undefined) {
-      this.#watchServer = new FeedSource({ ...others, clock, passed: (letter) => this.#qos0.received(letter) })
+      this.#watchServer = new FeedWatchServer({ ...others, clock, passed: (letter) => this.#qos0.received(letter) })
     }
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
-    this.#memberGc = new LostMembers({
+    this.#memberGc = new GroupMemberGc({
       ...{ clock, defer, ranges, led: () => observer.readers(others?.led()) },
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),
     })
@@ -214,7 +214,7 @@ export class InboxClient implements Inbox {
       request,
     )
     const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous, tail = 0 } = response
-    const owner: Owner = { tenant, inbox, incarnation, connection, attachment, tailAtAttach: tail }
+    const owner: SessionHandle = { tenant, inbox, incarnation, connection, attachment, tailAtAttach: tail }
     return {
       ...{ owner, sessionPresent, subscriptions, received, previous },
       ...(response.willPending && { willPending: true }),
@@ -251,17 +251,17 @@ export class InboxClient implements Inbox {
     return (await this.#ranges.mutate(start, { type: 'expire', key: start, incarnation, sinceMs })) === 'done'
   }
 
-  async subscribe(owner: Owner, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]> {
+  async subscribe(owner: SessionHandle, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]> {
     this.#confirmer.flush(owner)
     const response = await this.#fenced(owner, { type: 'subscribe', ...fenceOf(owner), subscriptions })
     return (response as Extract<Response, { type: 'subscribed' }>).outcomes
   }
 
-  confirm(owner: Owner, filters: readonly string[]): void {
+  confirm(owner: SessionHandle, filters: readonly string[]): void {
     this.#confirmer.add(owner, filters)
   }
 
-  async unsubscribe(owner: Owner, filters: readonly string[]): Promise<boolean[]> {
+  async unsubscribe(owner: SessionHandle, filters: readonly string[]): Promise<boolean[]> {
     this.#confirmer.flush(owner)
     const response = await this.#fenced(owner, { type: 'unsubscribe', ...fenceOf(owner), filters })
     return (response as Extract<Response, { type: 'unsubscribed' }>).existed
@@ -275,11 +275,11 @@ export class InboxClient implements Inbox {
     this.#qos0.whenSent(done)
   }
 
-  open(owner: Owner, options: FeedOptions, sink: FeedSink): Feed {
+  open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
     const key = startOf(owner)
     const name = nameOf(key)
     this.#observer.feeds.get(name)?.close()
-    const feed = new QueueFeed(this.#scheduler, key, name, owner, options, sink)
+    const feed = new SessionFeed(this.#scheduler, key, name, owner, options, sink)
     this.#observer.feeds.set(name, feed)
     let feeds = this.#feeds.get(owner.tenant)
     if (feeds === undefined) this.#feeds.set(owner.tenant, (feeds = new Map()))
@@ -288,7 +288,7 @@ export class InboxClient implements Inbox {
     return feed
   }
 
-  async receive(owner: Owner, packetId: number, digest: number | null = null): Promise<PublishNumber> {
+  async receive(owner: SessionHandle, packetId: number, digest: number | null = null): Promise<PublishNumber> {
     const fence = fenceOf(owner)
     const response = await this.#fenced(
       owner,
@@ -298,15 +298,20 @@ export class InboxClient implements Inbox {
     return { number, repeated, floor }
   }
 
-  async refuse(owner: Owner, packetId: number, digest: number): Promise<void> {
+  async refuse(owner: SessionHandle, packetId: number, digest: number): Promise<void> {
     await this.#fenced(owner, { type: 'refuse', ...fenceOf(owner), packetId, digest })
   }
 
-  async release(owner: Owner, packetId: number): Promise<boolean> {
+  async release(owner: SessionHandle, packetId: number): Promise<boolean> {
     return (await this.#fenced(owner, { type: 'release', ...fenceOf(owner), packetId })) === 'done'
   }
 
-  async joinGroup(group: GroupKey, who: Owner, options: SubscriptionOptions, own: InboxLimits): Promise<GroupJoined> {
+  async joinGroup(
+    group: GroupKey,
+    who: SessionHandle,
+    options: SubscriptionOptions,
+    own: InboxLimits,
+  ): Promise<GroupJoined> {
     const inbox = groupInbox(group)
     const key = inboxStart(group.tenant, inbox)
     const limits = { ...own, filtersMax: own.groupMembersMax ?? 0 }
@@ -328,12 +333,12 @@ export class InboxClient implements Inbox {
     return { ended: endedIncarnation === null ? null : { inbox, incarnation: endedIncarnation } }
   }
 
-  openGroup(group: GroupKey, member: Owner, options: FeedOptions, sink: FeedSink): Feed {
+  openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
     const key = inboxStart(group.tenant, groupInbox(group))
     const name = nameOf(key)
     const open = this.#observer.memberFeed(name, member.connection)
     if (open !== undefined) {
-      open.heard()
+      open.resync()
       return open
     }
     return this.#openMember(key, { owner: member, options, sink, gate: this.#barrierOf(member) })
@@ -344,10 +349,10 @@ export class InboxClient implements Inbox {
   }
 
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
-    const owner: Owner = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
+    const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
     // No packet id survives a clean session, so the feed need not wait for the connection's other groups.
-    return this.#openMember(key, { owner, options, sink, gate: new MemberGate(owner) })
+    return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
   #openMember(key: Uint8Array, member: GroupMemberOptions): Feed {
@@ -370,7 +375,7 @@ export class InboxClient implements Inbox {
     let queries = 0
     while (from !== null && heads.length < limit && queries < LIST_QUERIES_MAX) {
       const query = { type: 'list', from, to: bounds.end, limit: limit - heads.length, detached } as const
-      const answer = (await this.#ranges.query(from, query)) as Extract<Answer, { type: 'list' }>
+      const answer = (await this.#ranges.query(from, query)) as Extract<InboxQueryResult, { type: 'list' }>
       heads.push(...answer.heads)
       if (answer.last !== null) {
         last = answer.last
@@ -384,7 +389,7 @@ export class InboxClient implements Inbox {
   async subscriptions(key: InboxKey): Promise<InboxSubscription[]> {
     const start = startOf(key)
     const answer = await this.#ranges.query(start, { type: 'filters', key: start })
-    return (answer as Extract<Answer, { type: 'filters' }>).subscriptions
+    return (answer as Extract<InboxQueryResult, { type: 'filters' }>).subscriptions
   }
 
   async isOnline(key: InboxKey, incarnation: number): Promise<boolean> {
@@ -397,7 +402,7 @@ export class InboxClient implements Inbox {
     const start = startOf(key)
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
     const answer = await this.#ranges.query(start, { type: 'queue', key: start }, options)
-    return answer as Extract<Answer, { type: 'queue' }> | null
+    return answer as Extract<InboxQueryResult, { type: 'queue' }> | null
   }
 
   /** See {@link WillPublisher.nodeGone}. */
@@ -439,13 +444,13 @@ export class InboxClient implements Inbox {
     for (const feeds of [...this.#observer.groups.values()]) for (const feed of [...feeds]) feed.lost('closed')
   }
 
-  async #fenced(owner: Owner, command: Extract<Command, Fenced>): Promise<Response> {
+  async #fenced(owner: SessionHandle, command: Extract<Command, Fenced>): Promise<Response> {
     const response = await this.#ranges.mutate(command.key, command)
     if (response === 'conflict') throw conflict(owner)
     return response
   }
 
-  #confirm(owner: Owner, filters: readonly string[]): void {
+  #confirm(owner: SessionHandle, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
       // The subscriptions stay pending, so their routes are added again at the next attach.
@@ -457,12 +462,12 @@ export class InboxClient implements Inbox {
     })
   }
 
-  #barrierOf(member: Owner): MemberGate<GroupFeed> {
+  #barrierOf(member: SessionHandle): PacketIdBarrier<GroupFeed> {
     const session = nameOf(startOf(member))
     const known = this.#observer.members.get(session)
     if (known?.owner.connection === member.connection) return known
     known?.lost('taken-over')
-    const gate = new MemberGate<GroupFeed>(member)
+    const gate = new PacketIdBarrier<GroupFeed>(member)
     this.#observer.members.set(session, gate)
     return gate
   }
@@ -474,7 +479,7 @@ export class InboxClient implements Inbox {
       else this.#observer.groups.set(feed.name, feeds)
       const session = nameOf(startOf(feed.member))
       if (this.#observer.members.get(session)?.feeds.size === 0) this.#observer.members.delete(session)
-    } else if (feed instanceof QueueFeed && this.#observer.feeds.get(feed.name) === feed) {
+    } else if (feed instanceof SessionFeed && this.#observer.feeds.get(feed.name) === feed) {
       this.#observer.feeds.delete(feed.name)
       const feeds = this.#feeds.get(feed.owner.tenant)
       feeds?.delete(feed.owner.inbox)
@@ -492,7 +497,7 @@ function startOf({ tenant, inbox }: InboxKey): Buffer {
   return inboxStart(tenant, inbox)
 }
 
-function fenceOf(owner: Owner): Fenced {
+function fenceOf(owner: SessionHandle): Fenced {
   return { key: startOf(owner), incarnation: owner.incarnation, connection: owner.connection }
 }
 

@@ -45,11 +45,11 @@ export interface Inbox {
    * Stores subscriptions in the session, marked pending until {@link confirm}. The options of existing filters are
    * replaced.
    */
-  subscribe(owner: Owner, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]>
+  subscribe(owner: SessionHandle, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]>
   /** Clears the pending mark of subscriptions, in the background. */
-  confirm(owner: Owner, filters: readonly string[]): void
+  confirm(owner: SessionHandle, filters: readonly string[]): void
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
-  unsubscribe(owner: Owner, filters: readonly string[]): Promise<boolean[]>
+  unsubscribe(owner: SessionHandle, filters: readonly string[]): Promise<boolean[]>
 
   /**
    * Appends a message to many queues. The inserts of one event loop turn share log entries, and each log entry stores
@@ -64,26 +64,31 @@ export interface Inbox {
    * Starts pushing the session's queue to its owner, from the oldest unacknowledged entry. At most `credit` entries are
    * in flight (pushed but not acknowledged).
    */
-  open(owner: Owner, options: FeedOptions, sink: FeedSink): Feed
+  open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
 
   /**
    * Records a QoS 2 publish from this session's client before it is routed, by binding its packet id to a publish
    * number. `digest` is the message's digest if DUP is set, and null for a first transmission.
    */
-  receive(owner: Owner, packetId: number, digest?: number | null): Promise<PublishNumber>
+  receive(owner: SessionHandle, packetId: number, digest?: number | null): Promise<PublishNumber>
   /**
    * Records that a QoS 2 publish was rejected, although some subscribers may have received it. If the client misses the
    * rejection and resends the same message, it gets the same publish number. Any other message counts as a new publish.
    */
-  refuse(owner: Owner, packetId: number, digest: number): Promise<void>
+  refuse(owner: SessionHandle, packetId: number, digest: number): Promise<void>
   /** Frees a packet id after PUBREL. Resolves when committed, to false if the id is unknown. */
-  release(owner: Owner, packetId: number): Promise<boolean>
+  release(owner: SessionHandle, packetId: number): Promise<boolean>
 
   /**
    * Adds `member` to a shared group's inbox, which exists as long as it has a persistent member. The group uses the
    * most recently given limits. Apart from that, joining again has no effect.
    */
-  joinGroup(group: GroupKey, member: Owner, options: SubscriptionOptions, limits: InboxLimits): Promise<GroupJoined>
+  joinGroup(
+    group: GroupKey,
+    member: SessionHandle,
+    options: SubscriptionOptions,
+    limits: InboxLimits,
+  ): Promise<GroupJoined>
   /**
    * Removes `member` from a shared group. If `incarnation` is given, a newer session of the same client id is not
    * removed.
@@ -93,7 +98,7 @@ export interface Inbox {
    * Like {@link open}, for the group entries that are assigned to this member. If the connection already has a feed for
    * the group, that feed is returned and keeps its unacknowledged entries.
    */
-  openGroup(group: GroupKey, member: Owner, options: FeedOptions, sink: FeedSink): Feed
+  openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
   /**
    * As {@link openGroup}, for a client with a clean session, which is a member only while the feed is open. The sink's `lost` is
    * called if the queue refuses or removes the member.
@@ -146,7 +151,7 @@ export interface InboxPage {
 }
 
 /** A connection's handle on its session. A call with an older incarnation or another connection fails with CONFLICT. */
-export interface Owner extends InboxKey {
+export interface SessionHandle extends InboxKey {
   incarnation: number
   /**
    * A connection id that is never reused: the node incarnation and a counter. {@link NO_CONNECTION} is used to edit the
@@ -207,7 +212,7 @@ export interface InboxLimits {
 }
 
 export interface Attached {
-  owner: Owner
+  owner: SessionHandle
   sessionPresent: boolean
   /** The subscriptions of the resumed session. Those marked `pending` may have no route yet. */
   subscriptions: InboxSubscription[]
@@ -226,7 +231,7 @@ export interface Attached {
 }
 
 export interface DetachRequest {
-  owner: Owner
+  owner: SessionHandle
   /** The session expiry interval from DISCONNECT, or null to leave it unchanged. */
   expirySeconds: number | null
   /**
@@ -457,20 +462,20 @@ export interface WillPublisher {
 type DropCause = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | 'offline'
 
 /** Per-tenant usage of the `inbox` ranges. */
-export interface StoredTenants {
+export interface InboxUsageByTenant {
   /** Returns the tenants whose usage in these ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
   /** Returns a tenant's usage in the ranges last passed to {@link changes}. */
-  of(tenant: TenantId): TenantStored
+  of(tenant: TenantId): InboxUsage
   /**
    * Returns usage for metrics: up to `tenantsMax` tenants by name, and the rest summed as `(other)`.
    * @param ranges the ranges to count; default: all
    */
-  named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, TenantStored>
+  named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, InboxUsage>
 }
 
 /** One tenant's usage of the `inbox` ranges. */
-export interface TenantStored {
+export interface InboxUsage {
   sessions: number
   attached: number
   messages: number

@@ -4,7 +4,7 @@ import type { Reader } from '../kv/range/coprocessor.ts'
 import type { GroupKey, InboxHead, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/scheduler.ts'
 import { groupsOf } from './observer.ts'
-import type { Answer } from './store/command.ts'
+import type { InboxQueryResult } from './store/command.ts'
 import { decodeGroup, type GroupMember } from './store/group-record.ts'
 import {
   GROUP_MARK,
@@ -13,9 +13,9 @@ import {
   inboxStart,
   isTransientMember,
   KIND_GROUP,
-  ownEnd,
   parseGroupInbox,
   parseStart,
+  rangeMetadataEnd,
   startOf,
   withKind,
 } from './store/schema.ts'
@@ -31,7 +31,7 @@ export interface LedRange {
   reader: Reader
 }
 
-export interface LostMembersOptions {
+export interface GroupMemberGcOptions {
   clock: Clock
   /** Runs a callback after the current task. */
   defer: (callback: () => void) => void
@@ -46,12 +46,12 @@ export interface LostMembersOptions {
  * the responsible node crashes or cannot reach the group, nothing else would remove the member, and the messages kept
  * for it would never be delivered.
  */
-export class LostMembers {
-  readonly #options: LostMembersOptions
+export class GroupMemberGc {
+  readonly #options: GroupMemberGcOptions
   #stop = () => {}
   #stopped = false
 
-  constructor(options: LostMembersOptions) {
+  constructor(options: GroupMemberGcOptions) {
     this.#options = options
   }
 
@@ -100,7 +100,7 @@ export class LostMembers {
     // A connected member with an open feed is subscribed. For other members, check the stored subscriptions.
     if (head.connection !== null && head.connection === connection) return true
     const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
-      Answer,
+      InboxQueryResult,
       { type: 'filters' }
     >
     return groupsOf(session, subscriptions).some((each) => groupInbox(each) === groupInbox(group))
@@ -119,7 +119,7 @@ function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buf
     for (let left = SLICE; more; left--) {
       const own = startOf(cursor.key)
       if (own === null) {
-        more = cursor.seek(ownEnd(undefined)) // skip the first range's metadata
+        more = cursor.seek(rangeMetadataEnd(undefined)) // skip the first range's metadata
         continue
       }
       const start = Buffer.from(own)

@@ -3,7 +3,7 @@ import type { Logger } from '../base/logging.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import { InboxClient, type OtherInboxes } from './client.ts'
-import type { Inbox, StoredTenants } from './contract.ts'
+import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import type { InboxRanges } from './feed/scheduler.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
@@ -53,7 +53,7 @@ const STANDALONE: LeasePorts = {
 }
 
 /** Creates the `inbox` service of one node: its ranges, feeds and client. */
-export function createInbox(options: InboxOptions): Inbox & { readonly stored: StoredTenants } {
+export function createInbox(options: InboxOptions): Inbox & { readonly stored: InboxUsageByTenant } {
   const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({

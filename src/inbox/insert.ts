@@ -13,7 +13,7 @@ import { inboxStart } from './store/schema.ts'
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
 
 /** Delivers a QoS 0 message without a log entry. Returns the result, or null if `later` will be called with it. */
-export type PassOn = (
+export type DeliverQos0 = (
   target: InsertTarget,
   later: (error: Error | null, result: InsertResult | null) => void,
 ) => InsertResult | null
@@ -25,7 +25,13 @@ export interface InsertLog {
   failed?(tenant: TenantId, message: Message, error: Error): void
 }
 
-export function insertAll(ranges: InsertLog, tenant: TenantId, insert: Insert, passOn: PassOn, done: InsertDone): void {
+export function insertAll(
+  ranges: InsertLog,
+  tenant: TenantId,
+  insert: Insert,
+  passOn: DeliverQos0,
+  done: InsertDone,
+): void {
   const { targets, received } = insert
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)

@@ -1,5 +1,5 @@
 import type { InboxRanges } from './feed/scheduler.ts'
-import type { Answer, InboxRef, Location } from './store/command.ts'
+import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 
 /** An inbox to look up. */
 export interface Lookup extends InboxRef {
@@ -81,7 +81,7 @@ export class Locator {
   }
 }
 
-function locationsIn(answer: Answer): (Location | null)[] {
+function locationsIn(answer: InboxQueryResult): (Location | null)[] {
   if (answer === 'absent') return [answer]
   if (answer !== null && typeof answer === 'object' && 'type' in answer) {
     if (answer.type === 'locations') return answer.locations

@@ -1,18 +1,18 @@
 import type { Logger } from '../base/logging.ts'
-import { UnderWay } from '../base/task-tracker.ts'
+import { TaskTracker } from '../base/task-tracker.ts'
 import { parseSharedFilter } from '../base/topic.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
-import type { GroupKey, InboxKey, InboxStats, InboxSubscription, Owner, WillPublisher } from './contract.ts'
+import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
-import type { MemberGate } from './feed/packet-id-barrier.ts'
-import type { News } from './feed/remote/codec.ts'
-import type { FeedSource, Told } from './feed/remote/watch-server.ts'
-import type { FeedHost } from './feed/scheduler.ts'
-import type { Grown, QueueFeed } from './feed/session-feed.ts'
+import type { PacketIdBarrier } from './feed/packet-id-barrier.ts'
+import type { FeedUpdate } from './feed/remote/codec.ts'
+import type { FeedWatchServer, ForwardedEffect } from './feed/remote/watch-server.ts'
+import type { FeedScheduler } from './feed/scheduler.ts'
+import type { Grown, SessionFeed } from './feed/session-feed.ts'
 import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
 import { inboxStart, nameOf, parseStart } from './store/schema.ts'
-import { StoredBook, StoredCount } from './tenant-usage.ts'
+import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /** Maximum effects buffered before {@link InboxObserver.start}. A will that does not fit is retried by its timer. */
 const EARLY_MAX = 10_000
@@ -23,7 +23,7 @@ type StoredStats = Omit<
 >
 /** Records that a will has been published. Never rejects. */
 type Confirm = (key: Uint8Array, number: number) => Promise<void>
-type Claim = Extract<News, { type: 'attached' }>
+type Claim = Extract<FeedUpdate, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
 /**
@@ -32,16 +32,16 @@ type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
  */
 export class InboxObserver implements RangeObserver<Effect> {
   /** Session feeds, by `nameOf(start)`. */
-  readonly feeds = new Map<string, QueueFeed>()
+  readonly feeds = new Map<string, SessionFeed>()
   /** Group member feeds, by group name. */
   readonly groups = new Map<string, GroupFeed[]>()
   /** The same group member feeds, by the member's session. */
-  readonly members = new Map<string, MemberGate<GroupFeed>>()
-  readonly stored = new StoredBook()
+  readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
+  readonly stored = new InboxUsageTracker()
   /** Wills whose publication is in flight. A will that is not confirmed is published again. */
-  readonly wills = new UnderWay()
+  readonly wills = new TaskTracker()
   /** Usage scans in progress. */
-  #counts: StoredCount[] = []
+  #counts: InboxUsageScan[] = []
   #inserts = 0
   #drops = 0
   #wills = 0
@@ -52,8 +52,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   /** Ids of the open ranges that have a replica on another node. */
   readonly #replicated = new Set<string>()
   readonly #readers = new Map<string, Reader>()
-  #scheduler: FeedHost | null = null
-  #watchServer: FeedSource | null = null
+  #scheduler: FeedScheduler | null = null
+  #watchServer: FeedWatchServer | null = null
   #publisher: WillPublisher | null = null
   #confirm: Confirm = async () => {}
   /** Called when a session has been detached. */
@@ -75,13 +75,13 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /** Returns the session feed of exactly this connection, if it is open. */
-  feedOf(owner: Owner): QueueFeed | undefined {
+  feedOf(owner: SessionHandle): SessionFeed | undefined {
     const feed = this.feeds.get(nameOf(inboxStart(owner.tenant, owner.inbox)))
     return feed?.owner.connection === owner.connection ? feed : undefined
   }
 
   /** `confirm` is called for each will that has been published. `source` forwards effects to feeds on other nodes. */
-  connect(host: FeedHost, confirm: Confirm, source: FeedSource | null = null): void {
+  connect(host: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
     this.#scheduler = host
     this.#confirm = confirm
     this.#watchServer = source
@@ -145,7 +145,7 @@ export class InboxObserver implements RangeObserver<Effect> {
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
         this.#apply(effect, leader)
-        if (source !== null && isForwarded(effect)) source.tell(effect)
+        if (source !== null && isForwarded(effect)) source.forward(effect)
       }
     }
     this.#scheduler?.runWoken()
@@ -168,7 +168,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /** Handles an update that another node sent for a local feed. */
-  happened(update: News): void {
+  onRemoteUpdate(update: FeedUpdate): void {
     if (update.type === 'tail') {
       const feed = this.feeds.get(update.name)
       if (feed === undefined) return
@@ -183,7 +183,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#drops += drops
   }
 
-  /** The totals are too low until the scans after startup have finished: see {@link StoredCount}. */
+  /** The totals are too low until the scans after startup have finished: see {@link InboxUsageScan}. */
   stats(led?: ReadonlySet<string>): StoredStats {
     const { sessions, attached, messages, bytes } = this.stored.sum(led)
     return {
@@ -219,7 +219,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   /** @param from the range that contained these keys before a split */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)
-    const count = new StoredCount(reader, { book: this.stored, range, from }, this.#defer)
+    const count = new InboxUsageScan(reader, { book: this.stored, range, from }, this.#defer)
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }
 
@@ -306,14 +306,14 @@ export class InboxObserver implements RangeObserver<Effect> {
  * Whether an attach displaces this owner. A lagging replica or a slow link may report attaches that preceded it.
  * Earlier releases send no attachment number.
  */
-function displaces({ connection, incarnation, attachment }: Claim, owner: Owner): boolean {
+function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false
   if (incarnation !== owner.incarnation) return incarnation > owner.incarnation
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
 }
 
 /** Whether the effect is forwarded to feeds on other nodes. */
-function isForwarded(effect: Effect): effect is Told {
+function isForwarded(effect: Effect): effect is ForwardedEffect {
   return effect.type === 'grown' || effect.type === 'assigned' || effect.type === 'attached' || effect.type === 'ended'
 }
 

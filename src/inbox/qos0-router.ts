@@ -15,10 +15,10 @@ import type { Done, MutateOptions } from '../kv/client/client.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget } from './contract.ts'
 import { QOS0_ORDER } from './features.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
-import type { PassLetter } from './feed/remote/codec.ts'
-import type { Passing } from './feed/remote/qos0-forwarder.ts'
-import type { FeedHost, InboxRanges } from './feed/scheduler.ts'
-import type { QueueFeed } from './feed/session-feed.ts'
+import type { ForwardedQos0 } from './feed/remote/codec.ts'
+import type { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
+import type { FeedScheduler, InboxRanges } from './feed/scheduler.ts'
+import type { SessionFeed } from './feed/session-feed.ts'
 import { type InsertLog, toCommand } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
 import type { InboxObserver } from './observer.ts'
@@ -29,11 +29,11 @@ import { GROUP_MARK, isOrderedGroup, nameOf, parseStart } from './store/schema.t
 export interface Qos0RouterOptions {
   ranges: InboxRanges
   observer: InboxObserver
-  host: FeedHost
+  host: FeedScheduler
   defer: (callback: () => void) => void
   /** Null if there are no other nodes. */
-  passing: Passing | null
-  feedOf: (tenant: TenantId, inbox: InboxId) => QueueFeed | undefined
+  passing: Qos0Forwarder | null
+  feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
   isOpen: (gate: string) => boolean
   /** Counts a message from another node that could not be delivered. */
   dropped: (key: InboxKey) => void
@@ -138,7 +138,7 @@ export class Qos0Router implements InsertLog {
   }
 
   /** Handles a message that another node forwarded because the session, or a member of the group, is connected here. */
-  received({ name, incarnation, hops, message, retain, subscriptionIds, position }: PassLetter): void {
+  received({ name, incarnation, hops, message, retain, subscriptionIds, position }: ForwardedQos0): void {
     const key = parseStart(Buffer.from(name, 'latin1'))
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
@@ -272,7 +272,7 @@ export class Qos0Router implements InsertLog {
     }
     if (passing === null || hops >= HOPS_MAX) return otherwise
     const { incarnation, retain, subscriptionIds } = command
-    const forwarded: PassLetter = {
+    const forwarded: ForwardedQos0 = {
       type: 'pass',
       name,
       incarnation,
@@ -302,7 +302,7 @@ export class Qos0Router implements InsertLog {
   }
 
   /** Returns false if no feed on this node takes the message. */
-  #passHere(name: string, command: InsertCommand, position?: PassLetter['position']): boolean {
+  #passHere(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
     const { feeds, groups } = this.#options.observer
     const feed = feeds.get(name)
     if (feed !== undefined) return passToFeed(feed, command.message, command, position?.after ?? 0)
@@ -319,7 +319,7 @@ export class Qos0Router implements InsertLog {
   }
 }
 
-function passToFeed(feed: QueueFeed, message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): boolean {
+function passToFeed(feed: SessionFeed, message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): boolean {
   if (!feed.passes || feed.owner.incarnation !== target.incarnation) return false
   feed.pass(message, target, after)
   return true

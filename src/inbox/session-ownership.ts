@@ -2,15 +2,15 @@ import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { AttachRequest, InboxHead } from './contract.ts'
 import type { InboxRanges } from './feed/scheduler.ts'
-import type { FrontLeases } from './leases/lease-holder.ts'
-import type { AttachCommand, AttachedAnswer, DetachCommand, Response } from './store/command.ts'
+import type { InboxLeaseHolder } from './leases/lease-holder.ts'
+import type { AttachCommand, AttachResponse, DetachCommand, Response } from './store/command.ts'
 import { nameOf } from './store/schema.ts'
 
-export interface AttachingOptions {
+export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
   /** Null on a standalone node. */
-  leases: FrontLeases | null
+  leases: InboxLeaseHolder | null
 }
 
 type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
@@ -25,16 +25,16 @@ const FREE_MS = 15_000
 const RETRY_MS = 500
 
 /** Attaches and detaches sessions for this node's connections, and waits for other nodes during a takeover. */
-export class Attaching {
-  readonly #options: AttachingOptions
+export class SessionOwnership {
+  readonly #options: SessionOwnershipOptions
   /** Attaches that wait for another node to release a session, by session name. */
   readonly #waiting = new Map<string, Set<Signal>>()
 
-  constructor(options: AttachingOptions) {
+  constructor(options: SessionOwnershipOptions) {
     this.#options = options
   }
 
-  async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachedAnswer> {
+  async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachResponse> {
     const { leases } = this.#options
     if (leases === null) return await this.#whenFree({ ...command, nodeIncarnation: 1 }, connecting)
     leases.owners.changing++
@@ -67,10 +67,10 @@ export class Attaching {
   }
 
   async #attachHere(
-    leases: FrontLeases,
+    leases: InboxLeaseHolder,
     command: Omit<AttachCommand, 'nodeIncarnation'>,
     connecting: Connecting,
-  ): Promise<AttachedAnswer> {
+  ): Promise<AttachResponse> {
     const { key, connection } = command
     const { clock, ranges } = this.#options
     const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
@@ -82,16 +82,16 @@ export class Attaching {
       { ...command, nodeIncarnation },
       { ...connecting, waitedMs: clock.monotonic() - startMs },
     )
-    leases.look(clock.monotonic())
+    leases.check(clock.monotonic())
     if (leases.incarnation === nodeIncarnation && leases.discontinuities === discontinuities && leases.holds(key)) {
       leases.addOwner(connection, { key, nodeIncarnation, lost, suspend })
       return answer
     }
-    leases.owners.owe(undoAttach(command), nodeIncarnation)
+    leases.owners.queueDetach(undoAttach(command), nodeIncarnation)
     throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: this node has lost its lease; try again')
   }
 
-  async #detachHere(leases: FrontLeases, command: DetachCommand): Promise<Response> {
+  async #detachHere(leases: InboxLeaseHolder, command: DetachCommand): Promise<Response> {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
@@ -102,11 +102,11 @@ export class Attaching {
     } catch (error) {
       if (error instanceof BrokerError && error.code === 'CLOSED') throw error
     }
-    owners.owe(command, nodeIncarnation)
+    owners.queueDetach(command, nodeIncarnation)
     return 'done'
   }
 
-  async #whenFree(command: AttachCommand, { left, waitedMs = 0 }: Connecting): Promise<AttachedAnswer> {
+  async #whenFree(command: AttachCommand, { left, waitedMs = 0 }: Connecting): Promise<AttachResponse> {
     const { clock } = this.#options
     let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
@@ -144,7 +144,7 @@ export class Attaching {
       return await ranges.mutate(command.key, command, { deadlineMs })
     } catch (error) {
       // The attach may have been committed despite the error, so schedule a detach.
-      leases?.owners.owe(undoAttach(command), command.nodeIncarnation)
+      leases?.owners.queueDetach(undoAttach(command), command.nodeIncarnation)
       throw error
     }
   }

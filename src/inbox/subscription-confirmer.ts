@@ -1,17 +1,17 @@
-import type { Owner } from './contract.ts'
-import type { Lazy } from './feed/scheduler.ts'
-import type { QueueFeed } from './feed/session-feed.ts'
+import type { SessionHandle } from './contract.ts'
+import type { DelayedWriter } from './feed/scheduler.ts'
+import type { SessionFeed } from './feed/session-feed.ts'
 
 interface Options {
-  feedOf(owner: Owner): QueueFeed | undefined
-  tickLater(lazy: Lazy): void
-  send(owner: Owner, filters: readonly string[]): void
+  feedOf(owner: SessionHandle): SessionFeed | undefined
+  tickLater(lazy: DelayedWriter): void
+  send(owner: SessionHandle, filters: readonly string[]): void
 }
 
 interface Waiting {
-  owner: Owner
+  owner: SessionHandle
   filters: string[]
-  /** See {@link QueueFeed.nextTrim}. */
+  /** See {@link SessionFeed.nextTrim}. */
   trim: number
 }
 
@@ -24,7 +24,7 @@ interface Waiting {
  * messages that were skipped because newer ones had arrived. If a crash brings them back, the newer ones must be sent
  * after them.
  */
-export class Confirms implements Lazy {
+export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
   /** By connection. */
   readonly #waiting = new Map<string, Waiting>()
@@ -33,7 +33,7 @@ export class Confirms implements Lazy {
     this.#options = options
   }
 
-  add(owner: Owner, filters: readonly string[]): void {
+  add(owner: SessionHandle, filters: readonly string[]): void {
     const trim = this.#options.feedOf(owner)?.nextTrim ?? 0
     const waiting = this.#waiting.get(owner.connection)
     if (waiting === undefined) this.#waiting.set(owner.connection, { owner, filters: [...filters], trim })
@@ -48,7 +48,7 @@ export class Confirms implements Lazy {
    * Proposes the connection's delayed confirmations now. Call it before the connection changes its subscriptions or
    * detaches.
    */
-  flush({ connection }: Owner): void {
+  flush({ connection }: SessionHandle): void {
     const waiting = this.#waiting.get(connection)
     if (waiting === undefined) return
     this.#waiting.delete(connection)

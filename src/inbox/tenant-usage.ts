@@ -3,19 +3,19 @@ import { OTHER_TENANTS } from '../events/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
-import type { StoredTenants, TenantStored } from './contract.ts'
+import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import { decodeGroup } from './store/group-record.ts'
-import { decodeSession, decodeTally } from './store/records.ts'
+import { decodeQueueState, decodeSession } from './store/records.ts'
 import {
   GROUP_MARK,
   inboxEnd,
   isTransientMember,
   KIND_GROUP,
   KIND_INDEX,
+  KIND_QUEUE_STATE,
   KIND_SESSION,
-  KIND_TALLY,
-  ownEnd,
   parseStart,
+  rangeMetadataEnd,
   startOf,
   withKind,
 } from './store/schema.ts'
@@ -28,11 +28,11 @@ const SLICE = 64
 /** Maximum cursor steps before seeking to the next inbox. A step costs a tenth of a seek. */
 const STEPS_BEFORE_SEEK = 8
 
-export function noneStored(): TenantStored {
+export function emptyInboxUsage(): InboxUsage {
   return { sessions: 0, attached: 0, messages: 0, bytes: 0, subscriptions: 0, members: 0 }
 }
 
-function add(sum: TenantStored, stored: TenantStored, sign: 1 | -1 = 1): void {
+function add(sum: InboxUsage, stored: InboxUsage, sign: 1 | -1 = 1): void {
   sum.sessions += sign * stored.sessions
   sum.attached += sign * stored.attached
   sum.messages += sign * stored.messages
@@ -41,15 +41,15 @@ function add(sum: TenantStored, stored: TenantStored, sign: 1 | -1 = 1): void {
   sum.members += sign * stored.members
 }
 
-function isNothing({ sessions, attached, messages, bytes, subscriptions, members }: TenantStored): boolean {
+function isNothing({ sessions, attached, messages, bytes, subscriptions, members }: InboxUsage): boolean {
   return !(sessions || attached || messages || bytes || subscriptions || members)
 }
 
 /** The usage of one range, by tenant. Tenants without usage are omitted. */
-type RangeStored = Map<TenantId, TenantStored>
+type RangeStored = Map<TenantId, InboxUsage>
 
 /** Tracks per-tenant usage in the `inbox` ranges that are open on this node. */
-export class StoredBook implements StoredTenants {
+export class InboxUsageTracker implements InboxUsageByTenant {
   readonly #ranges = new Map<string, RangeStored>()
   /** Tenants with changes that {@link changes} has not returned yet. */
   #changed = new Set<TenantId>()
@@ -66,11 +66,11 @@ export class StoredBook implements StoredTenants {
     this.#ranges.delete(range)
   }
 
-  add(range: string, tenant: TenantId, stored: TenantStored, sign: 1 | -1 = 1): void {
+  add(range: string, tenant: TenantId, stored: InboxUsage, sign: 1 | -1 = 1): void {
     const tenants = this.#ranges.get(range)
     if (tenants === undefined) return
     let sum = tenants.get(tenant)
-    if (sum === undefined) tenants.set(tenant, (sum = noneStored()))
+    if (sum === undefined) tenants.set(tenant, (sum = emptyInboxUsage()))
     add(sum, stored, sign)
     if (isNothing(sum)) tenants.delete(tenant)
     this.#changed.add(tenant)
@@ -83,30 +83,30 @@ export class StoredBook implements StoredTenants {
   }
 
   /** @param ranges the ranges to count; default: all */
-  sum(ranges?: ReadonlySet<string>): TenantStored {
-    const sum = noneStored()
+  sum(ranges?: ReadonlySet<string>): InboxUsage {
+    const sum = emptyInboxUsage()
     for (const [range, tenants] of this.#ranges) {
       if (ranges?.has(range) ?? true) for (const stored of tenants.values()) add(sum, stored)
     }
     return sum
   }
 
-  named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, TenantStored> {
-    const named = new Map<string, TenantStored>()
+  named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, InboxUsage> {
+    const named = new Map<string, InboxUsage>()
     for (const [range, tenants] of this.#ranges) {
       if (ranges !== undefined && !ranges.has(range)) continue
       for (const [tenant, stored] of tenants) {
         const name = named.has(tenant) || named.size < tenantsMax ? tenant : OTHER_TENANTS
         let sum = named.get(name)
-        if (sum === undefined) named.set(name, (sum = noneStored()))
+        if (sum === undefined) named.set(name, (sum = emptyInboxUsage()))
         add(sum, stored)
       }
     }
     return named
   }
 
-  of(tenant: TenantId): TenantStored {
-    const sum = noneStored()
+  of(tenant: TenantId): InboxUsage {
+    const sum = emptyInboxUsage()
     for (const range of this.#lastRanges) {
       const stored = this.#ranges.get(range)?.get(tenant)
       if (stored !== undefined) add(sum, stored)
@@ -133,9 +133,9 @@ export class StoredBook implements StoredTenants {
  * Scans the usage of a newly opened range in background slices, so that startup does not wait for it. The cursor reads
  * a snapshot, and effects add the changes applied since. Queue entries are not read.
  */
-export class StoredCount {
+export class InboxUsageScan {
   readonly #cursor: Cursor
-  readonly #usage: StoredBook
+  readonly #usage: InboxUsageTracker
   readonly #defer: (callback: () => void) => void
   /** The range that the usage is added to, or null if it has been closed. */
   #range: string | null
@@ -146,7 +146,7 @@ export class StoredCount {
 
   constructor(
     reader: Reader,
-    { book, range, from }: { book: StoredBook; range: string; from: string | null },
+    { book, range, from }: { book: InboxUsageTracker; range: string; from: string | null },
     defer: (callback: () => void) => void,
   ) {
     this.#usage = book
@@ -175,7 +175,7 @@ export class StoredCount {
     this.#cursor.close()
   }
 
-  #found(tenant: TenantId, stored: TenantStored): void {
+  #found(tenant: TenantId, stored: InboxUsage): void {
     if (this.#range !== null) this.#usage.add(this.#range, tenant, stored)
     if (this.#from !== null) this.#usage.add(this.#from, tenant, stored, -1)
   }
@@ -191,7 +191,7 @@ export class StoredCount {
     const cursor = this.#cursor
     const start = startOf(cursor.key)
     if (start === null) {
-      this.#more = cursor.seek(ownEnd(undefined)) // skip the first range's metadata
+      this.#more = cursor.seek(rangeMetadataEnd(undefined)) // skip the first range's metadata
       return
     }
     const { length } = start
@@ -202,7 +202,7 @@ export class StoredCount {
     }
     const end = inboxEnd(start)
     const { tenant, inbox } = parseStart(start)
-    const stored = noneStored()
+    const stored = emptyInboxUsage()
     const isAt = (kind: number) => cursor.key[length] === kind && start.equals(cursor.key.subarray(0, length))
     // The first two keys of an inbox are its session record and its queue state.
     if (isAt(KIND_SESSION)) {
@@ -212,8 +212,8 @@ export class StoredCount {
       if (session.attached) stored.attached++
       this.#more = cursor.next()
     }
-    if (this.#more && isAt(KIND_TALLY)) {
-      const { messages, bytes } = decodeTally(cursor.value)
+    if (this.#more && isAt(KIND_QUEUE_STATE)) {
+      const { messages, bytes } = decodeQueueState(cursor.value)
       stored.messages += messages
       stored.bytes += bytes
     }

@@ -1,10 +1,10 @@
 import type { FlappingOptions } from '../auth/index.ts'
-import type { FrontEnd } from './connection/context.ts'
+import type { BrokerContext } from './connection/context.ts'
 import type { ListenerOptions } from './listener/index.ts'
 
 /** The services that the MQTT server depends on, supplied by the composition root. */
 export type MqttParts = Pick<
-  FrontEnd,
+  BrokerContext,
   | 'router'
   | 'table'
   | 'dist'

@@ -4,21 +4,21 @@ import { wallClock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { Roster } from '../base/slot-list.ts'
+import { SlotList } from '../base/slot-list.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { REASON } from './codec/index.ts'
 import type { AttachRefusal } from './connection/attach.ts'
 import { Connection } from './connection/connection.ts'
-import type { FrontEnd } from './connection/context.ts'
+import type { BrokerContext } from './connection/context.ts'
 import { Counters } from './connection/counters.ts'
-import { Leftovers } from './connection/deferred-clean-start.ts'
+import { DeferredCleanStarts } from './connection/deferred-clean-start.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
-import { Sweep } from './connection/keep-alive.ts'
-import { Registry } from './connection/local-clients.ts'
+import { ConnectionSweep } from './connection/keep-alive.ts'
+import { LocalClients } from './connection/local-clients.ts'
 import { OpenSessions } from './connection/open-sessions.ts'
-import { Turn } from './connection/read-scheduler.ts'
-import { Mover } from './connection/redirector.ts'
-import type { Control } from './connection/session-driver.ts'
+import { ReadScheduler } from './connection/read-scheduler.ts'
+import { Redirector } from './connection/redirector.ts'
+import type { SessionDriver } from './connection/session-driver.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
 import {
   Admission,
@@ -31,7 +31,7 @@ import {
 } from './listener/index.ts'
 import { MemoryGuard } from './memory-guard.ts'
 import { renewedSettings } from './session/negotiate.ts'
-import { Withdrawals } from './subscriptions/acl-revocation.ts'
+import { AclRevocation } from './subscriptions/acl-revocation.ts'
 
 /** Interval between checks of the keep-alive and CONNECT deadlines. */
 const TICK_MS = 250
@@ -48,13 +48,13 @@ const STOP_SLICE = 500
 export class MqttServer implements MetricSource {
   readonly #parts: MqttParts
   readonly #options: MqttOptions
-  readonly #front: FrontEnd
-  readonly #connections = new Roster<Connection>()
+  readonly #front: BrokerContext
+  readonly #connections = new SlotList<Connection>()
   /** Redirects clients to other nodes, for rebalancing and draining. */
-  readonly mover: Mover
+  readonly redirector: Redirector
   /** Lets the admin API inspect and manage connected clients. */
   readonly sessions: OpenSessions
-  readonly #withdrawals: Withdrawals
+  readonly #withdrawals: AclRevocation
   readonly #admission: Admission
   /** Null if no listener uses TLS, or if TLS offload is disabled. */
   readonly #offload: Offload | null
@@ -84,10 +84,14 @@ export class MqttServer implements MetricSource {
     const { tlsProcesses, listeners } = options
     const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
     this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: wallClock(parts.clock), logger: parts.log }) : null
-    this.mover = new Mover(this.#connections, parts.clock, (tenant) => parts.balancer.places?.(tenant) === true)
+    this.redirector = new Redirector(
+      this.#connections,
+      parts.clock,
+      (tenant) => parts.balancer.places?.(tenant) === true,
+    )
     this.#front = this.#createContext()
     this.sessions = new OpenSessions(this.#front)
-    this.#withdrawals = new Withdrawals(this.#connections, this.#front)
+    this.#withdrawals = new AclRevocation(this.#connections, this.#front)
   }
 
   /** Opens the listeners and starts accepting clients. */
@@ -116,7 +120,7 @@ export class MqttServer implements MetricSource {
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     this.#stopping = true
-    this.mover.reopen()
+    this.redirector.reopen()
     await Promise.all(this.#listeners.map((listener) => listener.close()))
     const connections = [...this.#connections]
     let cancel = () => {}
@@ -161,7 +165,7 @@ export class MqttServer implements MetricSource {
     sink.counter(
       'flockmq_mqtt_moved_total',
       'Connections redirected to other nodes for rebalancing or draining',
-      this.mover.movedTotal,
+      this.redirector.movedTotal,
     )
   }
 
@@ -169,9 +173,9 @@ export class MqttServer implements MetricSource {
     const { clock } = this.#parts
     const nextMs = clock.monotonic() + TICK_MS
     if (this.#changed.size > 0) this.#renewSettings()
-    this.#withdrawals.look()
-    if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.settleOwed()
-    new Sweep(this.#connections, this.#front, this.#round).run((heldBytes) => {
+    this.#withdrawals.check()
+    if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
+    new ConnectionSweep(this.#connections, this.#front, this.#round).run((heldBytes) => {
       if (this.#stopped) return
       this.#onSweepDone(heldBytes)
       this.#endTicks = clock.after(Math.max(0, nextMs - clock.monotonic()), () => this.#tick())
@@ -219,7 +223,7 @@ export class MqttServer implements MetricSource {
       if (excess <= 0) return
       excess -= connection.heldBytes
       this.#shed++
-      connection.control.end({
+      connection.control.step({
         type: 'end',
         reasonCode: REASON.QUOTA_EXCEEDED,
         reason: 'The server is low on memory and is disconnecting slow clients',
@@ -228,12 +232,12 @@ export class MqttServer implements MetricSource {
   }
 
   #checkAdmission(
-    registry: Registry<Control>,
+    registry: LocalClients<SessionDriver>,
     flapping: FlapGuard,
     tenant: TenantId,
     clientId: string,
   ): AttachRefusal | null {
-    const elsewhere = this.mover.refusal()
+    const elsewhere = this.redirector.refusal()
     if (elsewhere !== null) return elsewhere
     if (flapping.bannedUntilMs(tenant, clientId, this.#parts.clock.monotonic()) > 0) {
       return {
@@ -250,13 +254,13 @@ export class MqttServer implements MetricSource {
     return sessionMemoryBytes.fits() ? null : temporaryQuotaRefusal('The tenant has reached its session memory quota')
   }
 
-  #createContext(): FrontEnd {
+  #createContext(): BrokerContext {
     const { parts, options } = { parts: this.#parts, options: this.#options }
     const counters = new Counters(parts.traffic)
     const { defer = (callback: () => void) => void setImmediate(callback), run = randomBytes(8).toString('hex') } =
       parts
-    const turn = new Turn(options.turnMsMax, () => parts.clock.monotonic(), defer)
-    const registry = new Registry<Control>((tenant, count) => {
+    const turn = new ReadScheduler(options.turnMsMax, () => parts.clock.monotonic(), defer)
+    const registry = new LocalClients<SessionDriver>((tenant, count) => {
       const { connections, sessionMemoryBytes } = parts.table.quotas.of(tenant).totals
       connections.setOwn(count)
       // Reset here, because the tick measures memory per connection and this tenant has none left.
@@ -268,7 +272,7 @@ export class MqttServer implements MetricSource {
     return {
       ...parts,
       registry,
-      leftovers: new Leftovers(parts.inbox, parts.clock),
+      deferredCleanStarts: new DeferredCleanStarts(parts.inbox, parts.clock),
       counters,
       flush: new FlushQueue(defer),
       turn,
@@ -282,7 +286,7 @@ export class MqttServer implements MetricSource {
       },
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,
       nextConnectionId: () => `${run}-${++this.#nextConnection}`,
-      refuses: (tenant, clientId) => this.#checkAdmission(registry, flapping, tenant, clientId),
+      checkAdmission: (tenant, clientId) => this.#checkAdmission(registry, flapping, tenant, clientId),
       stopping: () => this.#stopping,
       flapping,
     }

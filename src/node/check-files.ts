@@ -23,8 +23,8 @@ import {
   THROTTLE_SHAPE,
   USER_PROPERTIES_SHAPE,
 } from '../plugin/loader.ts'
-import { prepareDataFolder } from './data-dir/data-dir.ts'
-import { folderError } from './data-dir/errors.ts'
+import { prepareDataDirectory } from './data-dir/data-dir.ts'
+import { dataDirectoryError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
 
 const PATH_SHOWN_MAX = 200
@@ -87,22 +87,22 @@ function assertUsable(directory: string): void {
   const path = resolve(directory)
   let existing = path
   while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
-  if (!statSync(existing).isDirectory()) throw folderError(path, { code: 'ENOTDIR' })
+  if (!statSync(existing).isDirectory()) throw dataDirectoryError(path, { code: 'ENOTDIR' })
   try {
     accessSync(existing, constants.W_OK | constants.X_OK)
   } catch (error) {
-    throw folderError(path, error)
+    throw dataDirectoryError(path, error)
   }
   if (existing !== path) return
   // On an existing directory this only reads: it refuses foreign content and a newer format.
-  prepareDataFolder(path)
+  prepareDataDirectory(path)
   // A node that once ran as root leaves files that its own user cannot open.
   for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
     try {
       accessSync(join(path, name), constants.R_OK | constants.W_OK)
     } catch (error) {
       // A running node may have just renamed a temporary file.
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw folderError(join(path, name), error)
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw dataDirectoryError(join(path, name), error)
     }
   }
 }

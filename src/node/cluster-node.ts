@@ -5,21 +5,21 @@ import type { HealthReason } from '../base/health.ts'
 import type { HostId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
-import { Roster } from '../cluster/member-list.ts'
+import { MemberDirectory } from '../cluster/member-list.ts'
 import { hasStopped, identityOf, metadataOf, rpcAddressOf } from '../cluster/member-metadata.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
-import { UnderlayHost, type UnderlayNotice } from '../cluster/underlay/index.ts'
+import { UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
 import type { Config } from '../config/index.ts'
-import { Control } from '../rpc/admin-rpc.ts'
-import { clockSentence, type Peers, skewSentence } from '../rpc/index.ts'
+import { AdminRpc } from '../rpc/admin-rpc.ts'
+import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { watchAlive } from '../rpc/live-members.ts'
 import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
-import { namingLog } from '../telemetry/member-name-logger.ts'
+import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
-import { joinPeers, type NodeRpc, openRpc } from './links.ts'
+import { type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
 
 /** How long a stopping node waits for RPC messages in flight. */
 const DRAIN_MS_MAX = 1_000
@@ -39,10 +39,10 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
 /** Wires this node's cluster membership: the underlay, the overlay, RPC and the member list. */
 export class ClusterNode {
-  readonly roster: Roster
+  readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
-  readonly control: Control
-  readonly underlay: UnderlayHost
+  readonly control: AdminRpc
+  readonly underlay: UnderlayDriver
   readonly overlay: Overlay
   readonly #rpc: NodeRpc
   readonly #incarnation: number
@@ -52,7 +52,7 @@ export class ClusterNode {
   #isLeaving = false
 
   private constructor(
-    parts: { underlay: UnderlayHost; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
+    parts: { underlay: UnderlayDriver; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
     setup: ClusterSetup,
   ) {
     const { clock, random, config } = setup
@@ -62,11 +62,11 @@ export class ClusterNode {
     this.underlay = underlay
     this.#rpc = rpc
     this.#setup = setup
-    this.control = new Control(rpc.peers)
-    this.#stopPeerSync = joinPeers(underlay, rpc.peers)
+    this.control = new AdminRpc(rpc.peers)
+    this.#stopPeerSync = syncPeersWithMembership(underlay, rpc.peers)
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)
-    this.roster = new Roster(underlay, clock.system, config.cluster.name)
+    this.memberList = new MemberDirectory(underlay, clock.system, config.cluster.name)
   }
 
   /**
@@ -82,8 +82,8 @@ export class ClusterNode {
       const record = underlay.member(host as HostId)
       return record === null ? null : identityOf(record).name
     }
-    const log = namingLog(context.log, nameOf)
-    const underlay: UnderlayHost = new UnderlayHost({
+    const log = memberNameLogger(context.log, nameOf)
+    const underlay: UnderlayDriver = new UnderlayDriver({
       ...{ clusterName: cluster.name, host: cluster.host, port: cluster.port, advertise: cluster.advertise },
       ...{
         seeds: cluster.seeds,
@@ -102,7 +102,7 @@ export class ClusterNode {
         await setup.dissolve()
         return true
       },
-      fatal: (error) => endWithoutCluster(error, context),
+      fatal: (error) => exitOnClusterRejection(error, context),
       ...{ log, clock, random },
     })
     let waiting: Waiting | null = null
@@ -163,9 +163,9 @@ export class ClusterNode {
   }
 
   /** Wraps a logger so that it prints node names instead of ids. */
-  naming(log: Logger): Logger {
+  withNodeNames(log: Logger): Logger {
     const { underlay } = this
-    return namingLog(log, (host) => {
+    return memberNameLogger(log, (host) => {
       const record = host === underlay.self.id ? underlay.self : underlay.member(host as HostId)
       return record === null ? null : identityOf(record).name
     })
@@ -192,7 +192,7 @@ export class ClusterNode {
 
   /** The cluster section of this node's status. */
   summary(): object {
-    const { cluster, members } = this.roster.list()
+    const { cluster, members } = this.memberList.list()
     const alive = members.filter(({ state }) => state === 'alive').length
     return { ...cluster, members: members.length, alive, stopped: members.filter(({ stopped }) => stopped).length }
   }
@@ -209,8 +209,8 @@ export class ClusterNode {
     }
     const { apart, skewed } = this.peers.clocks
     const messages = [
-      ...Array.from(apart, ([id, aheadMs]) => clockSentence(nameOf(id), aheadMs)),
-      ...Array.from(skewed, ([id, aheadMs]) => skewSentence(nameOf(id), aheadMs)),
+      ...Array.from(apart, ([id, aheadMs]) => describeRefusedClock(nameOf(id), aheadMs)),
+      ...Array.from(skewed, ([id, aheadMs]) => describeClockSkew(nameOf(id), aheadMs)),
     ]
     return messages.map((message) => ({ part: 'clock', message }))
   }
@@ -269,7 +269,7 @@ function advertisedRpcAddress({ cluster, rpc }: Config, port: number): string {
  * Exits the process because the cluster rejects this node, for example for a duplicate node id or a version that is too
  * old.
  */
-export function endWithoutCluster(error: Error, { log, refuse }: NodeContext): void {
+export function exitOnClusterRejection(error: Error, { log, refuse }: NodeContext): void {
   if (refuse !== undefined) return refuse(error)
   log.error({ err: error }, 'The cluster rejected this node: exiting')
   process.exit(1)

@@ -88,7 +88,7 @@ export async function openEngine(options: Config['store'], context: NodeContext)
   if (options.engine === 'memory') return new MemoryEngine()
   const path = storePath(context.dataPath)
   const { acceptLoss, hangMs } = options
-  const shared = { path, acceptLoss, hangMs, fatal: (error: Error) => endAfterDiskFailure(error, context) }
+  const shared = { path, acceptLoss, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
   if (!acceptLoss && existsSync(join(path, LOSSY_FILE)))
     throw refusal(path, `it has lost acknowledged writes; ${LOSS} starts without them`)
   const kind = await chooseEngine(options.engine, path, context)
@@ -143,7 +143,7 @@ function refusal(path: string, reason: string): BrokerError {
  * Exits after a failed write or sync. It is never retried: the state on disk is unknown, so nothing more may be
  * acknowledged.
  */
-export function endAfterDiskFailure(error: Error, context: NodeContext): void {
+export function exitOnDiskFailure(error: Error, context: NodeContext): void {
   context.log.error({ err: error }, 'Disk write failed: exiting, because the stored state is unknown')
   process.exit(1)
 }

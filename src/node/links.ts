@@ -6,7 +6,7 @@ import type { Config } from '../config/index.ts'
 import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials } from '../mqtt/listener/certificates.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
-import { sparingLog } from '../telemetry/rate-limited-logger.ts'
+import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 
 type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
   /** Interval between checks for changed certificate files. Default 10 s. */
@@ -29,7 +29,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     port,
     secrets: config.cluster.secret,
     tls: certificates && tlsOptionsOf(certificates.current),
-    handshakeLog: sparingLog(log, clock),
+    handshakeLog: rateLimitedLogger(log, clock),
   }).catch((error: unknown) => {
     throw listenFailure(host, port, error)
   })
@@ -48,7 +48,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
  * Keeps the RPC peers in sync with gossip membership, and makes the underlay probe a node whose link breaks. Returns a
  * function that stops both.
  */
-export function joinPeers(underlay: UnderlayPort, peers: Peers): () => void {
+export function syncPeersWithMembership(underlay: UnderlayPort, peers: Peers): () => void {
   for (const host of underlay.members()) applyNotice(peers, { type: 'joined', host })
   const ends = [
     underlay.on((notice) => applyNotice(peers, notice)),

@@ -1,31 +1,31 @@
-import { Names } from '../admin/node-names.ts'
-import { namingRoutes } from '../api/error-names.ts'
+import { NodeNames } from '../admin/node-names.ts'
+import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type ApiOptions, startApi } from '../api/index.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
 import type { MetricSource } from '../base/metrics.ts'
-import { matches } from '../cluster/roles.ts'
+import { hasMatchingRole } from '../cluster/roles.ts'
 import type { Config } from '../config/index.ts'
 import type { Replication } from '../kv/controller/rules.ts'
 import { MqttServer } from '../mqtt/index.ts'
-import { sparingLog } from '../telemetry/rate-limited-logger.ts'
+import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
 import { waitForAdmission } from './cluster-admission.ts'
-import { ClusterNode, endWithoutCluster } from './cluster-node.ts'
+import { ClusterNode, exitOnClusterRejection } from './cluster-node.ts'
 import type { ListenerInfo, RunningNode, ServingContext } from './contract.ts'
 import { recordAddresses } from './data-dir/address-book.ts'
 import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
-import { endAfterDiskFailure, type OpenedEngine } from './engine.ts'
+import { exitOnDiskFailure, type OpenedEngine } from './engine.ts'
 import { hasStoredData } from './has-data.ts'
 import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
-import { openUpkeep } from './wiring/maintenance.ts'
-import { openDesk } from './wiring/range-admin.ts'
+import { maintenanceApiRoutes } from './wiring/maintenance.ts'
+import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
@@ -75,19 +75,19 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
   stops.push(async () => stopRecording())
 
-  const fatal = (error: Error) => endAfterDiskFailure(error, context)
+  const fatal = (error: Error) => exitOnDiskFailure(error, context)
   const ranges = new RangeNode({
-    ...{ cluster, engine, lossy, clock, random: systemRandom, log: cluster.naming(log), fatal },
+    ...{ cluster, engine, lossy, clock, random: systemRandom, log: cluster.withNodeNames(log), fatal },
     ...{ hangMs: config.store.hangMs, clusterName: config.cluster.name },
-    banned: (error) => endWithoutCluster(error, context),
+    banned: (error) => exitOnClusterRejection(error, context),
     replication: replicationOf(config),
   })
   followRecords(ranges.meta, plugins.settings, log)
-  cluster.roster.isGone = (id) => ranges.meta.state.gone.has(id)
-  const clientsLog = sparingLog(cluster.naming(log), clock)
+  cluster.memberList.isDecommissioned = (id) => ranges.meta.state.gone.has(id)
+  const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
   const services = startServices({
     ...{ clock, hlc: clock.hlc, random: systemRandom, log: clientsLog, node: hostId, plugins, ranges },
-    matches: matches(config.node.roles),
+    matches: hasMatchingRole(config.node.roles),
     incarnations: new StoredIncarnations(context.dataPath),
     leases: ranges.leasePorts('inbox'),
     others: {
@@ -129,13 +129,13 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   })
   cluster.control.serve(status)
   const { left, depart } = leaveSignalOf(cluster)
-  const desk = openDesk(cluster, ranges, { clock, log, depart })
+  const desk = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
   const parts = { config, cluster, ranges, desk, services, plugins, mqtt, clock, log }
-  const logAndDrain = openUpkeep({ ...parts, log, placesFor: rebalance.placesFor })
-  const routes = namingRoutes(
+  const logAndDrain = maintenanceApiRoutes({ ...parts, log, placesFor: rebalance.placesFor })
+  const routes = withNodeNamesInErrors(
     [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...rebalance.routes, ...trafficRoutes, ...logAndDrain],
-    new Names(() => cluster.roster.list().members),
+    new NodeNames(() => cluster.memberList.list().members),
   )
   const { version } = context
   // The API starts last, and its certificate metrics are pushed to InfluxDB too.
@@ -155,9 +155,9 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   stopApi = () => api.stop()
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
-  desk.departure.start()
+  desk.decommissioner.start()
   stops.push(async () => {
-    desk.departure.stop()
+    desk.decommissioner.stop()
     rebalance.stop()
     cluster.control.serve(null)
     cluster.announce(true)
@@ -194,7 +194,7 @@ function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode): 
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
   const all = [...cluster.clocks(), ...waiting, ...reasons]
-  if (!ranges.keeper.draining) return healthFrom(ready && waiting.length === 0, all)
+  if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
 }

@@ -1,5 +1,5 @@
 import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
-import { AuthGate } from '../auth/guard.ts'
+import { GuardedAuth } from '../auth/guard.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -20,7 +20,7 @@ import type {
   ThrottlePlugin,
   UserPropertiesPlugin,
 } from '../plugin/contract.ts'
-import { stay, unlimited } from '../plugin/defaults.ts'
+import { noRedirect, unlimited } from '../plugin/defaults.ts'
 import { PluginGuard } from '../plugin/guard.ts'
 import {
   AUTH_SHAPE,
@@ -33,7 +33,7 @@ import {
   THROTTLE_SHAPE,
   USER_PROPERTIES_SHAPE,
 } from '../plugin/loader.ts'
-import { SubBrokerGate } from '../plugin/sub-broker.ts'
+import { SubBrokerDispatcher } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'
 import { Quotas } from '../tenant/quota/quotas.ts'
 import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
@@ -60,7 +60,7 @@ export interface PluginHostOptions extends AuthChoice {
 
 /** The loaded plugins of a node. They are guarded: no call throws or exceeds its timeout. */
 export interface Plugins extends MetricSource {
-  readonly auth: AuthGate
+  readonly auth: GuardedAuth
   readonly settings: SettingsSource
   readonly events: EventBus
   /** Tenant usage and quotas, from the tenant settings and the throttle plugin. */
@@ -69,7 +69,7 @@ export interface Plugins extends MetricSource {
   /** Null if user properties are forwarded unchanged. */
   readonly userProperties: UserPropertiesPlugin | null
   /** Sub-broker plugins by name. */
-  readonly subBrokers: ReadonlyMap<string, SubBrokerGate>
+  readonly subBrokers: ReadonlyMap<string, SubBrokerDispatcher>
   readonly reservedTopics: ReservedTopics
   /** Gives sub-brokers and topic sinks access to the broker. Call it once the broker is running. */
   serve(broker: BrokerAccess): void
@@ -118,21 +118,21 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     ...(options.deadlineMs !== undefined && { deadlineMs: options.deadlineMs }),
   }
   const throttle = await loadOr('throttle', options.throttle, THROTTLE_SHAPE, unlimited)
-  const balancer = await loadOr('balancer', options.balancer, BALANCER_SHAPE, stay)
+  const balancer = await loadOr('balancer', options.balancer, BALANCER_SHAPE, noRedirect)
   const customizer = await loadOr<UserPropertiesPlugin | null>(
     'user properties',
     options.userProperties,
     USER_PROPERTIES_SHAPE,
     null,
   )
-  const subBrokers = new Map<string, SubBrokerGate>()
+  const subBrokers = new Map<string, SubBrokerDispatcher>()
   for (const specifier of options.subBrokers ?? []) {
     const plugin = await load<SubBrokerPlugin>('sub-broker', specifier, SUB_BROKER_SHAPE)
     if (subBrokers.has(plugin.name)) {
       const text = `Cannot load sub-broker plugin "${specifier}": another plugin is already named "${plugin.name}"`
       throw new BrokerError('PLUGIN_FAILED', text)
     }
-    subBrokers.set(plugin.name, new SubBrokerGate(plugin, guardOptions))
+    subBrokers.set(plugin.name, new SubBrokerDispatcher(plugin, guardOptions))
   }
   const settingsPlugin = await loadOr<SettingsPlugin | null>('settings', options.settings, SETTINGS_SHAPE, null)
   const guards = {
@@ -149,7 +149,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
   })
   const loadAuth = () => load<AuthPlugin>('auth', options.auth, AUTH_SHAPE)
   const { plugin: authPlugin, trusted } = await chooseAuth(options, guardOptions, loadAuth)
-  const auth = new AuthGate(authPlugin, { ...guardOptions, trusted })
+  const auth = new GuardedAuth(authPlugin, { ...guardOptions, trusted })
   await startAuth(auth)
 
   log.start()
@@ -166,7 +166,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     settings,
     events,
     quotas,
-    balancer: balancer === stay ? stay : guardBalancer(balancer, guards.balancer),
+    balancer: balancer === noRedirect ? noRedirect : guardBalancer(balancer, guards.balancer),
     userProperties: customizer && guardUserProperties(customizer, guards.userProperties),
     subBrokers,
     reservedTopics: new ReservedTopics(sinks.filter((sink) => sink instanceof TopicSink)),
@@ -176,7 +176,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     },
     logEvents(level) {
       endLog()
-      log.choose(level)
+      log.setLevel(level)
       endLog = events.add(log)
     },
     stop() {
@@ -191,14 +191,14 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
       quotas.collect(sink)
       if (settingsPlugin !== null) guards.settings.collect(sink)
       if (throttle !== unlimited) guards.throttle.collect(sink)
-      if (balancer !== stay) guards.balancer.collect(sink)
+      if (balancer !== noRedirect) guards.balancer.collect(sink)
       if (customizer !== null) guards.userProperties.collect(sink)
       for (const source of [...subBrokers.values(), ...sinks]) source.collect(sink)
     },
   }
 }
 
-async function startAuth(auth: AuthGate): Promise<void> {
+async function startAuth(auth: GuardedAuth): Promise<void> {
   try {
     await auth.start()
   } catch (cause) {
@@ -228,7 +228,7 @@ function refreshSteadily(settings: SettingsSource, clock: Clock): () => void {
 function guardThrottle(plugin: ThrottlePlugin, guard: PluginGuard): ThrottlePlugin {
   return {
     hasResource: (tenant, resource) =>
-      guard.askSync(
+      guard.callSync(
         'hasResource',
         { tenant, clientId: '' },
         () => plugin.hasResource(tenant, resource) !== false,
@@ -241,9 +241,9 @@ function guardThrottle(plugin: ThrottlePlugin, guard: PluginGuard): ThrottlePlug
 function guardBalancer(plugin: BalancerPlugin, guard: PluginGuard): BalancerPlugin {
   return {
     redirect: (client) =>
-      guard.askSync('redirect', client, () => checkedRedirect(plugin.redirect(client) ?? null), null),
+      guard.callSync('redirect', client, () => checkedRedirect(plugin.redirect(client) ?? null), null),
     places: (tenant) =>
-      guard.askSync('places', { tenant, clientId: '' }, () => plugin.places?.(tenant) === true, false),
+      guard.callSync('places', { tenant, clientId: '' }, () => plugin.places?.(tenant) === true, false),
   }
 }
 

@@ -7,18 +7,18 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { identityOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
-import type { HostRecord, HostState, UnderlayHost, UnderlayPort } from '../cluster/underlay/index.ts'
+import type { HostRecord, HostState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
 import type { Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
-import { Keeper } from '../kv/controller/balance-controller.ts'
-import { Founding, type MetaRanges } from '../kv/controller/bootstrap.ts'
+import { BalanceController } from '../kv/controller/balance-controller.ts'
+import { MetaBootstrap, type MetaRanges } from '../kv/controller/bootstrap.ts'
 import { RangeCatalog } from '../kv/controller/catalog.ts'
 import { hasMajority } from '../kv/controller/quorum-check.ts'
 import { Readiness } from '../kv/controller/readiness.ts'
 import { type Replication, rulesOf } from '../kv/controller/rules.ts'
-import { Sizes } from '../kv/controller/size-estimator.ts'
-import { Tidings } from '../kv/controller/store-reports.ts'
+import { SizeEstimator } from '../kv/controller/size-estimator.ts'
+import { StoreReports } from '../kv/controller/store-reports.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { META_RANGE_BYTES, type MetaChange, MetaObserver, metaCoprocessor } from '../kv/meta/index.ts'
@@ -29,12 +29,12 @@ import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
 import { MatchLeases } from '../kv/store/match-leases.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
-import { ANSWERS } from '../kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import type { Peers } from '../rpc/index.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
 export interface RangeCluster {
-  readonly underlay: Pick<UnderlayHost, keyof UnderlayPort | 'stateAgeMs' | 'founded'>
+  readonly underlay: Pick<UnderlayDriver, keyof UnderlayPort | 'stateAgeMs' | 'founded'>
   readonly overlay: Pick<Overlay, 'keys'>
   readonly peers: Peers
   /** The incarnation of this process, higher than that of any earlier process of this node. */
@@ -69,10 +69,10 @@ const SERVICES = STATEFUL_ROLES
 /** Wires this node's store to the cluster: Raft transport, store reports, balancers, leases and the metadata range. */
 export class RangeNode implements MetricSource {
   readonly store: Store
-  readonly tidings: Tidings
+  readonly storeReports: StoreReports
   readonly meta = new MetaObserver()
   readonly metaRanges: MetaRanges
-  readonly keeper: Keeper
+  readonly balanceController: BalanceController
   readonly readiness: Readiness
   /** The transport shared by node leases and match leases. */
   readonly leaseLinks: LeaseLinks
@@ -80,8 +80,8 @@ export class RangeNode implements MetricSource {
   readonly #options: RangeNodeOptions
   readonly #links: StoreLinks
   readonly #calls: RangeCalls
-  readonly #sizes: Sizes
-  readonly #founding: Founding
+  readonly #sizes: SizeEstimator
+  readonly #founding: MetaBootstrap
   readonly #splitKeyFinders = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
   readonly #unwatch: (() => void)[] = []
   #mayBootstrap: boolean
@@ -108,11 +108,11 @@ export class RangeNode implements MetricSource {
       clock,
       observeTime: (timeMs) => clock.observeEntry(timeMs),
       send: this.#links.send,
-      stores: () => this.tidings.stores(),
+      stores: () => this.storeReports.stores(),
     })
     this.#links.attach(this.store)
-    this.tidings = new Tidings(cluster.overlay.keys, clock)
-    this.#sizes = new Sizes(engine, clock, (service, key) => this.cutNear(service, key))
+    this.storeReports = new StoreReports(cluster.overlay.keys, clock)
+    this.#sizes = new SizeEstimator(engine, clock, (service, key) => this.splitKeyNear(service, key))
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metaRanges = this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
       commandBytes: () => META_RANGE_BYTES,
@@ -128,7 +128,7 @@ export class RangeNode implements MetricSource {
     const catalog = new RangeCatalog({
       keys,
       services: ['cluster', ...SERVICES],
-      advertised: (service) => this.tidings.landscape(service),
+      advertised: (service) => this.storeReports.rangesOf(service),
       local: () => this.store.ranges().map(({ descriptor }) => descriptor),
       clock,
     })
@@ -137,14 +137,14 @@ export class RangeNode implements MetricSource {
       keys,
       peers,
       store: this.store,
-      tidings: this.tidings,
+      storeReports: this.storeReports,
       catalog,
       meta: () => this.meta.state,
       clock,
       log,
     })
-    this.keeper = new Keeper({
-      ...{ store: this.store, underlay, tidings: this.tidings, clock, log },
+    this.balanceController = new BalanceController({
+      ...{ store: this.store, underlay, storeReports: this.storeReports, clock, log },
       isApart: (host) => peers.clocks.apart.has(host),
       leaderless: () => catalog.leaderless(),
       isLinked: (host) => peers.linkState(host, 'raft') === 'open',
@@ -153,14 +153,14 @@ export class RangeNode implements MetricSource {
       zoneOf: (host) => identityOf(host).zone ?? '',
       rolesOf,
       sizeOf: ({ descriptor }) => this.#sizes.of(descriptor),
-      storeTiding: () => ({
+      storeReport: () => ({
         freeBytes: engine.stats().freeBytes,
         diskBytes: engine.stats().diskBytes ?? 0,
         full: this.store.health().some(({ part }) => part === 'disk'),
         draining: false,
       }),
     })
-    this.#founding = new Founding(
+    this.#founding = new MetaBootstrap(
       {
         ...{ underlay, meta: this.metaRanges, clusterName, incarnation, clock, log },
         ...{ services: SERVICES, features: FEATURES, state: () => this.meta.state, banned },
@@ -190,7 +190,7 @@ export class RangeNode implements MetricSource {
 
   /** Call this after all services have been opened with {@link serve}. */
   start(): void {
-    this.keeper.start()
+    this.balanceController.start()
     this.readiness.start()
     this.#founding.start()
   }
@@ -209,9 +209,9 @@ export class RangeNode implements MetricSource {
     const codec = {
       encode: (commands: readonly Command[]) => coprocessor.encode(commands),
       decode: (bytes: Uint8Array) => coprocessor.decode(bytes),
-      values: ANSWERS,
+      values: RESPONSE_CODEC,
     }
-    const transport = this.#calls.join(service, local, codec, () => this.tidings.landscape(service))
+    const transport = this.#calls.join(service, local, codec, () => this.storeReports.rangesOf(service))
     transport.reachesMajority = (range) => hasMajority(range, this.#reachableNodes())
     return this.store.client(coprocessor, transport, options)
   }
@@ -241,7 +241,7 @@ export class RangeNode implements MetricSource {
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
     return {
-      landscape: () => this.tidings.landscape(service),
+      landscape: () => this.storeReports.rangesOf(service),
       send: (store, range, message) => this.leaseLinks.send(store as HostId, 'node', range, message),
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
       fastTakeover: () => this.meta.state.isOpen(FAST_TAKEOVER),
@@ -255,7 +255,7 @@ export class RangeNode implements MetricSource {
   }
 
   /** Returns a valid split key near `key`, or null if there is none. */
-  cutNear(service: ServiceName, key: Uint8Array): Uint8Array | null {
+  splitKeyNear(service: ServiceName, key: Uint8Array): Uint8Array | null {
     return this.#splitKeyFinders.get(service)?.(key) ?? null
   }
 
@@ -307,7 +307,7 @@ export class RangeNode implements MetricSource {
 
   /** Transfers this store's leaderships to other nodes where possible. */
   async drain(msMax: number): Promise<void> {
-    await this.keeper.drain(msMax)
+    await this.balanceController.drain(msMax)
   }
 
   /** Discards the ranges that this node bootstrapped, before it joins an older cluster. */
@@ -320,16 +320,16 @@ export class RangeNode implements MetricSource {
   async close(): Promise<void> {
     for (const end of this.#unwatch) end()
     this.#founding.stop()
-    this.keeper.stop()
+    this.balanceController.stop()
     this.readiness.stop()
     this.#sizes.stop()
-    this.tidings.stop()
+    this.storeReports.stop()
     await this.store.close()
     this.matchLeases.stop()
   }
 
   abandon(): void {
-    this.keeper.stop()
+    this.balanceController.stop()
     this.readiness.stop()
     this.matchLeases.stop()
     this.store.abandon()
@@ -338,7 +338,7 @@ export class RangeNode implements MetricSource {
   /** Moves each `preSplit` key of the rules to the nearest valid split key of its service. */
   #withValidSplitKeys(rules: Rules): Rules {
     const services = Object.entries(rules.services).map(([service, own]) => {
-      const preSplit = own.preSplit?.flatMap((key) => this.cutNear(service as ServiceName, key) ?? [])
+      const preSplit = own.preSplit?.flatMap((key) => this.splitKeyNear(service as ServiceName, key) ?? [])
       return [service, preSplit === undefined ? own : { ...own, preSplit }]
     })
     return { ...rules, services: Object.fromEntries(services) }

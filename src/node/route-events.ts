@@ -1,16 +1,16 @@
 import { BrokerError } from '../base/errors.ts'
 import type { RouteChanged } from '../dist/index.ts'
-import { type EventBus, failureWord } from '../events/index.ts'
+import { type EventBus, eventFailureReason } from '../events/index.ts'
 
 /** Returns a callback that emits an event for each route that this node adds or removes. */
-export function tellRoutes(events: EventBus): RouteChanged {
+export function routeEventReporter(events: EventBus): RouteChanged {
   return ({ op, tenant, filter, receiver }, error) => {
     const client = receiver.kind === 'inbox' ? receiver.inbox : ''
     const detail = { filter, receiver: receiver.kind }
     // This node is shutting down, and other nodes will remove its routes.
     if (error instanceof BrokerError && error.code === 'CLOSED') return
     if (error !== null) {
-      const failure = { ...detail, reason: failureWord(error), message: error.message }
+      const failure = { ...detail, reason: eventFailureReason(error), message: error.message }
       return events.report('route.failed', tenant, client, 0, failure)
     }
     const type = op === 'add' ? 'route.added' : 'route.removed'

@@ -10,7 +10,7 @@ const SWEEP_MS = 20_000
 /**
  * Manages the routes of whole nodes: removes those of dead incarnations, and recreates this node's after it was fenced.
  */
-export class NodeRoutes {
+export class NodeRouteGc {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
 
   #stopTimer: () => void = () => {}
@@ -42,7 +42,7 @@ export class NodeRoutes {
   }
 
   /** Removes the routes that a node created in `incarnation` or an earlier one. */
-  async takeBack(node: string, incarnation: number): Promise<void> {
+  async removeRoutesOf(node: string, incarnation: number): Promise<void> {
     const { dist, log } = this.#parts
     if (!dist.ready()) throw new BrokerError('UNAVAILABLE', 'Cannot remove routes: the route table is loading')
     const routes = await dist.fence(node, firstRouteOf(incarnation + 1))
@@ -55,7 +55,7 @@ export class NodeRoutes {
    */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts
-    const resume = dist.doubt()
+    const resume = dist.suspend()
     for (;;) {
       try {
         await table.renew(firstRouteOf(incarnation))

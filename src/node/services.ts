@@ -1,5 +1,5 @@
 import { joinQuotas } from '../admin/tenants/quota-sync.ts'
-import type { AuthGate } from '../auth/index.ts'
+import type { GuardedAuth } from '../auth/index.ts'
 import type { Clock, Random } from '../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import { HybridClock } from '../base/hlc.ts'
@@ -10,10 +10,10 @@ import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
+  type InboxUsage,
+  type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
-  type StoredTenants,
-  type TenantStored,
 } from '../inbox/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
@@ -21,8 +21,8 @@ import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '.
 import type { MatchLeases } from '../kv/store/match-leases.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
 import {
-  Clients,
-  Deliveries,
+  ClientRegistryDriver,
+  Forwarder,
   firstRouteOf,
   LocalTable,
   type MqttParts,
@@ -33,11 +33,11 @@ import {
 } from '../mqtt/index.ts'
 import { createRetain, type Retain, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import type { Stored } from '../telemetry/node-stats.ts'
+import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource } from '../tenant/index.ts'
-import { tellRoutes } from './route-events.ts'
-import { NodeRoutes } from './route-gc.ts'
+import { routeEventReporter } from './route-events.ts'
+import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
 
 /** Approximate size limit of the cache from topics to matching routes. */
@@ -55,15 +55,15 @@ export interface ServiceOptions {
     settings: SettingsSource
     events: EventBus
     /** Authorizes a will again when it is published. If absent, the check at CONNECT is the only one. */
-    auth?: AuthGate
+    auth?: GuardedAuth
     quotas?: Quotas
     reservedTopics: ReservedTopics
   }
-  ranges: RangeHome
+  ranges: RangeLayer
   /** Whether this node matches publishes. If so, it is not ready until it has loaded all routes. Default true. */
   matches?: boolean
   /** Access to the other nodes. Absent for a standalone store. */
-  others?: OtherFrontEnds
+  others?: RemoteMqttServers
   /** Issues this node's lease incarnations: see `StoredIncarnations`. */
   incarnations: Incarnations
   /** Node lease ports for the `inbox` ranges. Absent for a standalone store. */
@@ -78,15 +78,15 @@ const SETTLE_MS = 3_000
 /** The stateful services of a node (dist, inbox and retain), and the parts of them that the MQTT server uses. */
 export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
-  stored(): Stored
-  storedByTenant(): { sessions: ReadonlyMap<string, TenantStored>; retained: ReadonlyMap<string, RetainStats> }
+  stored(): StoredTotals
+  storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   parts: Pick<MqttParts, 'router' | 'table' | 'dist' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'>
   health(): Health
   stop(): Promise<void>
 }
 
 /** Access to the MQTT servers of the other nodes. */
-export interface OtherFrontEnds {
+export interface RemoteMqttServers {
   peers: Peers
   /** The incarnation of this process, higher than that of any earlier process of this node. */
   incarnation: number
@@ -102,7 +102,7 @@ export interface OtherFrontEnds {
 }
 
 /** The range layer on which the services run. */
-export interface RangeHome extends MetricSource {
+export interface RangeLayer extends MetricSource {
   serve<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
@@ -133,7 +133,7 @@ export function startServices(options: ServiceOptions): Services {
   }
 }
 
-function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
+function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
   const { clock, random, log, node, plugins, defer } = options
   const { hlc = new HybridClock() } = options
   const { matchLeases: leases } = ranges
@@ -144,7 +144,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
     cacheBytesMax: MATCH_CACHE_BYTES_MAX,
     seed: random.below(2 ** 31),
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
-    changed: tellRoutes(plugins.events),
+    changed: routeEventReporter(plugins.events),
   })
   // The inbox leases draw the first incarnation, and the route ids are derived from it.
   let nodeIncarnation = 0
@@ -169,7 +169,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
     clock,
     log,
   })
-  const passOn: Router['passOn'] = (...unfinished) => router.passOn(...unfinished)
+  const passOn: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
   const parts = { ...options, dist, table, inbox, passOn }
   const joined = options.others === undefined ? null : joinFrontEnds(options.others, parts)
   const router = new Router({
@@ -183,7 +183,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
   const needsRoutes = options.matches ?? true
   const loading = () => (!needsRoutes || dist.ready() ? [] : [{ part: 'dist', message: 'Routes are being loaded' }])
   ranges.readiness?.require(loading)
-  const nodes = new NodeRoutes({ dist, table, clock, log })
+  const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   inbox.start(wills)
   nodes.sweep(node)
@@ -230,7 +230,7 @@ interface JoinedFrontEnds extends MetricSource {
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
 function joinFrontEnds(
-  { peers, incarnation: run, watchAlive, hasClients, led }: OtherFrontEnds,
+  { peers, incarnation: run, watchAlive, hasClients, led }: RemoteMqttServers,
   {
     dist,
     inbox,
@@ -244,17 +244,22 @@ function joinFrontEnds(
     dist: DistService
     inbox: ReturnType<typeof createInbox>
     table: LocalTable
-    passOn: Router['passOn']
+    passOn: Router['redeliver']
   },
 ): JoinedFrontEnds {
   const lifeOf = (tenant: TenantId, topic: string) => dist.match(tenant, topic)
-  const deliveries = new Deliveries({
+  const deliveries = new Forwarder({
     ...{ peers, run, table, lifeOf, clock, random, passOn },
     events: plugins.events,
     lease: inbox.lease,
   })
   const clients = hasClients
-    ? new Clients({ peers, run, clock, whenThere: (done) => inbox.whenSent(() => deliveries.whenThere(done)) })
+    ? new ClientRegistryDriver({
+        peers,
+        run,
+        clock,
+        whenThere: (done) => inbox.whenSent(() => deliveries.whenFlushed(done)),
+      })
     : null
   if (plugins.quotas !== undefined)
     joinQuotas({ quotas: plugins.quotas, peers, stored: inbox.stored, led, others: () => known })
@@ -286,17 +291,17 @@ function standaloneHealth(reasons: HealthReason[]): Health {
   return healthFrom(reasons.length === 0, reasons)
 }
 
-function storedByTenant(ranges: RangeHome, stored: StoredTenants, retain: Retain) {
+function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain) {
   const sessions = stored.named(Number.POSITIVE_INFINITY, idsOf(ranges, 'inbox'))
   return { sessions, retained: retain.tenants(idsOf(ranges, 'retain')) }
 }
 
-function idsOf(ranges: RangeHome, service: ServiceName): ReadonlySet<string> | undefined {
+function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> | undefined {
   const led = ranges.led?.(service)
   return led && new Set(led.map(({ id }) => id))
 }
 
-function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain: retained }: Stored): void {
+function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain: retained }: StoredTotals): void {
   const routes = dist.stats()
   sink.gauge('flockmq_dist_routes', 'Routes in the match table', routes.routes)
   sink.gauge('flockmq_dist_filters', 'Distinct filters in the match table', routes.filters)

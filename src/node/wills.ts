@@ -1,19 +1,19 @@
-import type { AuthGate } from '../auth/index.ts'
+import type { GuardedAuth } from '../auth/index.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { Message } from '../base/message.ts'
-import { UnderWay } from '../base/task-tracker.ts'
-import { type EventBus, failureWord } from '../events/index.ts'
+import { TaskTracker } from '../base/task-tracker.ts'
+import { type EventBus, eventFailureReason } from '../events/index.ts'
 import { type Dedup, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
 import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
-import type { NodeRoutes } from './route-gc.ts'
+import type { NodeRouteGc } from './route-gc.ts'
 
 /** A will's timestamp is at most this long after it was due, however late it is published. */
 const LATE_MS = 1_000
 
-type WillAuthorizer = Pick<AuthGate, 'mayPublishWill'>
+type WillAuthorizer = Pick<GuardedAuth, 'mayPublishWill'>
 
 /** Implements the callbacks of the inbox service: publishes wills and removes the routes of ended sessions. */
 export class Wills implements WillPublisher {
@@ -24,16 +24,16 @@ export class Wills implements WillPublisher {
   readonly #hlc: HybridClock
   readonly #clock: Clock
   /** Pending route removals of ended sessions. */
-  readonly #removals = new UnderWay()
+  readonly #removals = new TaskTracker()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
 
   constructor(
-    { router, routes, hlc, nodes }: { router: Router; routes: SessionRoutes; hlc: HybridClock; nodes: NodeRoutes },
+    { router, routes, hlc, nodes }: { router: Router; routes: SessionRoutes; hlc: HybridClock; nodes: NodeRouteGc },
     { events, auth }: { events: EventBus; auth?: WillAuthorizer },
     clock: Clock,
   ) {
-    this.nodeGone = (node, incarnation) => nodes.takeBack(node, incarnation)
+    this.nodeGone = (node, incarnation) => nodes.removeRoutesOf(node, incarnation)
     this.renewed = (incarnation) => nodes.renew(incarnation)
 
     this.#router = router
@@ -55,7 +55,12 @@ export class Wills implements WillPublisher {
       await this.#router.publishMessage(tenant, message, { ...dedup, repeated: false })
     } catch (error) {
       const quota = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'
-      const detail = { reason: failureWord(error), topic: will.topic, qos: will.qos, message: (error as Error).message }
+      const detail = {
+        reason: eventFailureReason(error),
+        topic: will.topic,
+        qos: will.qos,
+        message: (error as Error).message,
+      }
       this.#events.report('will.failed', tenant, client, quota ? error.reasonCode : 0, detail)
       if (quota) return // A retry would exceed the quota again.
       throw error

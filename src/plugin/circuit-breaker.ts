@@ -11,7 +11,7 @@
 export class CircuitBreaker {
   failuresTotal = 0
   /** Calls rejected because the circuit was open. */
-  sparedTotal = 0
+  rejectedTotal = 0
   readonly #failuresMax: number
   readonly #openMs: number
   /** The subjects of the current run of failures, at most `failuresMax`. */
@@ -41,7 +41,7 @@ export class CircuitBreaker {
       this.#probing = true
       return true
     }
-    this.sparedTotal++
+    this.rejectedTotal++
     return false
   }
 

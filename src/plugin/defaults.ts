@@ -4,4 +4,4 @@ import type { BalancerPlugin, ThrottlePlugin } from './contract.ts'
 export const unlimited: ThrottlePlugin = { hasResource: () => true }
 
 /** The default balancer plugin: it never redirects a client. */
-export const stay: BalancerPlugin = { redirect: () => null }
+export const noRedirect: BalancerPlugin = { redirect: () => null }

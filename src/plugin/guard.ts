@@ -1,6 +1,6 @@
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
-import { UselessAnswer } from '../base/io/invalid-response.ts'
+import { InvalidPluginResponse } from '../base/io/invalid-response.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { EventBus } from '../events/event-bus.ts'
@@ -19,16 +19,16 @@ export interface GuardOptions {
   openMs?: number
 }
 
-export type Failure = 'throw' | 'timeout' | 'shape' | 'overload' | 'circuit-open'
+export type PluginFailure = 'throw' | 'timeout' | 'shape' | 'overload' | 'circuit-open'
 
 /**
- * Thrown if a plugin's service is up but cannot serve this one request now, as with HTTP 429 or 500. Like {@link UselessAnswer},
+ * Thrown if a plugin's service is up but cannot serve this one request now, as with HTTP 429 or 500. Like {@link InvalidPluginResponse},
  * it does not count towards the circuit breaker.
  */
 export class RequestDeclined extends Error {}
 
 /** The client on whose behalf a plugin is called. It is named in the `plugin.failed` event. */
-export interface Asker {
+export interface PluginCaller {
   tenant: TenantId
   clientId: string
   /** The circuit breaker keeps failures apart by user, or by client id if there is no user. */
@@ -49,7 +49,7 @@ export class PluginGuard implements MetricSource {
   readonly breaker: CircuitBreaker
   readonly #plugin: string
   readonly #options: GuardOptions
-  readonly #failures = new Map<Failure, number>()
+  readonly #failures = new Map<PluginFailure, number>()
   #callsTotal = 0
   #pending = 0
 
@@ -60,16 +60,16 @@ export class PluginGuard implements MetricSource {
   }
 
   /** Calls the plugin and returns its result, or that of `onFailure`. Returns a promise only if the plugin did. */
-  ask<Answer>(
+  call<Answer>(
     call: string,
-    asker: Asker,
+    asker: PluginCaller,
     ask: () => Answer | PromiseLike<Answer>,
     valid: (answer: Answer) => boolean,
-    onFailure: (failure: Failure, error?: unknown) => Answer,
+    onFailure: (failure: PluginFailure, error?: unknown) => Answer,
   ): Answer | Promise<Answer> {
     const { clock } = this.#options
     this.#callsTotal++
-    const fail = (failure: Failure, error?: unknown): Answer => {
+    const fail = (failure: PluginFailure, error?: unknown): Answer => {
       this.#count(failure, call, asker, error)
       return onFailure(failure, error)
     }
@@ -87,7 +87,7 @@ export class PluginGuard implements MetricSource {
   }
 
   /** Like {@link ask}, for plugin functions that must be synchronous. Returns `onFailure` if the plugin throws. */
-  askSync<Answer>(call: string, asker: Asker, ask: () => Answer, onFailure: Answer): Answer {
+  callSync<Answer>(call: string, asker: PluginCaller, ask: () => Answer, onFailure: Answer): Answer {
     this.#callsTotal++
     try {
       return ask()
@@ -101,7 +101,7 @@ export class PluginGuard implements MetricSource {
    * Records a plugin call that was made and validated outside this guard.
    * @param failure null if the call succeeded
    */
-  note(call: string, asker: Asker, failure: { reason: Failure; message: string } | null): void {
+  record(call: string, asker: PluginCaller, failure: { reason: PluginFailure; message: string } | null): void {
     this.#callsTotal++
     if (failure !== null) this.#reportFailure(failure.reason, call, asker, failure.message)
   }
@@ -124,7 +124,7 @@ export class PluginGuard implements MetricSource {
   #wait<Answer>(
     promise: PromiseLike<Answer>,
     valid: (answer: Answer) => boolean,
-    fail: (failure: Failure, error?: unknown) => Answer,
+    fail: (failure: PluginFailure, error?: unknown) => Answer,
   ): Promise<Answer> {
     this.#pending++
     return new Promise((resolve) => {
@@ -150,9 +150,9 @@ export class PluginGuard implements MetricSource {
     })
   }
 
-  #count(reason: Failure, call: string, asker: Asker, error: unknown): void {
+  #count(reason: PluginFailure, call: string, asker: PluginCaller, error: unknown): void {
     const { clock, logger } = this.#options
-    if (error instanceof UselessAnswer || error instanceof RequestDeclined) this.breaker.succeeded()
+    if (error instanceof InvalidPluginResponse || error instanceof RequestDeclined) this.breaker.succeeded()
     else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') {
       this.breaker.failed(clock.monotonic(), subjectOf(asker))
     }
@@ -164,7 +164,7 @@ export class PluginGuard implements MetricSource {
   }
 
   /** Counts the failure and emits `plugin.failed`. Returns the number of failures with this reason so far. */
-  #reportFailure(reason: Failure, call: string, { tenant, clientId }: Asker, message: string): number {
+  #reportFailure(reason: PluginFailure, call: string, { tenant, clientId }: PluginCaller, message: string): number {
     const count = (this.#failures.get(reason) ?? 0) + 1
     this.#failures.set(reason, count)
     this.#options.events.report('plugin.failed', tenant, clientId, 0x88, {
@@ -177,7 +177,7 @@ export class PluginGuard implements MetricSource {
   }
 }
 
-function subjectOf({ tenant, user, clientId }: Asker): string {
+function subjectOf({ tenant, user, clientId }: PluginCaller): string {
   return `${tenant}/${user || clientId}`
 }
 

@@ -1,3 +1,3 @@
 export * from './contract.ts'
-export { stay, unlimited } from './defaults.ts'
-export { SubBrokerGate } from './sub-broker.ts'
+export { noRedirect, unlimited } from './defaults.ts'
+export { SubBrokerDispatcher } from './sub-broker.ts'

@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { failureWord } from '../events/catalogue.ts'
+import { eventFailureReason } from '../events/catalogue.ts'
 import type { BrokerAccess, Delivery, DeliveryResult, ReceiverRoute, SubBrokerPlugin } from './contract.ts'
 import { type GuardOptions, PluginGuard } from './guard.ts'
 
@@ -18,12 +18,12 @@ const START_PAUSE_MS_MAX = 60_000
 const RESULTS: readonly unknown[] = ['ok', 'no-receiver', 'overloaded', 'failed'] satisfies DeliveryResult[]
 
 /** A message for one sub-broker receiver, with the incarnation of the route that matched it. */
-export interface Handover extends Delivery {
+export interface RoutedDelivery extends Delivery {
   incarnation: number
 }
 
 interface Waiting {
-  delivery: Handover
+  delivery: RoutedDelivery
   /** Null if the publisher does not wait for the result. A failure is then counted as a dropped message. */
   done: ((error: Error | null) => void) | null
 }
@@ -32,7 +32,7 @@ interface Waiting {
  * Adapts a sub-broker plugin to the router. It accepts one message at a time and never throws. The plugin receives the
  * messages in order and in batches, one call at a time. A call that fails or times out fails all its messages.
  */
-export class SubBrokerGate implements MetricSource {
+export class SubBrokerDispatcher implements MetricSource {
   readonly name: string
   readonly #plugin: SubBrokerPlugin
   readonly #options: GuardOptions
@@ -74,7 +74,7 @@ export class SubBrokerGate implements MetricSource {
   }
 
   /** @param done called once with the result; null if the publisher does not wait */
-  deliver(delivery: Handover, done: ((error: Error | null) => void) | null): void {
+  deliver(delivery: RoutedDelivery, done: ((error: Error | null) => void) | null): void {
     const waits = done !== null && this.#plugin.acknowledges ? done : null
     if (waits === null) done?.(null)
     const waiting = { delivery, done: waits }
@@ -108,7 +108,7 @@ export class SubBrokerGate implements MetricSource {
     while (this.#waiting.length > 0) {
       const batch = this.#waiting.splice(0, BATCH_MAX)
       for (const { delivery } of batch) this.#waitingBytes -= delivery.message.payload.length
-      const results = await this.#guard.ask<readonly DeliveryResult[]>(
+      const results = await this.#guard.call<readonly DeliveryResult[]>(
         'deliver',
         { tenant: batch[0]!.delivery.tenant, clientId: '' },
         () => this.#plugin.deliver(batch.map(({ delivery }) => delivery)),
@@ -137,14 +137,14 @@ export class SubBrokerGate implements MetricSource {
     const { events } = this.#options
     events.drop(result === 'overloaded' ? 'overload' : 'unavailable', tenant, publisher, topic, qos)
     if (!events.enabled('deliver.failed')) return
-    const detail = { reason: failureWord(error), topic, qos, count: 1, message: error.message }
+    const detail = { reason: eventFailureReason(error), topic, qos, count: 1, message: error.message }
     events.report('deliver.failed', tenant, publisher, 0, detail)
   }
 
   /**
    * Removes the route of a receiver that no longer exists. The incarnation protects a route that was added again since.
    */
-  #removeRoute({ tenant, filter, receiver, incarnation }: Handover): void {
+  #removeRoute({ tenant, filter, receiver, incarnation }: RoutedDelivery): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }
     this.#broker?.route({ op: 'remove', ...route }).catch((error: unknown) => {
       this.#options.logger.warn({ err: error, tenant, filter, receiver }, 'Could not remove a stale route')

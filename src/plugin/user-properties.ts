@@ -14,7 +14,7 @@ export function guardUserProperties(plugin: UserPropertiesPlugin, guard: PluginG
   return {
     name: plugin.name,
     userProperties: (message: PublishedMessage) =>
-      guard.askSync('userProperties', message, () => checked(plugin.userProperties(message) ?? null), null),
+      guard.callSync('userProperties', message, () => checked(plugin.userProperties(message) ?? null), null),
   }
 }
 

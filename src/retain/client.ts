@@ -8,15 +8,15 @@ import type { PeerClocks } from '../rpc/index.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainResult, RetainSetOptions, RetainStats } from './contract.ts'
 import { RetainFull } from './errors.ts'
 import type { RetainObserver } from './observer.ts'
-import { UnderWay } from './pending-writes.ts'
-import { Allowance } from './quota.ts'
-import { type OtherNodes, UnderWayElsewhere } from './remote-write-barrier.ts'
+import { PendingWrites } from './pending-writes.ts'
+import { RetainQuota } from './quota.ts'
+import { type OtherNodes, RemoteWriteBarrier } from './remote-write-barrier.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
-import type { RetainAnswer, RetainQuery } from './store/coprocessor.ts'
+import type { RetainQuery, RetainQueryResult } from './store/coprocessor.ts'
 import { TopicMatcher } from './store/matcher.ts'
 import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
 
-export type RetainRanges = RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainAnswer>
+export type RetainRanges = RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult>
 
 /**
  * Maximum queries per `match` call. After that it returns an empty page, which lets the caller cancel a long search.
@@ -27,18 +27,18 @@ const SLICES_MAX = 64
 export class RetainClient implements Retain {
   readonly #ranges: RetainRanges
   readonly #observer: RetainObserver
-  readonly #quota: Allowance
-  readonly #pendingWrites: UnderWay
-  readonly #remoteWrites: UnderWayElsewhere | null
+  readonly #quota: RetainQuota
+  readonly #pendingWrites: PendingWrites
+  readonly #remoteWrites: RemoteWriteBarrier | null
   readonly #clocks: PeerClocks | undefined
 
   constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others?: OtherNodes) {
-    this.#pendingWrites = new UnderWay(clock)
-    this.#remoteWrites = others === undefined ? null : new UnderWayElsewhere(others, this.#pendingWrites)
+    this.#pendingWrites = new PendingWrites(clock)
+    this.#remoteWrites = others === undefined ? null : new RemoteWriteBarrier(others, this.#pendingWrites)
     this.#clocks = others?.peers.clocks
     this.#ranges = ranges
     this.#observer = observer
-    this.#quota = new Allowance(ranges)
+    this.#quota = new RetainQuota(ranges)
   }
 
   async set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult> {

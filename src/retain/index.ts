@@ -6,7 +6,7 @@ import { RetainObserver } from './observer.ts'
 import type { OtherNodes } from './remote-write-barrier.ts'
 import { commandBytes, type RetainCommand } from './store/codec.ts'
 import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
-import type { Counted } from './store/usage-index.ts'
+import type { UsageUpdate } from './store/usage-index.ts'
 
 export type { RetainRanges } from './client.ts'
 export type * from './contract.ts'
@@ -18,7 +18,7 @@ export interface RetainOptions {
   /** Opens the ranges of `retain` in the node's store; queues and batches are bounded by `commandBytes`. */
   serve: (
     coprocessor: RetainCoprocessor,
-    observer: RangeObserver<Counted>,
+    observer: RangeObserver<UsageUpdate>,
     options: { commandBytes: (command: RetainCommand) => number },
   ) => RetainRanges
   clock: Pick<Clock, 'after'>

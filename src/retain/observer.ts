@@ -1,8 +1,8 @@
 import type { TenantId } from '../base/ids.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { RetainStats } from './contract.ts'
-import { booksStart, tenantOfStart } from './store/schema.ts'
-import { type Counted, readCounted, type Usage } from './store/usage-index.ts'
+import { tenantOfStart, usageIndexStart } from './store/schema.ts'
+import { readAllUsage, type Usage, type UsageUpdate } from './store/usage-index.ts'
 
 interface RangeUsage {
   total: Usage
@@ -13,16 +13,16 @@ interface RangeUsage {
 /**
  * Tracks the usage of the `retain` ranges that are open on this node. It is used for metrics only, never for quotas.
  */
-export class RetainObserver implements RangeObserver<Counted> {
+export class RetainObserver implements RangeObserver<UsageUpdate> {
   readonly #ranges = new Map<string, RangeUsage>()
 
   opened(range: RangeDescriptor, reader: Reader): void {
     this.closed(range)
-    const counted = readCounted(reader, range)
+    const counted = readAllUsage(reader, range)
     if (counted !== null) this.#note(range.id, counted)
   }
 
-  applied(range: RangeDescriptor, { effects }: Applied<Counted>): void {
+  applied(range: RangeDescriptor, { effects }: Applied<UsageUpdate>): void {
     for (const counted of effects) this.#note(range.id, counted)
   }
 
@@ -31,7 +31,7 @@ export class RetainObserver implements RangeObserver<Counted> {
    * counted.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
-    if (booksStart(parent) === null) this.closed(parent)
+    if (usageIndexStart(parent) === null) this.closed(parent)
     this.opened(child, reader)
   }
 
@@ -62,7 +62,7 @@ export class RetainObserver implements RangeObserver<Counted> {
     return [...this.#ranges].filter(([range]) => led?.has(range) ?? true).map(([, held]) => held)
   }
 
-  #note(range: string, { total, tenants: changed, anew }: Counted): void {
+  #note(range: string, { total, tenants: changed, wasReset: anew }: UsageUpdate): void {
     const tenants = (anew ? undefined : this.#ranges.get(range)?.tenants) ?? new Map<TenantId, Usage>()
     for (const { tenant, topics, bytes } of changed) {
       if (topics === 0) tenants.delete(tenantOfStart(tenant))

@@ -21,7 +21,7 @@ interface Calls {
 /**
  * Tracks the retained message writes in flight on this node, so that a read can wait for those that started before it.
  */
-export class UnderWay {
+export class PendingWrites {
   readonly #clock: Pick<Clock, 'after'>
   readonly #tenants = new Map<TenantId, Calls>()
 

@@ -30,7 +30,7 @@ interface TenantUsage {
  * A range counts its own messages exactly. If a tenant spans several ranges, the usage of the others is refreshed only
  * periodically, so concurrent writers can exceed the quota by what they write between two refreshes.
  */
-export class Allowance {
+export class RetainQuota {
   readonly #ranges: RetainRanges
   readonly #known = new Map<TenantId, TenantUsage>()
 

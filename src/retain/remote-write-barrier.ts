@@ -1,6 +1,6 @@
 import type { HostId, TenantId } from '../base/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../rpc/index.ts'
-import { type UnderWay, WAIT_MS } from './pending-writes.ts'
+import { type PendingWrites, WAIT_MS } from './pending-writes.ts'
 
 /**
  * The request is a tenant name. The empty response is sent once the node's pending writes for that tenant have
@@ -24,13 +24,13 @@ export interface OtherNodes {
  * was routed can only receive it as a retained message, so its first page must be read after those writes have
  * finished.
  */
-export class UnderWayElsewhere {
+export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /** Requests sent in this event loop turn. All subscribers of a tenant in the same turn share one request per node. */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
-  constructor({ peers, watchAlive }: OtherNodes, here: UnderWay) {
+  constructor({ peers, watchAlive }: OtherNodes, here: PendingWrites) {
     this.#peers = peers
     watchAlive((nodes) => {
       this.#nodes = nodes.filter((node) => node !== peers.node)

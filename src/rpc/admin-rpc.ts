@@ -3,14 +3,14 @@ import type { HostId } from '../base/ids.ts'
 import { CHANNEL, type IncomingCall, jsonCodec, type Peers, type RequestChannel } from './index.ts'
 
 /** An administrative request to one node. `ask` names the operation, and the other fields are its arguments. */
-export interface Question {
+export interface AdminRequest {
   ask: string
   readonly [more: string]: unknown
 }
 
-export type Answerer = (request: Question) => object | Promise<object>
+export type AdminHandler = (request: AdminRequest) => object | Promise<object>
 
-const CONTROL: RequestChannel<Question, object> = {
+const CONTROL: RequestChannel<AdminRequest, object> = {
   type: 'request',
   number: CHANNEL.control,
   name: 'control',
@@ -24,9 +24,9 @@ const DEADLINE_MS = 3_000
  * Sends administrative requests to any node and dispatches incoming ones, so that an operator can use any node's API
  * for the whole cluster.
  */
-export class Control {
+export class AdminRpc {
   readonly #peers: Peers
-  readonly #handlers = new Map<string, Answerer>()
+  readonly #handlers = new Map<string, AdminHandler>()
   /** Produces this node's status. Null while the node is starting or stopping. */
   #status: (() => object) | null = null
 
@@ -42,15 +42,15 @@ export class Control {
   }
 
   /** Registers the handler for an operation. */
-  handle(ask: string, handler: Answerer): void {
+  handle(ask: string, handler: AdminHandler): void {
     this.#handlers.set(ask, handler)
   }
 
   statusOf(node: HostId): Promise<object> {
-    return this.ask(node, { ask: 'status' })
+    return this.request(node, { ask: 'status' })
   }
 
-  ask(node: HostId, request: Question, deadlineMs = DEADLINE_MS): Promise<object> {
+  request(node: HostId, request: AdminRequest, deadlineMs = DEADLINE_MS): Promise<object> {
     return new Promise((resolve, reject) => {
       this.#peers.request(node, CONTROL, request, { deadlineMs }, (error, answer) => {
         if (error !== null) reject(error)
@@ -59,7 +59,7 @@ export class Control {
     })
   }
 
-  #dispatch(request: Question | null, call: IncomingCall<object>): void {
+  #dispatch(request: AdminRequest | null, call: IncomingCall<object>): void {
     const handler = this.#handlers.get(request?.ask ?? '')
     if (request === null || handler === undefined) {
       return call.fail(
@@ -76,7 +76,7 @@ export class Control {
   }
 }
 
-async function runHandler(handler: Answerer, request: Question): Promise<object> {
+async function runHandler(handler: AdminHandler, request: AdminRequest): Promise<object> {
   return await handler(request)
 }
 

@@ -2,21 +2,21 @@ import { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { shownState } from '../cluster/underlay/index.ts'
-import type { Control, Question } from './admin-rpc.ts'
+import type { AdminRequest, AdminRpc } from './admin-rpc.ts'
 
 /** A node that did not respond to a broadcast request. */
-export interface SilentNode {
+export interface UnreachableNode {
   /** The node's name. */
   node: string
   error: string
 }
 
-export interface Answers<Answer> {
+export interface BroadcastResult<Answer> {
   answers: { node: Member; answer: Answer }[]
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
-export interface AskOptions {
+export interface BroadcastOptions {
   /** Restricts the request to this node. Null means all nodes. */
   only?: HostId | null
   /** How long to wait for each node before reporting it as unreachable. Default: 1,500. */
@@ -24,13 +24,13 @@ export interface AskOptions {
 }
 
 /** Sends an administrative request to all nodes, or to all with a given role, including this node. */
-export class Everywhere {
-  readonly #control: Control
+export class ClusterBroadcast {
+  readonly #control: AdminRpc
   readonly #members: () => readonly Member[]
   readonly #role: string | null
 
   /** @param role the role that target nodes must have, or null for all nodes */
-  constructor(control: Control, members: () => readonly Member[], role: string | null) {
+  constructor(control: AdminRpc, members: () => readonly Member[], role: string | null) {
     this.#control = control
     this.#members = members
     this.#role = role
@@ -49,15 +49,18 @@ export class Everywhere {
   }
 
   /** Sends the request to the target nodes in parallel. Nodes that fail or time out are listed in `silent`. */
-  async ask<Answer extends object>(request: Question, options: AskOptions = {}): Promise<Answers<Answer>> {
+  async request<Answer extends object>(
+    request: AdminRequest,
+    options: BroadcastOptions = {},
+  ): Promise<BroadcastResult<Answer>> {
     const { only = null, deadlineMs = 1_500 } = options
-    const found: Answers<Answer> = { answers: [], silent: [] }
+    const found: BroadcastResult<Answer> = { answers: [], silent: [] }
     const targets = this.#targets().filter(({ id }) => only === null || id === only)
     await Promise.all(
       targets.map(async (node) => {
         try {
           if (node.state === 'dead') throw new BrokerError('UNAVAILABLE', `it is ${shownState(node)}`)
-          found.answers.push({ node, answer: (await this.#control.ask(node.id, request, deadlineMs)) as Answer })
+          found.answers.push({ node, answer: (await this.#control.request(node.id, request, deadlineMs)) as Answer })
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error
           found.silent.push({ node: node.name, error: error.message.replaceAll(node.id, node.name) })

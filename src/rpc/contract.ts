@@ -90,7 +90,7 @@ export interface DiscardObserver<Message> {
  * (the peer is gone, and the request may have been applied), OVERLOADED (it was never sent), CANCELLED, CLOSED, or the
  * handler's own error.
  */
-export type AnswerCallback<Answer> = (error: BrokerError | null, answer: Answer | null) => void
+export type ResponseCallback<Answer> = (error: BrokerError | null, answer: Answer | null) => void
 
 export interface CallOptions {
   /**
@@ -230,7 +230,7 @@ export interface Peers extends MetricSource {
     channel: RequestChannel<Request, Answer>,
     request: Request,
     options: CallOptions,
-    callback: AnswerCallback<Answer>,
+    callback: ResponseCallback<Answer>,
   ): PendingCall
   open<Request, Chunk>(
     to: HostId,

@@ -73,8 +73,8 @@ export class InfluxPush implements MetricSource {
       ],
       deadlineMs: REQUEST_TIMEOUT_MS,
       connectionsMax: 1,
-      answerBytesMax: RESPONSE_BYTES_MAX,
-      cutsAnswers: true,
+      responseBytesMax: RESPONSE_BYTES_MAX,
+      truncatesResponses: true,
     })
   }
 

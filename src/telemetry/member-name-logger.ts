@@ -6,7 +6,7 @@ type Write = (fields: object, message: string) => void
  * Wraps a logger to show node names. Every node id in the fields `host`, `by` and `hosts` is replaced by the node's
  * name in the message text. The fields keep the id, because names need not be unique.
  */
-export function namingLog(log: Logger, nameOf: (id: string) => string | null): Logger {
+export function memberNameLogger(log: Logger, nameOf: (id: string) => string | null): Logger {
   const naming =
     (write: Write): Write =>
     (fields, message) =>

@@ -4,13 +4,13 @@ import type { TenantTraffic } from '../mqtt/index.ts'
 import type { Retain } from '../retain/index.ts'
 
 /** Totals of the ranges that this node leads. */
-export interface Stored {
+export interface StoredTotals {
   inbox: ReturnType<Inbox['stats']>
   retain: ReturnType<Retain['stats']>
 }
 
 /** One node's statistics for the cluster-wide `$SYS` totals: current gauges, and counters since the node started. */
-export interface Figures {
+export interface NodeStats {
   uptimeSeconds: number
   connections: number
   connects: number
@@ -31,13 +31,13 @@ export interface Figures {
   dropped: number
 }
 
-export interface FigureParts {
+export interface NodeStatsSources {
   traffic: TenantTraffic
-  stored(): Stored
+  stored(): StoredTotals
   events: EventBus
 }
 
-export function figuresOf({ traffic, stored, events }: FigureParts, uptimeSeconds: number): Figures {
+export function collectNodeStats({ traffic, stored, events }: NodeStatsSources, uptimeSeconds: number): NodeStats {
   const { inbox, retain } = stored()
   let dropped = 0
   events.drops.forEach((_tenant, _reason, count) => {
@@ -68,20 +68,20 @@ const NAMES = Object.keys({
   ...{ uptimeSeconds: 0, connections: 0, connects: 0, sessions: 0, attached: 0, queuedMessages: 0, queuedBytes: 0 },
   ...{ retained: 0, transientSubscriptions: 0, inFlight: 0, bytesReceived: 0, bytesSent: 0, messagesReceived: 0 },
   ...{ messagesSent: 0, messageBytesReceived: 0, messageBytesSent: 0, dropped: 0 },
-} satisfies Figures) as (keyof Figures)[]
+} satisfies NodeStats) as (keyof NodeStats)[]
 
 /** Parses the statistics of another node. Fields that an older version does not send count as 0. */
-export function readFigures(response: object): Figures {
+export function parseNodeStats(response: object): NodeStats {
   const given = response as Readonly<Record<string, unknown>>
   const value = (name: string) => (Number.isFinite(given[name]) ? (given[name] as number) : 0)
-  return Object.fromEntries(NAMES.map((name) => [name, value(name)])) as unknown as Figures
+  return Object.fromEntries(NAMES.map((name) => [name, value(name)])) as unknown as NodeStats
 }
 
 /** Sums the statistics of all nodes. The cluster's uptime is that of its longest-running node. */
-export function sumOf(nodes: readonly Figures[]): Figures {
+export function sumOf(nodes: readonly NodeStats[]): NodeStats {
   const sums = NAMES.map((name) => [name, nodes.reduce((sum, figures) => sum + figures[name], 0)])
   const uptimeSeconds = Math.max(0, ...nodes.map((figures) => figures.uptimeSeconds))
-  return { ...(Object.fromEntries(sums) as Figures), uptimeSeconds }
+  return { ...(Object.fromEntries(sums) as NodeStats), uptimeSeconds }
 }
 
 function total(byQos: readonly number[]): number {

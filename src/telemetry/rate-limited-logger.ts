@@ -18,7 +18,10 @@ interface Window {
  * and reason are one kind, and the first ten of a kind in ten seconds are written. The number of the others is logged as
  * `leftOut`: when the window ends, or with the next warning of that kind if the clock has no timers.
  */
-export function sparingLog(log: Logger, clock: Pick<Clock, 'monotonic'> & Partial<Pick<Clock, 'after'>>): Logger {
+export function rateLimitedLogger(
+  log: Logger,
+  clock: Pick<Clock, 'monotonic'> & Partial<Pick<Clock, 'after'>>,
+): Logger {
   const windows = new Map<string, Window>()
   const keyOf = (kind: object, message: string, nowMs: number): string => {
     const key = JSON.stringify([message, kind])

@@ -5,8 +5,8 @@ import type { Logger } from '../base/logging.ts'
 import { NO_BYTES } from '../base/message.ts'
 import type { Member } from '../cluster/member-list.ts'
 import type { Router } from '../mqtt/index.ts'
-import type { Control } from '../rpc/admin-rpc.ts'
-import { type Figures, readFigures } from './node-stats.ts'
+import type { AdminRpc } from '../rpc/admin-rpc.ts'
+import { type NodeStats, parseNodeStats } from './node-stats.ts'
 import { SysTopics, trafficTopics } from './sys-topics.ts'
 
 export interface SysOptions {
@@ -18,9 +18,9 @@ export interface SysOptions {
 export interface SysParts {
   options: SysOptions
   version: string
-  figures(): Figures
+  figures(): NodeStats
   members(): readonly Member[]
-  control: Control
+  control: AdminRpc
   router: Pick<Router, 'publishMessage'>
   hlc: HybridClock
   clock: Clock
@@ -73,7 +73,7 @@ export class SysPublisher {
       this.#topics = new SysTopics()
       return
     }
-    const values = this.#topics.look(stats, version, clock.monotonic())
+    const values = this.#topics.update(stats, version, clock.monotonic())
     for (const { id, name } of this.#parts.members()) {
       if (!stats.has(id)) continue
       const node = `nodes/${name.replaceAll(/[/+#]/g, '_')}`
@@ -88,9 +88,9 @@ export class SysPublisher {
   /**
    * Collects statistics by node id, skipping nodes that do not respond. Returns null if another node is the publisher.
    */
-  async #collect(): Promise<Map<string, Figures> | null> {
+  async #collect(): Promise<Map<string, NodeStats> | null> {
     const alive = this.#parts.members().filter(({ state }) => state === 'alive' || state === 'suspect')
-    const stats = new Map<string, Figures>()
+    const stats = new Map<string, NodeStats>()
     const later: Member[] = []
     const self = alive.find((member) => member.self)
     for (const member of alive.toSorted((a, b) => (a.id < b.id ? -1 : 1))) {
@@ -103,10 +103,10 @@ export class SysPublisher {
   }
 
   /** Adds a node's statistics to the map. Returns true if that node has `$SYS` enabled. */
-  async #queryNode({ id }: Member, stats: Map<string, Figures>): Promise<boolean> {
+  async #queryNode({ id }: Member, stats: Map<string, NodeStats>): Promise<boolean> {
     try {
-      const response = await this.#parts.control.ask(id, { ask: STATS_REQUEST })
-      stats.set(id, readFigures(response))
+      const response = await this.#parts.control.request(id, { ask: STATS_REQUEST })
+      stats.set(id, parseNodeStats(response))
       return 'publishes' in response && response.publishes === true
     } catch {
       return false

@@ -1,10 +1,10 @@
-import { type Figures, sumOf } from './node-stats.ts'
+import { type NodeStats, sumOf } from './node-stats.ts'
 
 /** The moving-average windows in minutes, the same as Mosquitto's. */
 const SPANS = [1, 5, 15] as const
 
 /** The counters that are published under `load/...` as per-minute rates. */
-const LOADS: readonly (readonly [string, keyof Figures])[] = [
+const LOADS: readonly (readonly [string, keyof NodeStats])[] = [
   ['connections', 'connects'],
   ['bytes/received', 'bytesReceived'],
   ['bytes/sent', 'bytesSent'],
@@ -16,7 +16,7 @@ const LOADS: readonly (readonly [string, keyof Figures])[] = [
 ]
 
 /** Returns the traffic topics and their values, under Mosquitto's names. */
-export function trafficTopics(figures: Figures): Record<string, string> {
+export function trafficTopics(figures: NodeStats): Record<string, string> {
   const { uptimeSeconds, ...counts } = figures
   const values = {
     'clients/connected': counts.connections,
@@ -46,7 +46,7 @@ export function trafficTopics(figures: Figures): Record<string, string> {
 export class SysTopics {
   readonly #loads = new Map<string, number>()
   /** The previous sample, by node id. */
-  #before: ReadonlyMap<string, Figures> = new Map()
+  #before: ReadonlyMap<string, NodeStats> = new Map()
   #beforeMs: number | null = null
   #connectionsMax = 0
 
@@ -55,7 +55,7 @@ export class SysTopics {
    * @param nowMs monotonic time
    * @returns values by topic, without the `$SYS/broker/` prefix
    */
-  look(stats: ReadonlyMap<string, Figures>, version: string, nowMs: number): Record<string, string> {
+  update(stats: ReadonlyMap<string, NodeStats>, version: string, nowMs: number): Record<string, string> {
     const all = sumOf([...stats.values()])
     const { connections, queuedMessages, queuedBytes, retained } = all
     this.#connectionsMax = Math.max(this.#connectionsMax, connections)
@@ -77,7 +77,7 @@ export class SysTopics {
     }
   }
 
-  #average(stats: ReadonlyMap<string, Figures>, nowMs: number): void {
+  #average(stats: ReadonlyMap<string, NodeStats>, nowMs: number): void {
     const minutes = this.#beforeMs === null ? 0 : (nowMs - this.#beforeMs) / 60_000
     for (const [topic, name] of LOADS) {
       const perMinute = minutes === 0 ? 0 : this.#increase(stats, name) / minutes
@@ -95,7 +95,7 @@ export class SysTopics {
    * Returns a counter's increase since the previous sample. A restarted node counts from 0, and a node without a
    * previous sample adds nothing.
    */
-  #increase(stats: ReadonlyMap<string, Figures>, name: keyof Figures): number {
+  #increase(stats: ReadonlyMap<string, NodeStats>, name: keyof NodeStats): number {
     let increase = 0
     for (const [node, figures] of stats) {
       const before = this.#before.get(node)

@@ -1,6 +1,6 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { OTHER_TENANTS } from '../events/index.ts'
-import type { StoredTenants, TenantStored } from '../inbox/index.ts'
+import type { InboxUsage, InboxUsageByTenant } from '../inbox/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 
 /** Maximum tenants with their own label value, the same limit as for the traffic metrics. */
@@ -9,7 +9,7 @@ const TENANTS_MAX = 1_000
 const PORTION = 32
 
 /** Returns per-tenant session metrics for the inbox ranges that this node leads. */
-export function storedPortions(stored: StoredTenants, led?: ReadonlySet<string>): MetricSource[] {
+export function storedPortions(stored: InboxUsageByTenant, led?: ReadonlySet<string>): MetricSource[] {
   return inPortions([...stored.named(TENANTS_MAX, led)], collectTenant)
 }
 
@@ -44,7 +44,7 @@ function inPortions<Has>(
   return portions
 }
 
-function collectTenant(sink: MetricSink, tenant: string, usage: TenantStored): void {
+function collectTenant(sink: MetricSink, tenant: string, usage: InboxUsage): void {
   const gauge = (name: string, help: string, value: number) => sink.gauge(name, help, value, { tenant })
   gauge('flockmq_tenant_sessions', 'Persistent sessions of the tenant in ranges that this node leads', usage.sessions)
   gauge(

@@ -1,8 +1,8 @@
 export type { Report as QuotaReport } from './quota/allocator.ts'
 export { Quotas } from './quota/quotas.ts'
-export type { Rate } from './quota/rate-quota.ts'
+export type { RateQuota } from './quota/rate-quota.ts'
 export { limitOf, type RateName, RESOURCES, type Resource } from './quota/resources.ts'
-export { NO_QUOTAS, type QuotaBook, type TenantUse } from './quota/tenant-usage.ts'
+export { NO_QUOTAS, type QuotaIndex, type TenantQuotaUsage } from './quota/tenant-usage.ts'
 export { defaultSettings, parseSettings, SETTINGS, validateSettings } from './settings.ts'
 export {
   type ConfiguredSettings,

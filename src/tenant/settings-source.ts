@@ -1,7 +1,7 @@
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { SettingsPlugin } from '../plugin/contract.ts'
-import type { Failure, PluginGuard } from '../plugin/guard.ts'
+import type { PluginFailure, PluginGuard } from '../plugin/guard.ts'
 import { defaultSettings, parseSettings, sameSettings, type TenantSettings } from './settings.ts'
 
 /** Overrides from the configuration, by tenant. The entry `default` applies to all tenants. */
@@ -213,7 +213,7 @@ export class SettingsSource {
       const overrides = plugin.provide(tenant) ?? null
       const parsed = overrides === null ? null : parseSettings(overrides)
       if (parsed?.errors.length) this.#reportFailure(tenant, 'shape', parsed.errors.join('; '))
-      else guard?.note('provide', { tenant, clientId: '' }, null)
+      else guard?.record('provide', { tenant, clientId: '' }, null)
       return parsed?.settings ?? null
     } catch (error) {
       this.#reportFailure(tenant, 'throw', error instanceof Error ? error.message : String(error))
@@ -225,10 +225,10 @@ export class SettingsSource {
    * Reports a plugin failure. Logs only when the count is a power of two, because a broken plugin fails on every
    * refresh.
    */
-  #reportFailure(tenant: TenantId, reason: Failure, problem: string): void {
+  #reportFailure(tenant: TenantId, reason: PluginFailure, problem: string): void {
     if (this.#reporting) return
     this.#reporting = true
-    this.#options.guard?.note('provide', { tenant, clientId: '' }, { reason, message: problem })
+    this.#options.guard?.record('provide', { tenant, clientId: '' }, { reason, message: problem })
     this.#reporting = false
     this.#pluginFailures++
     if ((this.#pluginFailures & (this.#pluginFailures - 1)) !== 0) return

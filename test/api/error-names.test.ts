@@ -1,28 +1,30 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../src/admin/node-names.ts'
-import { namingRoutes } from '../../src/api/error-names.ts'
+import { NodeNames } from '../../src/admin/node-names.ts'
+import { withNodeNamesInErrors } from '../../src/api/error-names.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../src/api/index.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
-import type { Control } from '../../src/rpc/admin-rpc.ts'
-import { Everywhere } from '../../src/rpc/broadcast.ts'
+import type { AdminRpc } from '../../src/rpc/admin-rpc.ts'
+import { ClusterBroadcast } from '../../src/rpc/broadcast.ts'
 
 const members = [{ id: '3bfc5946-97a3', name: 'n3', state: 'alive', roles: [] }] as unknown as Member[]
 const fail = () => Promise.reject(new BrokerError('TIMEOUT', 'No answer from node "3bfc5946-97a3" in time'))
 
 test('error messages show node names instead of ids', async () => {
   const place = { method: 'GET', path: '/things', role: 'read', tag: 'things', summary: 'Fails.' } as const
-  const routes = namingRoutes(
+  const routes = withNodeNamesInErrors(
     [
       { ...place, answer: fail },
       { ...place, stream: fail },
     ],
-    new Names(() => members),
+    new NodeNames(() => members),
   )
   const [first, second] = routes as [Extract<ApiRoute, { answer: unknown }>, Extract<ApiRoute, { stream: unknown }>]
   const problem = { code: 'TIMEOUT', message: 'No answer from node "n3" in time' }
   await expect(first.answer({} as ApiRequest)).rejects.toMatchObject(problem)
   await expect(second.stream({} as ApiRequest, {} as EventSink)).rejects.toMatchObject(problem)
-  const { silent } = await new Everywhere({ ask: fail } as unknown as Control, () => members, null).ask({ ask: 'x' })
+  const { silent } = await new ClusterBroadcast({ ask: fail } as unknown as AdminRpc, () => members, null).request({
+    ask: 'x',
+  })
   expect(silent).toEqual([{ node: 'n3', error: problem.message }])
 })

@@ -7,7 +7,7 @@ import { hashPassword } from '../../src/auth/password.ts'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import type { AuthResult, Identity } from '../../src/plugin/index.ts'
-import { authRequest, figuresOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
+import { authRequest, metricsOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 
 const hash = (password: string, log2Cost = 4) => hashPassword(password, { log2Cost, blockSize: 8, parallel: 1 })
 
@@ -95,7 +95,7 @@ describe('logging in', () => {
     expect(codes[0]).toBe(0)
     expect(codes.filter((code) => code === 0x89)).toHaveLength(15)
     expect(codes.filter((code) => code === 0x86)).toHaveLength(4)
-    expect(figuresOf(auth)).toMatchObject({ flockmq_auth_hashes_total: 5, flockmq_auth_hashes_refused_total: 15 })
+    expect(metricsOf(auth)).toMatchObject({ flockmq_auth_hashes_total: 5, flockmq_auth_hashes_refused_total: 15 })
     expect(codeOf(await login('a', 'guess 19'))).toBe(0x86)
   })
 
@@ -329,7 +329,7 @@ describe('reloading real files', () => {
     expect(errors()).toHaveLength(2)
     expect(errors()[1]).toContain('there is no such file')
     expect(codeOf(await login('a', 'x'))).toBe(0)
-    expect(figuresOf(auth)).toMatchObject({ flockmq_auth_reload_failures_total: 2, flockmq_auth_users: 1 })
+    expect(metricsOf(auth)).toMatchObject({ flockmq_auth_reload_failures_total: 2, flockmq_auth_users: 1 })
     writeFileSync(path, await user('b'))
     await auth.reloadIfChanged()
     expect([codeOf(await login('a', 'x')), codeOf(await login('b', 'x'))]).toEqual([0x86, 0])

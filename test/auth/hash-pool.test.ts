@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { CredentialMemory } from '../../src/auth/credential-cache.ts'
+import { CredentialCache } from '../../src/auth/credential-cache.ts'
 import { HashPool } from '../../src/auth/hash-pool.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import { ManualClock } from '../plugin/helpers.ts'
@@ -117,13 +117,13 @@ test('the limits hold for any sequence of jobs', async () => {
 })
 
 test('the credential cache evicts by age and size, separately for wrong and correct passwords', () => {
-  const memory = new CredentialMemory({ entriesMax: 20, acceptedMs: 1_000, refusedMs: 100 })
+  const memory = new CredentialCache({ entriesMax: 20, acceptedMs: 1_000, refusedMs: 100 })
   const key = (name: string, password = 'p') => memory.keyOf(name, 'stored', Buffer.from(password))
   expect(key('a')).toBe(key('a'))
   expect(new Set([key('a'), key('b'), key('a', 'q'), memory.keyOf('a', 'other', Buffer.from('p'))]).size).toBe(4)
   expect(memory.keyOf('ab', 'c', Buffer.from('d'))).not.toBe(memory.keyOf('a', 'bc', Buffer.from('d')))
   expect(
-    new CredentialMemory({ entriesMax: 1, acceptedMs: 1, refusedMs: 1 }).keyOf('a', 's', Buffer.from('p')),
+    new CredentialCache({ entriesMax: 1, acceptedMs: 1, refusedMs: 1 }).keyOf('a', 's', Buffer.from('p')),
   ).not.toBe(memory.keyOf('a', 's', Buffer.from('p')))
 
   memory.remember(key('a'), true, 0)

@@ -3,11 +3,11 @@ import type { AddressInfo } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { HttpAuth } from '../../src/auth/http/auth.ts'
 import { AUTH_HTTP_OPTIONS, type AuthHttpOptions } from '../../src/auth/http/options.ts'
-import { AuthGate } from '../../src/auth/index.ts'
+import { GuardedAuth } from '../../src/auth/index.ts'
 import type { Clock } from '../../src/base/clock.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { EventBus } from '../../src/events/index.ts'
-import { authRequest, figuresOf, ManualClock, recordingLogger } from '../plugin/helpers.ts'
+import { authRequest, ManualClock, metricsOf, recordingLogger } from '../plugin/helpers.ts'
 
 interface Call {
   path: string
@@ -100,7 +100,7 @@ describe('when the webhook does not respond', () => {
       expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ reasonCode: 0x88 })
     }
     expect(calls).toHaveLength(3)
-    expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(1)
+    expect(metricsOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(1)
   })
 
   test('whenDown: remember reuses the last response, but only for the same credentials', async () => {
@@ -187,7 +187,7 @@ test.each<[string, Answer]>([
   const { url } = await webhook(({ body }) => (body.username === 'alice' ? accepted : odd))
   const { plugin, logger } = auth({ url })
   const events = new EventBus({ clock: systemClock, logger })
-  const gate = new AuthGate(plugin, { clock: systemClock, logger, events, trusted: true, failuresMax: 3 })
+  const gate = new GuardedAuth(plugin, { clock: systemClock, logger, events, trusted: true, failuresMax: 3 })
   const results = []
   for (const username of ['x', 'x', 'x', 'x', 'alice']) {
     results.push((await gate.authenticate(authRequest({ username, password: 'p' }))).result)
@@ -210,7 +210,7 @@ test('topic checks that time out do not block logins', async () => {
   const filters = Array.from({ length: 10 }, (_, i) => `f${i}`)
   const checks = await Promise.all(filters.map((filter) => result.identity.permissions.subscribe(filter, 0)))
   expect(checks).not.toContain(true)
-  expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook-checks}']).toBe(1)
+  expect(metricsOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook-checks}']).toBe(1)
   expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'accepted' })
 })
 
@@ -227,7 +227,7 @@ describe("one user's failures do not lock out the others", () => {
       )
       const { plugin } = auth({ url })
       for (let i = 0; i < 5; i++) expect(await login(plugin, `user-${i}`)).toMatchObject({ reasonCode: 0x88 })
-      expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(0)
+      expect(metricsOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(0)
       expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
       expect(calls.map(({ path }) => path)).toEqual(Array(6).fill('/connect'))
     },
@@ -289,7 +289,7 @@ describe("one user's failures do not lock out the others", () => {
       return { result: 'refused', reasonCode: 0x86, reason: 'wrong password' }
     }
     const context = { clock: new ManualClock(), logger: recordingLogger() }
-    const gate = new AuthGate(
+    const gate = new GuardedAuth(
       { name: 'mine', generation: 0, authenticate },
       { ...context, events: new EventBus(context), trusted: false },
     )

@@ -7,7 +7,7 @@ import { type JWTPayload, SignJWT } from 'jose'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { JwtAuth } from '../../src/auth/jwt/index.ts'
 import { RemoteKeys } from '../../src/auth/jwt/jwks.ts'
-import { Signers } from '../../src/auth/jwt/key-revocation.ts'
+import { SigningKeys } from '../../src/auth/jwt/key-revocation.ts'
 import { type Key, KeySet, parseKeys } from '../../src/auth/jwt/keys.ts'
 import { checkJwtOptions, JWT_OPTIONS, type JwtOptions } from '../../src/auth/jwt/options.ts'
 import { authRequest, ManualClock, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
@@ -141,7 +141,7 @@ describe('keys', () => {
       return JSON.stringify({ keys: served.keys })
     }
     const logger = recordingLogger()
-    const signers = new Signers(clock, logger)
+    const signers = new SigningKeys(clock, logger)
     const keys = new RemoteKeys({ clock, logger, signers, fetch, refreshMs: 300_000, staleMsMax: 3_600_000 })
     const find = async (kid: string) => (await keys.keysFor({ alg: 'ES256', kid })).length
     return { clock, served, keys, find, signers }
@@ -190,7 +190,7 @@ describe('keys', () => {
       const { fetches } = Object.assign(served, found)
       clock.advance(ms)
       await expect.poll(() => clock.pending).toBe(1)
-      return [served.fetches - fetches, signer.isGone, signers.generation]
+      return [served.fetches - fetches, signer.isRevoked, signers.generation]
     }
     const { keys: both } = served
     expect(await refresh(300_000, { down: true })).toEqual([1, false, 0])

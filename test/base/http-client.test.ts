@@ -45,7 +45,7 @@ function clientOf(url: string, variables: Variables = {}, more: Partial<HttpClie
     environment,
     deadlineMs: 20_000,
     connectionsMax: 1,
-    answerBytesMax: 100,
+    responseBytesMax: 100,
     ...more,
   })
   onTestFinished(() => client.close())

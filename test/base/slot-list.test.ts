@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { Roster } from '../../src/base/slot-list.ts'
+import { SlotList } from '../../src/base/slot-list.ts'
 
 test('a slot list can be modified during iteration', () => {
-  const roster = new Roster<{ name: string }>()
+  const roster = new SlotList<{ name: string }>()
   const [, removeB] = ['a', 'b', 'c'].map((name) => roster.add({ name }))
   const seen: string[] = []
   for (const { name } of roster) {

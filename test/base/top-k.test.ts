@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../src/base/clock.ts'
-import { compareTexts, FirstTexts, isBehind } from '../../src/base/top-k.ts'
+import { compareUtf8, sortsAfter, TopKStrings } from '../../src/base/top-k.ts'
 
 const TEXTS = [
   '',
@@ -22,8 +22,8 @@ test('strings are ordered by their UTF-8 bytes', () => {
   for (const a of TEXTS) {
     for (const b of TEXTS) {
       const bytes = Buffer.compare(Buffer.from(a), Buffer.from(b))
-      expect(Math.sign(compareTexts(a, b)), JSON.stringify([a, b])).toBe(bytes)
-      expect(isBehind(b)(a), JSON.stringify([a, b])).toBe(bytes > 0)
+      expect(Math.sign(compareUtf8(a, b)), JSON.stringify([a, b])).toBe(bytes)
+      expect(sortsAfter(b)(a), JSON.stringify([a, b])).toBe(bytes > 0)
     }
   }
 })
@@ -33,14 +33,14 @@ test.each([1, 3, 100])('returns the %d smallest strings for any input order', (m
   const all = Array.from({ length: 500 }, (_, i) => `c${String(i).padStart(3, '0')}`)
   const shuffled = all.map((text) => ({ text, at: random.below(1e9) })).sort((a, b) => a.at - b.at)
   for (const texts of [all, all.toReversed(), shuffled.map(({ text }) => text)]) {
-    const first = new FirstTexts(most)
+    const first = new TopKStrings(most)
     for (const text of texts) first.add(text)
     expect(first.finish()).toEqual({ texts: all.slice(0, most), more: true })
   }
 })
 
 test('reports whether strings were dropped', () => {
-  const first = new FirstTexts(2)
+  const first = new TopKStrings(2)
   first.add('b')
   first.add('a')
   expect(first.finish()).toEqual({ texts: ['a', 'b'], more: false })

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { type Delivery, type History, newHistory, type Publish } from '../durability/checker.ts'
-import { type CheckName, Judge } from './checker.ts'
-import type { Overheard } from './clients.ts'
-import { Logbook } from './fault-log.ts'
-import { type Deed, planRound } from './plan.ts'
+import { ChaosChecker, type CheckName } from './checker.ts'
+import type { StaleDelivery } from './clients.ts'
+import { FaultLog } from './fault-log.ts'
+import { type FaultAction, planRound } from './plan.ts'
 
 const NOBODY = () => false
 
@@ -31,8 +31,8 @@ function history(): History {
   return { ...newHistory(), sessions: [{ name: 's', filter: '#', sinceMs: 0 }] }
 }
 
-function judged(given: History, overheard: Overheard[] = [], without: CheckName[] = []): string[] {
-  return new Judge(given, without)
+function judged(given: History, overheard: StaleDelivery[] = [], without: CheckName[] = []): string[] {
+  return new ChaosChecker(given, without)
     .round(overheard, NOBODY)
     .map(({ kind, detail }) => `${kind} ${detail.split(/[, ]/, 1)}`)
 }
@@ -49,7 +49,7 @@ test('a will is reported if it is missing, duplicated, or published after a DISC
   const given = history()
   given.publishes.push(publish('mortal1-1'), publish('mortal1-2'), publish('mortal1-3', { outcome: 'unknown' }))
   given.deliveries.push(delivery('mortal1-2'), delivery('mortal1-2', { packetId: 2 }), delivery('mortal1-3'))
-  const judge = new Judge(given, [])
+  const judge = new ChaosChecker(given, [])
   judge.cancel(['mortal1-3'])
   const found = judge.round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
   expect(found.map((text) => text.split(',')[0])).toEqual([
@@ -68,9 +68,9 @@ test.each([
   const given = history()
   given.publishes.push(publish('mortal1-1', { outcome: 'unknown' }))
   given.deliveries.push(delivery('mortal1-1'))
-  const logbook = new Logbook()
+  const logbook = new FaultLog()
   logbook.begin({ kind: 'kill', nodes: [1] }, 1_010)
-  const judge = new Judge(given, [], logbook)
+  const judge = new ChaosChecker(given, [], logbook)
   judge.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs, endedByBroker })
   expect(judge.round([], NOBODY)).toHaveLength(findings)
 })
@@ -80,7 +80,7 @@ test('an older connection must receive nothing that was sent after the CONNACK o
   given.publishes.push(publish('p-1', { sentMs: 90 }), publish('p-2', { sentMs: 110 }))
   given.deliveries.push(delivery('p-1'), delivery('p-2', { packetId: 2 }))
   const overheard = ['p-1', 'p-2'].map((id) => ({ session: 's', id, sinceMs: 100, atMs: 120 }))
-  const found = new Judge(given, []).round(overheard, NOBODY)
+  const found = new ChaosChecker(given, []).round(overheard, NOBODY)
   expect(found).toMatchObject([{ kind: 'owners', session: 's', detail: expect.stringContaining('got p-2 at 120 ms') }])
 })
 
@@ -94,11 +94,11 @@ describe('an overtaken message is out of order', () => {
     if (dueMs !== undefined) given.sessions[0]!.dueMs = dueMs
     given.publishes.push(publish('p-1', { ways, outcome }), publish('p-2', { ways: [way] }))
     given.deliveries.push(delivery('p-2'), delivery('p-1', { packetId: 2, atMs: 12_000, node: 'n3' }))
-    const logbook = new Logbook()
-    const cut: Deed = { kind: 'cut', ways: [{ from: 0, to: 2 }] }
+    const logbook = new FaultLog()
+    const cut: FaultAction = { kind: 'cut', ways: [{ from: 0, to: 2 }] }
     logbook.begin(cut, 100)
     logbook.end(cut, 200)
-    return new Judge(given, [], logbook).round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
+    return new ChaosChecker(given, [], logbook).round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
   }
 
   test('on one node, and if its publisher moved while there was no fault', () => {
@@ -126,7 +126,7 @@ describe('an overtaken message is out of order', () => {
 
 test('a round is checked together with the previous one, and each finding is reported once', () => {
   const given = history()
-  const judge = new Judge(given, [])
+  const judge = new ChaosChecker(given, [])
   given.publishes.push(publish('p-1'), publish('p-2'))
   given.deliveries.push(delivery('p-1'))
   expect(judge.round([], NOBODY)).toHaveLength(1)
@@ -143,7 +143,7 @@ test('the records of closed connections are dropped with their last delivery', (
   given.sessions.push({ name: 's/1', filter: '#', sinceMs: 0, dueMs: Number.POSITIVE_INFINITY })
   given.publishes.push(publish('p-1'))
   given.deliveries.push(delivery('p-1'), delivery('p-1', { session: 's/1' }))
-  const judge = new Judge(given, [])
+  const judge = new ChaosChecker(given, [])
   const isGone = (session: string) => session === 's/1'
   for (const left of [2, 1, 1]) {
     expect(judge.round([], isGone)).toEqual([])

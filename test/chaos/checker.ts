@@ -1,6 +1,6 @@
 import { check, type History, type Publish, type Violation } from '../durability/checker.ts'
-import type { Overheard, Withdrawal } from './clients.ts'
-import { Logbook } from './fault-log.ts'
+import type { StaleDelivery, Withdrawal } from './clients.ts'
+import { FaultLog } from './fault-log.ts'
 import { nodeName } from './plan.ts'
 import { describeOvertaken, mayOvertake } from './reordering.ts'
 
@@ -52,10 +52,10 @@ export interface Finding {
  * Checks what the clients saw, round by round. Each round is checked together with the previous one, because a
  * duplicate may arrive late. Each finding is reported once.
  */
-export class Judge {
+export class ChaosChecker {
   readonly #history: History
   readonly #without: ReadonlySet<CheckName>
-  readonly #logbook: Logbook
+  readonly #logbook: FaultLog
   readonly #told = new Set<string>()
   readonly #cancelled = new Set<string>()
   /** Excused reorderings: messages that arrived late after their publisher moved to another node. */
@@ -79,13 +79,13 @@ export class Judge {
     uncertainWithdrawals: 0,
   }
 
-  constructor(history: History, without: readonly CheckName[], logbook = new Logbook()) {
+  constructor(history: History, without: readonly CheckName[], logbook = new FaultLog()) {
     this.#history = history
     this.#logbook = logbook
     this.#without = new Set(without)
   }
 
-  tell(kind: CheckName, session: string, detail: string): void {
+  report(kind: CheckName, session: string, detail: string): void {
     if (this.#without.has(kind)) return
     const key = `${kind} ${session} ${detail}`
     if (this.#told.has(key)) return
@@ -114,14 +114,14 @@ export class Judge {
   }
 
   /** Checks the history and drops everything older than this round. Returns the new findings. */
-  round(overheard: Overheard[], isGone: (session: string) => boolean): Finding[] {
+  round(overheard: StaleDelivery[], isGone: (session: string) => boolean): Finding[] {
     const already = this.findings.length
     const history = this.#history
     for (const violation of check(history)) this.#tellViolation(violation)
     const published = new Map(history.publishes.map((publish) => [publish.id, publish]))
     for (const each of overheard.splice(0)) this.#overheard(each, published)
     for (const { id, session } of history.deliveries) {
-      if (this.#cancelled.has(id)) this.tell('wills', session, `${id} fired after its client had sent DISCONNECT`)
+      if (this.#cancelled.has(id)) this.report('wills', session, `${id} fired after its client had sent DISCONNECT`)
     }
     this.#count()
     this.#forget(isGone)
@@ -130,21 +130,21 @@ export class Judge {
 
   #tellViolation(violation: Violation): void {
     const { session, detail, overtaken } = violation
-    if (overtaken === undefined) return this.tell(kindOf(violation), session, detail)
+    if (overtaken === undefined) return this.report(kindOf(violation), session, detail)
     const isTransient = this.#history.sessions.some(({ name, dueMs }) => name === session && dueMs !== undefined)
     if ((isTransient || overtaken.late.outcome === 'failed') && mayOvertake(overtaken, this.#logbook)) {
       const kind = isTransient ? 'lateAfterMove' : 'lateAfterRefusal'
       this.counts[kind] = this.#late[kind].add(`${session} ${overtaken.late.id}`).size
       return
     }
-    this.tell('order', session, `${detail}; ${describeOvertaken(overtaken, this.#logbook)}`)
+    this.report('order', session, `${detail}; ${describeOvertaken(overtaken, this.#logbook)}`)
   }
 
-  #overheard({ session, id, sinceMs, atMs }: Overheard, published: ReadonlyMap<string, Publish>): void {
+  #overheard({ session, id, sinceMs, atMs }: StaleDelivery, published: ReadonlyMap<string, Publish>): void {
     const publish = published.get(id)
     if (publish === undefined || publish.sentMs <= sinceMs) return
     const times = [sinceMs, publish.sentMs, atMs].map((ms) => ms.toFixed(0))
-    this.tell(
+    this.report(
       'owners',
       session,
       `its older connection got ${id} at ${times[2]} ms, sent at ${times[1]} ms, after CONNACK of the newer one at ${times[0]} ms`,

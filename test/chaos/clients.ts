@@ -4,7 +4,7 @@ import { idOf, Peer, type PeerOptions, payloadOf } from '../durability/peer.ts'
 import { Subscriber, type SubscriberOptions } from '../durability/subscriber.ts'
 
 /** A message that arrived on a connection that its client had already replaced. */
-export interface Overheard {
+export interface StaleDelivery {
   session: string
   id: string
   /** The time of the newer connection's CONNACK. */
@@ -13,12 +13,12 @@ export interface Overheard {
 }
 
 export interface ListenerOptions extends SubscriberOptions {
-  overheard: Overheard[]
+  overheard: StaleDelivery[]
 }
 
 /** A persistent subscriber that moves between nodes and sometimes leaves its old connection open. */
-export class Listener extends Subscriber {
-  readonly #overheard: Overheard[]
+export class RoamingSubscriber extends Subscriber {
+  readonly #overheard: StaleDelivery[]
   #sinceMs = Number.POSITIVE_INFINITY
 
   constructor(options: ListenerOptions) {
@@ -46,7 +46,7 @@ export class Listener extends Subscriber {
  * A subscriber with a clean session. Each connection is checked separately, and messages sent during a fault are not
  * required.
  */
-export class Passer extends Subscriber {
+export class CleanSubscriber extends Subscriber {
   protected override get account(): string {
     return `${this.clientId}/${this.connection}`
   }
@@ -82,7 +82,7 @@ export interface Withdrawal {
 }
 
 /** A client with a clean session and a new will on each connection, which the watching client must receive. */
-export class Mortal extends Peer {
+export class WillClient extends Peer {
   #will: Publish | null = null
   #polite = false
   /** Ids of wills of connections that ended with a DISCONNECT while nothing failed. */

@@ -5,8 +5,8 @@ import { runCli } from '../cli/run-cli.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { Network } from '../cluster/node/network.ts'
 import { type Dial, dialTcp } from '../durability/peer.ts'
-import { Logbook } from './fault-log.ts'
-import { describeFault, type Fault, type Powers, type Round, type Way } from './plan.ts'
+import { FaultLog } from './fault-log.ts'
+import { type DirectedLink, describeFault, type Fault, type NetworkCapabilities, type Round } from './plan.ts'
 
 const TOKEN = 'chaos'
 const PORTS = {
@@ -34,7 +34,7 @@ export interface ClusterOptions {
 
 /** Runs the nodes as separate processes on RocksDB and injects faults into them. */
 export class Cluster {
-  readonly powers: Powers
+  readonly powers: NetworkCapabilities
   /** Why network faults are disabled, or null if they are enabled. */
   readonly noNetwork: string | null
   readonly #network: Network | null
@@ -48,7 +48,7 @@ export class Cluster {
   readonly #downs: number[]
   readonly #stills: number[]
   readonly #faults = new Set<Fault>()
-  readonly logbook = new Logbook()
+  readonly logbook = new FaultLog()
   /** Serializes the operations on each node. */
   readonly #chains: Promise<void>[]
   readonly counts = new Map<string, number>()
@@ -57,9 +57,9 @@ export class Cluster {
   #expected = new WeakSet<object>()
 
   static async start({ nodes, set, network }: ClusterOptions): Promise<Cluster> {
-    const reason = network ? Network.whyNot() : 'disabled with --no-network'
+    const reason = network ? Network.unavailableReason() : 'disabled with --no-network'
     const opened = reason === null ? Network.open(nodes) : null
-    const noSlow = opened === null ? reason : await opened.openSlowWays()
+    const noSlow = opened === null ? reason : await opened.enableDelays()
     const cluster = new Cluster(nodes, opened, { cuts: opened !== null, slows: noSlow === null }, noSlow)
     try {
       await cluster.#begin(set)
@@ -70,7 +70,7 @@ export class Cluster {
     }
   }
 
-  private constructor(count: number, network: Network | null, powers: Powers, noNetwork: string | null) {
+  private constructor(count: number, network: Network | null, powers: NetworkCapabilities, noNetwork: string | null) {
     this.powers = powers
     this.noNetwork = noNetwork
     this.#network = network
@@ -126,7 +126,7 @@ export class Cluster {
    */
   async whole(): Promise<number> {
     const beganMs = performance.now()
-    await this.#fleet.whole()
+    await this.#fleet.waitUntilFormed()
     await eventually(
       async () => {
         const ready = await Promise.all(this.nodes.map((node) => isReady(node)))
@@ -145,7 +145,7 @@ export class Cluster {
   /** The log lines above WARN, each prefixed with its node. */
   get errors(): string[] {
     return this.nodes.flatMap((node) =>
-      node.said
+      node.allOutput
         .split('\n')
         .filter((line) => / (ERROR|FATAL)/.test(line))
         .map((line) => `${node.name}: ${line}`),
@@ -181,7 +181,7 @@ export class Cluster {
       const args = [...[...common, ...own].flatMap((text) => ['--set', text]), ...seed]
       await this.#start(this.#fleet.add(args, this.#network?.prefix(i) ?? []))
     }
-    await this.#fleet.whole()
+    await this.#fleet.waitUntilFormed()
     await this.#fleet.replicated(this.size)
     const names = this.nodes.map(({ name }) => name)
     await new Ranges(this.nodes[0]!.api, TOKEN).spread(CUTS, names)
@@ -242,7 +242,7 @@ export class Cluster {
   }
 
   /** Configures each link to match the active faults. A cut takes precedence over a delay. */
-  #route(ways: readonly Way[]): void {
+  #route(ways: readonly DirectedLink[]): void {
     for (const { from, to } of ways) {
       const deeds = [...this.#faults].map(({ deed }) => deed).filter((deed) => goes(deed, from, to))
       this.#network!.mend(from, to)

@@ -1,21 +1,21 @@
-import type { Deed } from './plan.ts'
+import type { FaultAction } from './plan.ts'
 
 interface Entry {
-  deed: Deed
+  deed: FaultAction
   fromMs: number
   /** Infinity while the fault is active. */
   toMs: number
 }
 
 /** Records each fault and its time span. */
-export class Logbook {
+export class FaultLog {
   readonly #entries: Entry[] = []
 
-  begin(deed: Deed, nowMs: number): void {
+  begin(deed: FaultAction, nowMs: number): void {
     this.#entries.push({ deed, fromMs: nowMs, toMs: Number.POSITIVE_INFINITY })
   }
 
-  end(deed: Deed, nowMs: number): void {
+  end(deed: FaultAction, nowMs: number): void {
     for (const entry of this.#entries) if (entry.deed === deed) entry.toMs = nowMs
   }
 

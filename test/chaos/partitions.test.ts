@@ -1,17 +1,17 @@
 import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { Network } from '../cluster/node/network.ts'
-import type { Round, Way } from './plan.ts'
+import type { DirectedLink, Round } from './plan.ts'
 import { chaos } from './run.ts'
 
 const RUN_MS_MAX = 400_000
-const reason = Network.whyNot()
+const reason = Network.unavailableReason()
 
-const both = (a: number, b: number): Way[] => [
+const both = (a: number, b: number): DirectedLink[] => [
   { from: a, to: b },
   { from: b, to: a },
 ]
-const cut = (ways: Way[]): Round => [{ atMs: 1_500, forMs: 7_000, deed: { kind: 'cut', ways } }]
+const cut = (ways: DirectedLink[]): Round => [{ atMs: 1_500, forMs: 7_000, deed: { kind: 'cut', ways } }]
 
 const PARTITIONS: Record<string, Round> = {
   'one node from the others': cut([...both(2, 0), ...both(2, 1)]),

@@ -1,7 +1,7 @@
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 
 /** The network faults that this machine supports. Loopback links cannot be cut. */
-export interface Powers {
+export interface NetworkCapabilities {
   /** Links may be cut. */
   cuts: boolean
   /** Links may be slow and lossy. */
@@ -9,7 +9,7 @@ export interface Powers {
 }
 
 /** One direction of a link: what `from` sends to `to`. */
-export interface Way {
+export interface DirectedLink {
   from: number
   to: number
 }
@@ -19,17 +19,17 @@ export interface Way {
  * `stop`: SIGSTOP, then SIGCONT. `cut`: the links silently drop all traffic. `slow`: the links delay traffic and lose
  * some of it.
  */
-export type Deed =
+export type FaultAction =
   | { kind: 'kill' | 'restart' | 'stop'; nodes: number[] }
-  | { kind: 'cut'; ways: Way[] }
-  | { kind: 'slow'; ways: Way[]; delayMs: number; lossPercent: number }
+  | { kind: 'cut'; ways: DirectedLink[] }
+  | { kind: 'slow'; ways: DirectedLink[]; delayMs: number; lossPercent: number }
 
 export interface Fault {
   /** Start time, relative to the start of the round. */
   atMs: number
   /** Duration until the fault is repaired. */
   forMs: number
-  deed: Deed
+  deed: FaultAction
 }
 
 /** Sorted by `atMs`. */
@@ -52,11 +52,11 @@ export interface RoundOptions {
   nodes: number
   /** Length of the period in which faults start. */
   ms: number
-  powers: Powers
+  powers: NetworkCapabilities
 }
 
-function draw(random: Random, nodes: number, { cuts, slows }: Powers): Deed {
-  const kinds: Deed['kind'][] = ['kill', 'kill', 'stop', 'restart']
+function draw(random: Random, nodes: number, { cuts, slows }: NetworkCapabilities): FaultAction {
+  const kinds: FaultAction['kind'][] = ['kill', 'kill', 'stop', 'restart']
   if (cuts) kinds.push('cut', 'cut', 'cut')
   if (slows) kinds.push('slow', 'slow')
   const kind = kinds[random.below(kinds.length)]!
@@ -77,7 +77,7 @@ function drawNodes(random: Random, nodes: number, allOnceIn: number): number[] {
 }
 
 /** Picks the links to cut: all links of one node or a single link, in one or both directions. */
-function drawCut(random: Random, nodes: number): Way[] {
+function drawCut(random: Random, nodes: number): DirectedLink[] {
   const one = random.below(nodes)
   const others = Array.from({ length: nodes }, (_, i) => i).filter((i) => i !== one)
   const to = random.below(2) === 0 ? others : [others[random.below(others.length)]!]
@@ -96,10 +96,10 @@ export function nodeName(index: number): string {
 }
 
 export function describeFault({ atMs, forMs, deed }: Fault): string {
-  return `${(atMs / 1_000).toFixed(1)} s, for ${(forMs / 1_000).toFixed(1)} s: ${describeDeed(deed)}`
+  return `${(atMs / 1_000).toFixed(1)} s, for ${(forMs / 1_000).toFixed(1)} s: ${describeFaultAction(deed)}`
 }
 
-export function describeDeed(deed: Deed): string {
+export function describeFaultAction(deed: FaultAction): string {
   if (deed.kind === 'cut' || deed.kind === 'slow') {
     const ways = deed.ways.map(({ from, to }) => `${nodeName(from)}>${nodeName(to)}`).join(' ')
     const how = deed.kind === 'slow' ? ` by ${deed.delayMs} ms, loss ${deed.lossPercent} %` : ''

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 import { untilReal } from '../durability/process-node.ts'
-import { Talker } from '../durability/test-client.ts'
-import type { Judge } from './checker.ts'
+import { TestClient } from '../durability/test-client.ts'
+import type { ChaosChecker } from './checker.ts'
 import type { Cluster } from './cluster.ts'
 
 const NO_MATCHING_SUBSCRIBERS = 0x10
@@ -20,7 +20,7 @@ const FILTERS_MAX = 60
  */
 export class Probes {
   readonly #cluster: Cluster
-  readonly #judge: Judge
+  readonly #judge: ChaosChecker
   readonly #random: Random
   #running = false
   #done: Promise<void> = Promise.resolve()
@@ -30,7 +30,7 @@ export class Probes {
   /** Number of SUBACKs after which a publish on another node was accepted and delivered. */
   passed = 0
 
-  constructor(cluster: Cluster, judge: Judge, seed: number) {
+  constructor(cluster: Cluster, judge: ChaosChecker, seed: number) {
     this.#cluster = cluster
     this.#judge = judge
     this.#random = seededRandom(seed ^ 0x9e37)
@@ -53,7 +53,7 @@ export class Probes {
       this.#cluster.nodes.map(async ({ name }, node) => {
         const found = await this.#ghostsOn(node, filters).catch((error: unknown) => [String(error)])
         for (const filter of found)
-          this.#judge.tell('routes', filter, `${name} still has a route for a subscriber that has disconnected`)
+          this.#judge.report('routes', filter, `${name} still has a route for a subscriber that has disconnected`)
       }),
     )
   }
@@ -61,7 +61,7 @@ export class Probes {
   async #ghostsOn(node: number, filters: readonly string[]): Promise<string[]> {
     const endMs = performance.now() + ROUTE_MS_MAX
     let left = [...filters]
-    const talker = new Talker(this.#cluster.dial(node), untilReal)
+    const talker = new TestClient(this.#cluster.dial(node), untilReal)
     await talker.connect(`ghost-${node}-${++this.#count}`, TRANSIENT)
     while (left.length > 0 && performance.now() < endMs) {
       const still: string[] = []
@@ -91,8 +91,8 @@ export class Probes {
     const until: typeof untilReal = (condition, ms) =>
       untilReal(condition, Math.min(ms ?? ANSWER_MS_MAX, ANSWER_MS_MAX))
     const beganMs = performance.now()
-    const subscriber = new Talker(this.#cluster.dial(at), until)
-    const publisher = new Talker(this.#cluster.dial(from), until)
+    const subscriber = new TestClient(this.#cluster.dial(at), until)
+    const publisher = new TestClient(this.#cluster.dial(from), until)
     try {
       await publisher.connect(`probe-p${number}`, TRANSIENT)
       await subscriber.connect(`probe-s${number}`, TRANSIENT)
@@ -107,7 +107,7 @@ export class Probes {
       if (got || excused) return
       const how = reasonCode === NO_MATCHING_SUBSCRIBERS ? 'found no subscriber' : 'was accepted but never delivered'
       const [there, here] = [this.#cluster.nodes[at]!.name, this.#cluster.nodes[from]!.name]
-      this.#judge.tell(
+      this.#judge.report(
         'suback',
         topic,
         `SUBACK on ${there}, then a publish on ${here} ${how} (${beganMs.toFixed(0)} ms)`,
@@ -120,7 +120,7 @@ export class Probes {
 }
 
 /** Publishes at QoS 1 and returns the reason code of the PUBACK. */
-async function publish(talker: Talker, topic: string, messageId: number): Promise<number> {
+async function publish(talker: TestClient, topic: string, messageId: number): Promise<number> {
   talker.send({ cmd: 'publish', topic, payload: 'x', qos: 1, retain: false, dup: false, messageId })
   const { reasonCode } = await talker.expect('puback', messageId)
   return reasonCode ?? 0

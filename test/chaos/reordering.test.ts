@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Overtaken } from '../durability/checker.ts'
-import { Logbook } from './fault-log.ts'
-import type { Deed } from './plan.ts'
+import { FaultLog } from './fault-log.ts'
+import type { FaultAction } from './plan.ts'
 import { mayOvertake } from './reordering.ts'
 
 /** The publisher connects to each node ten seconds after the previous one. */
@@ -21,14 +21,14 @@ test.each([
   ],
   ['by another node that did not wait, without any fault', ['n2'], ['n2', 'n3'], false, false],
 ])('overtaken %s', (_, late, later, isCut, isAllowed) => {
-  const logbook = new Logbook()
+  const logbook = new FaultLog()
   if (isCut) logbook.begin({ kind: 'cut', ways: [{ from: 1, to: 2 }] }, 0)
   expect(mayOvertake({ late: sentTo(...late), later: sentTo(...later), delivery: {} } as Overtaken, logbook)).toBe(
     isAllowed,
   )
 })
 
-test.each<[string, Deed, boolean]>([
+test.each<[string, FaultAction, boolean]>([
   ['the old node is stopped', { kind: 'stop', nodes: [0] }, true],
   ["the subscriber's node is stopped", { kind: 'stop', nodes: [2] }, true],
   ['the old node is cut off from one node', { kind: 'cut', ways: [{ from: 3, to: 0 }] }, true],
@@ -37,7 +37,7 @@ test.each<[string, Deed, boolean]>([
   ['a link between other nodes is cut', { kind: 'cut', ways: [{ from: 1, to: 3 }] }, false],
   ["the old node's link is slow", { kind: 'slow', ways: [{ from: 0, to: 2 }], delayMs: 99, lossPercent: 0 }, false],
 ])('a publisher moves from n1 to n2 with its subscriber on n3, while %s', (_, deed, isAllowed) => {
-  const logbook = new Logbook()
+  const logbook = new FaultLog()
   logbook.begin(deed, 0)
   const overtaken = { late: sentTo('n1'), later: sentTo('n2'), delivery: { node: 'n3' } } as Overtaken
   expect(mayOvertake(overtaken, logbook)).toBe(isAllowed)

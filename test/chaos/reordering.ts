@@ -1,6 +1,6 @@
-import type { Overtaken, Way } from '../durability/checker.ts'
-import type { Logbook } from './fault-log.ts'
-import { type Deed, describeDeed, nodeName } from './plan.ts'
+import type { ConnectionRecord, Overtaken } from '../durability/checker.ts'
+import type { FaultLog } from './fault-log.ts'
+import { describeFaultAction, type FaultAction, nodeName } from './plan.ts'
 
 /**
  * The longest that a CONNECT waits for its client's earlier publishes on another node: see src/mqtt/client-registry.
@@ -15,7 +15,7 @@ const BLIND_MS = 5_000
  * - its CONNECT waited the full 1.5 s for the old node's messages; or
  * - a fault around the time of the CONNECT cut the old node off from another node, or stopped the subscriber's node.
  */
-export function mayOvertake({ late, later, delivery }: Overtaken, logbook: Logbook): boolean {
+export function mayOvertake({ late, later, delivery }: Overtaken, logbook: FaultLog): boolean {
   // A message that was sent twice may have arrived through either node.
   return (later.ways ?? []).some((to) => {
     const oldNodes = (late.ways ?? []).map(({ node }) => node).filter((node) => node !== to.node)
@@ -28,7 +28,7 @@ export function mayOvertake({ late, later, delivery }: Overtaken, logbook: Logbo
 }
 
 /** Whether the fault can both hide the old connection from the new node and hold back the messages of `oldNode`. */
-function delays(deed: Deed, oldNode: string, subscriberNode: string | undefined): boolean {
+function delays(deed: FaultAction, oldNode: string, subscriberNode: string | undefined): boolean {
   if (deed.kind === 'slow') return false
   if (deed.kind === 'cut')
     return deed.ways.some(({ from, to }) => nodeName(from) === oldNode || nodeName(to) === oldNode)
@@ -37,16 +37,16 @@ function delays(deed: Deed, oldNode: string, subscriberNode: string | undefined)
 }
 
 /** Describes the paths of the late message and of the one that overtook it, and the faults that were active. */
-export function describeOvertaken({ late, delivery, later }: Overtaken, logbook: Logbook): string {
+export function describeOvertaken({ late, delivery, later }: Overtaken, logbook: FaultLog): string {
   const came = `came to ${delivery.node ?? '-'} at ${ms(delivery.atMs)}`
   const faults = logbook.between(late.sentMs, delivery.atMs).map(({ deed, fromMs, toMs }) => {
-    return `${describeDeed(deed)} from ${ms(fromMs)} to ${ms(toMs)}`
+    return `${describeFaultAction(deed)} from ${ms(fromMs)} to ${ms(toMs)}`
   })
   const wrong = faults.length === 0 ? 'no fault was active' : `meanwhile: ${faults.join(', ')}`
   return `sent ${ways(late.ways)}, the later one ${ways(later.ways)}; ${came}; ${wrong}`
 }
 
-function ways(given: readonly Way[] = []): string {
+function ways(given: readonly ConnectionRecord[] = []): string {
   return given
     .map(({ node, dialledMs, acceptedMs }) => `to ${node} (CONNECT ${ms(dialledMs)}, CONNACK ${ms(acceptedMs)})`)
     .join(' and ')

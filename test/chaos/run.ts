@@ -1,9 +1,9 @@
 import type { History } from '../durability/checker.ts'
-import { type CheckName, type Finding, Judge } from './checker.ts'
+import { ChaosChecker, type CheckName, type Finding } from './checker.ts'
 import { Cluster, type ClusterOptions } from './cluster.ts'
 import { describeFault, planRound, type Round } from './plan.ts'
 import { Probes } from './probes.ts'
-import { Crowd } from './workload.ts'
+import { ChaosWorkload } from './workload.ts'
 
 export interface ChaosOptions extends ClusterOptions {
   seed: number
@@ -62,8 +62,8 @@ const FINDINGS_MAX = 500
 export async function chaos(options: ChaosOptions, say: (line: string) => void): Promise<ChaosReport> {
   const { seed, without, rate, silenceMs = SILENCE_MS } = options
   const cluster = await Cluster.start(options)
-  const judge = (history: History) => new Judge(history, without, cluster.logbook)
-  const crowd = new Crowd({ cluster, seed, rate, silenceMs, judge, say })
+  const judge = (history: History) => new ChaosChecker(history, without, cluster.logbook)
+  const crowd = new ChaosWorkload({ cluster, seed, rate, silenceMs, judge, say })
   const probes = new Probes(cluster, crowd.judge, seed)
   const rssMibMax = cluster.nodes.map(() => 0)
   const sampler = setInterval(() => {
@@ -83,7 +83,7 @@ export async function chaos(options: ChaosOptions, say: (line: string) => void):
       if (crowd.judge.findings.length > FINDINGS_MAX) break
     }
     crowd.end()
-    for (const line of await cluster.check()) crowd.judge.tell('damage', '-', line)
+    for (const line of await cluster.check()) crowd.judge.report('damage', '-', line)
     return {
       ...{ options, rounds, rssMibMax, noNetwork: cluster.noNetwork },
       faults: Object.fromEntries(cluster.counts),
@@ -101,7 +101,7 @@ export async function chaos(options: ChaosOptions, say: (line: string) => void):
 interface Stage {
   options: ChaosOptions
   cluster: Cluster
-  crowd: Crowd
+  crowd: ChaosWorkload
   probes: Probes
 }
 
@@ -121,14 +121,14 @@ async function playRound(
   crowd.calm()
   const endedMs = performance.now()
   const healMs = await cluster.whole().catch((error: unknown) => {
-    judge.tell('unhealed', '-', `round ${round}: ${(error as Error).message}`)
+    judge.report('unhealed', '-', `round ${round}: ${(error as Error).message}`)
     return null
   })
   await probes.end()
   await crowd.drain()
   const drainMs = performance.now() - endedMs
   await probes.ghosts()
-  for (const crash of cluster.crashes.splice(0)) judge.tell('crash', '-', crash)
+  for (const crash of cluster.crashes.splice(0)) judge.report('crash', '-', crash)
   const findings = crowd.verdict()
   const acknowledged = crowd.acknowledged - before
   const healed = healMs === null ? 'did not recover' : `recovered after ${Math.round(healMs)} ms`

@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 import { newHistory, owed, type Session } from '../durability/checker.ts'
-import type { Peer, PeerOptions, Surroundings } from '../durability/peer.ts'
+import type { ClientEnvironment, Peer, PeerOptions } from '../durability/peer.ts'
 import { untilReal } from '../durability/process-node.ts'
 import { Publisher } from '../durability/publisher.ts'
 import { Subscriber, type SubscriberOptions } from '../durability/subscriber.ts'
-import type { Finding, Judge } from './checker.ts'
-import { Listener, Mortal, type Overheard, Passer } from './clients.ts'
+import type { ChaosChecker, Finding } from './checker.ts'
+import { CleanSubscriber, RoamingSubscriber, type StaleDelivery, WillClient } from './clients.ts'
 import type { Cluster } from './cluster.ts'
 
 const TOPICS = ['t/a', 't/b', 't/c', 't/d']
@@ -31,7 +31,7 @@ const STRAYS_MS_MAX = 20_000
 
 export interface CrowdOptions {
   cluster: Cluster
-  judge: (history: Surroundings['history']) => Judge
+  judge: (history: ClientEnvironment['history']) => ChaosChecker
   seed: number
   /** Total publishes per second. */
   rate: number
@@ -45,22 +45,22 @@ export interface CrowdOptions {
  * faults; members of a shared group; clean subscribers; clients with a will; and one that subscribes to the wills. Each
  * connection goes to a random node.
  */
-export class Crowd {
-  readonly judge: Judge
+export class ChaosWorkload {
+  readonly judge: ChaosChecker
   readonly history = newHistory()
   readonly #cluster: Cluster
   readonly #random: Random
   readonly #rate: number
   readonly #silenceMs: number
   readonly #say: (line: string) => void
-  readonly #overheard: Overheard[] = []
+  readonly #overheard: StaleDelivery[] = []
   readonly #publishers: Publisher[]
   readonly #stayers: Subscriber[]
   readonly #flappers: Subscriber[]
   readonly #sleepers: Subscriber[]
   readonly #members: Subscriber[]
-  readonly #passers: Passer[]
-  readonly #mortals: Mortal[]
+  readonly #passers: CleanSubscriber[]
+  readonly #mortals: WillClient[]
   readonly #watcher: Subscriber
   #timers: NodeJS.Timeout[] = []
   /** Number of publishes in finished rounds. */
@@ -85,7 +85,7 @@ export class Crowd {
       receiveMaximum: i % 3 === 2 ? 20 : 65_535,
     })
     const listener = (options: PeerOptions, i: number) =>
-      new Listener({ ...subscriber(options, i), overheard: this.#overheard })
+      new RoamingSubscriber({ ...subscriber(options, i), overheard: this.#overheard })
     this.#publishers = many(9, 'publisher', (options, i) => {
       // Acknowledgements are sent in order, so a publisher that uses only QoS 1 gets them soonest.
       return new Publisher({ ...options, topics: TOPICS, window: WINDOW, ...(i % 3 === 0 ? { qos: 1 } : {}) })
@@ -96,8 +96,12 @@ export class Crowd {
     this.#members = many(3, 'member', (options, i) => {
       return new Subscriber({ ...subscriber(options, i), qos: 2, filter: '$share/g/t/#' })
     })
-    this.#passers = many(8, 'passer', (options, i) => new Passer({ ...subscriber(options, i), transient: true }))
-    this.#mortals = many(6, 'mortal', (options) => new Mortal(options))
+    this.#passers = many(
+      8,
+      'passer',
+      (options, i) => new CleanSubscriber({ ...subscriber(options, i), transient: true }),
+    )
+    this.#mortals = many(6, 'mortal', (options) => new WillClient(options))
     this.#watcher = new Subscriber({ ...common('watcher', 0), filter: 'w/#', qos: 2, ackMsMax: 1, refusable: true })
   }
 
@@ -224,7 +228,7 @@ export class Crowd {
     await untilReal(() => this.#all.every(({ strays }) => strays === 0), STRAYS_MS_MAX)
     for (const peer of this.#all) {
       if (peer.strays === 0) continue
-      this.judge.tell(
+      this.judge.report(
         'owners',
         peer.clientId,
         `${peer.strays} older connections are still open ${STRAYS_MS_MAX} ms after the last fault`,
@@ -237,7 +241,7 @@ export class Crowd {
     if (await untilReal(() => peers.every(condition), ANSWER_MS_MAX)) return
     for (const peer of peers) {
       if (condition(peer)) continue
-      this.judge.tell(
+      this.judge.report(
         'stuck',
         peer.clientId,
         `${what} ${ANSWER_MS_MAX} ms after the last fault, at ${performance.now().toFixed(0)} ms${waitsFor(peer)}`,
@@ -267,7 +271,7 @@ export class Crowd {
   }
 
   /** Lets each client choose the nodes that it connects to. */
-  #surroundings(): Surroundings {
+  #surroundings(): ClientEnvironment {
     return {
       dial: (handlers) => this.#cluster.dial(this.#random.below(this.#cluster.size))(handlers),
       history: this.history,

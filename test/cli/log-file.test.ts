@@ -2,8 +2,8 @@ import { appendFileSync, closeSync, mkdtempSync, openSync, readFileSync, rmSync,
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { turnLogFile } from '../../src/cli/log-file.ts'
-import { LOG_FILE, openDataFolder } from '../../src/node/data-dir/data-dir.ts'
+import { rotateLogFile } from '../../src/cli/log-file.ts'
+import { LOG_FILE, openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 
 test('a full log is rotated without interrupting its writer, and one previous file is kept', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-'))
@@ -17,13 +17,13 @@ test('a full log is rotated without interrupting its writer, and one previous fi
 
   appendFileSync(`${path}.1`, 'older')
   writeSync(output, 'one\n')
-  await turnLogFile(path, 5)
+  await rotateLogFile(path, 5)
   expect(logs()).toEqual(['one\n', 'older'])
   writeSync(output, 'two\n')
-  await turnLogFile(path, 5)
+  await rotateLogFile(path, 5)
   expect(logs()).toEqual(['', 'one\ntwo\n'])
   writeSync(output, 'three\n')
   expect(logs()).toEqual(['three\n', 'one\ntwo\n'])
   // Neither log file makes the directory count as foreign, so a node that failed early can start there.
-  openDataFolder(folder).lock.release()
+  openDataDirectory(folder).lock.release()
 })

@@ -3,19 +3,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { HostId } from '../../src/base/ids.ts'
-import { HintMap } from '../../src/cluster/overlay/core/lww-map.ts'
+import { LwwMap } from '../../src/cluster/overlay/core/lww-map.ts'
 import { markOf } from '../../src/cluster/overlay/core/peer-state.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import { digestOf } from '../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../src/cluster/underlay/index.ts'
 import { FrameReader, frameOf } from '../../src/cluster/underlay/shell/frames.ts'
-import { Envelope } from '../../src/cluster/underlay/shell/keyring.ts'
+import { Keyring } from '../../src/cluster/underlay/shell/keyring.ts'
 import { type SavedState, StateFile } from '../../src/cluster/underlay/shell/state-file.ts'
 import { expectFrozen, frozen } from '../formats.ts'
 
 // The message formats of both layers are frozen in their own wire tests.
 
-const envelope = await Envelope.derive(['secret'])
+const envelope = await Keyring.derive(['secret'])
 /** The nonce is random, so only decryption can be compared. */
 frozen<Uint8Array>(
   'an encrypted packet',
@@ -36,7 +36,7 @@ frozen(
 )
 
 test('hashes match those of other releases', () => {
-  const hints = new HintMap(1_000)
+  const hints = new LwwMap(1_000)
   hints.merge({ key: 'k', value: Buffer.from('v'), timestamp: 5 * 1_024, by: 'h1' as HostId, ttlMs: 64 }, 5)
   const sums = [...hints.sum, hints.sums.findIndex((sum) => sum !== 0)]
   expect([markOf('h1' as HostId, 7), digestOf(['h2', 'h1'] as HostId[]), ...sums]).toEqual([

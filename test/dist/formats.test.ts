@@ -1,7 +1,7 @@
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { Receiver, Route } from '../../src/dist/contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand, routeCommand } from '../../src/dist/store/codec.ts'
-import type { RouteAnswer, RouteOutcome, RouteQuery } from '../../src/dist/store/coprocessor.ts'
+import type { RouteOutcome, RouteQuery, RouteQueryResult } from '../../src/dist/store/coprocessor.ts'
 import { readRoute, routeKey, routeValue } from '../../src/dist/store/schema.ts'
 import { frozen, STRUCTURED } from '../formats.ts'
 
@@ -48,7 +48,7 @@ frozen<readonly RouteCommand[]>(
 )
 
 const from = Buffer.from('k')
-frozen<RouteQuery | RouteAnswer | RouteOutcome>('queries and responses', STRUCTURED, {
+frozen<RouteQuery | RouteQueryResult | RouteOutcome>('queries and responses', STRUCTURED, {
   question: [
     { tenant: 't' as TenantId, from, limit: 300 },
     '010109030674656e616e740601740466726f6d07016b056c696d697404ac02',

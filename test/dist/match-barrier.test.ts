@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
-import { Certainty } from '../../src/dist/match-barrier.ts'
+import { MatchBarrier } from '../../src/dist/match-barrier.ts'
 import type { LeasedSpan } from '../../src/kv/store/match-leases.ts'
 import { World } from '../sim/world.ts'
 
@@ -16,7 +16,7 @@ function setup() {
   ]
   const loaded = new Set(['left', 'right'])
   const held = { looks: 0, wants: 0, onWant: () => {}, changed: () => {} }
-  const certainty = new Certainty({
+  const certainty = new MatchBarrier({
     leases: {
       watch: () => {
         throw new Error('This test opens no ranges')
@@ -40,36 +40,36 @@ function setup() {
   })
   const log: string[] = []
   const wait = (tenant: TenantId, name: string, bytes = 10) =>
-    certainty.whenSure(tenant, bytes, (error) => log.push(error === null ? name : `${name}: ${error.message}`))
+    certainty.awaitMatchLease(tenant, bytes, (error) => log.push(error === null ? name : `${name}: ${error.message}`))
   return { world, spans, loaded, held, certainty, log, wait }
 }
 
 test('matching is allowed while leases cover all keys, with one check for all tenants', async () => {
   const { world, held, certainty, spans } = setup()
-  for (let i = 0; i < 100; i++) expect([A, M, Z].every((tenant) => certainty.isSure(tenant))).toBe(true)
+  for (let i = 0; i < 100; i++) expect([A, M, Z].every((tenant) => certainty.hasMatchLease(tenant))).toBe(true)
   expect(held.looks).toBe(1)
   await world.run(999)
-  expect(certainty.isSure(Z)).toBe(true)
+  expect(certainty.hasMatchLease(Z)).toBe(true)
   expect(held.looks).toBe(1)
   await world.run(2)
   // One tenant's lease has expired and the others' has not. That result is cached too.
-  expect([A, M, Z].map((tenant) => certainty.isSure(tenant))).toEqual([false, true, true])
+  expect([A, M, Z].map((tenant) => certainty.hasMatchLease(tenant))).toEqual([false, true, true])
   const { looks } = held
-  for (let i = 0; i < 100; i++) certainty.isSure(Z)
+  for (let i = 0; i < 100; i++) certainty.hasMatchLease(Z)
   expect(held.looks).toBe(looks)
   spans[0].untilMs = 3_000
   held.changed()
-  expect([A, M, Z].every((tenant) => certainty.isSure(tenant))).toBe(true)
+  expect([A, M, Z].every((tenant) => certainty.hasMatchLease(tenant))).toBe(true)
   await world.run(1_000)
-  expect([A, M, Z].map((tenant) => certainty.isSure(tenant))).toEqual([true, false, false])
+  expect([A, M, Z].map((tenant) => certainty.hasMatchLease(tenant))).toEqual([true, false, false])
 })
 
 test('a lease change takes effect immediately', () => {
   const { spans, held, certainty } = setup()
-  expect(certainty.isSure(A)).toBe(true)
+  expect(certainty.hasMatchLease(A)).toBe(true)
   spans[0].untilMs = Number.NEGATIVE_INFINITY
   held.changed()
-  expect(certainty.isSure(A)).toBe(false)
+  expect(certainty.hasMatchLease(A)).toBe(false)
   expect(held.wants).toBeGreaterThan(0)
 })
 
@@ -79,13 +79,13 @@ test('a single voter grants itself a lease immediately', async () => {
   held.onWant = () => {
     for (const span of spans) span.untilMs = 9_000
   }
-  expect(certainty.isSure(A)).toBe(true)
+  expect(certainty.hasMatchLease(A)).toBe(true)
 })
 
 test('matching is not allowed until the routes are loaded', () => {
   const { loaded, certainty } = setup()
   loaded.delete('left')
-  expect([certainty.isSure(A), certainty.isSure(Z)]).toEqual([false, true])
+  expect([certainty.hasMatchLease(A), certainty.hasMatchLease(Z)]).toEqual([false, true])
 })
 
 test('publishes wait in order, independently for each tenant', async () => {
@@ -94,32 +94,32 @@ test('publishes wait in order, independently for each tenant', async () => {
   held.changed()
   wait(A, 'a1')
   wait(A, 'a2')
-  expect(certainty.isSure(Z)).toBe(true)
+  expect(certainty.hasMatchLease(Z)).toBe(true)
   await world.run(1_000)
   expect([certainty.waiting, log]).toEqual([2, []])
   spans[0].untilMs = 9_000
   // The lease is valid now, but a new publish must not overtake the waiting ones.
-  expect(certainty.isSure(A)).toBe(false)
+  expect(certainty.hasMatchLease(A)).toBe(false)
   wait(A, 'a3')
   held.changed()
   expect(log).toEqual([])
   await world.run(0)
   expect(log).toEqual(['a1', 'a2', 'a3'])
-  expect([certainty.isSure(A), certainty.waiting, certainty.refused]).toEqual([true, 0, 0])
+  expect([certainty.hasMatchLease(A), certainty.waiting, certainty.refused]).toEqual([true, 0, 0])
 })
 
 test('a suspension makes publishes wait even with valid leases', async () => {
   const { world, certainty, log, wait } = setup()
-  expect(certainty.isSure(A)).toBe(true)
-  const [first, second] = [certainty.doubt(), certainty.doubt()]
-  expect([A, Z].map((tenant) => certainty.isSure(tenant))).toEqual([false, false])
+  expect(certainty.hasMatchLease(A)).toBe(true)
+  const [first, second] = [certainty.suspend(), certainty.suspend()]
+  expect([A, Z].map((tenant) => certainty.hasMatchLease(tenant))).toEqual([false, false])
   wait(A, 'a')
   first()
   await world.run(200)
   expect(log).toEqual([])
   second()
   await world.run(0)
-  expect([log, certainty.isSure(A)]).toEqual([['a'], true])
+  expect([log, certainty.hasMatchLease(A)]).toEqual([['a'], true])
 })
 
 test('polling detects that the routes have been loaded', async () => {

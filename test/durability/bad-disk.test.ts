@@ -18,7 +18,7 @@ import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { smallDisk } from '../kv/engine/small-disk.ts'
 import { ProcessNode, untilReal } from './process-node.ts'
-import { Talker } from './test-client.ts'
+import { TestClient } from './test-client.ts'
 
 // These tests run a real process on a disk that fails, hangs, fills up or has lost data.
 
@@ -51,24 +51,24 @@ function diskPreload(order: string): string {
 }
 
 /** Connects a client with a persistent session. */
-async function talk(node: ProcessNode, clientId: string): Promise<{ talker: Talker; present: boolean }> {
-  const talker = new Talker(node.dial, untilReal)
+async function talk(node: ProcessNode, clientId: string): Promise<{ talker: TestClient; present: boolean }> {
+  const talker = new TestClient(node.dial, untilReal)
   const { sessionPresent } = await talker.connect(clientId)
   return { talker, present: sessionPresent }
 }
 
 /** Publishes with QoS 1, and returns the PUBACK's reason code. */
-async function publish(talker: Talker, id: number, payload: string, topic = 't'): Promise<number> {
+async function publish(talker: TestClient, id: number, payload: string, topic = 't'): Promise<number> {
   send(talker, id, payload, topic)
   return (await talker.expect('puback', id)).reasonCode ?? 0
 }
 
-function send(talker: Talker, messageId: number, payload: string, topic = 't'): void {
+function send(talker: TestClient, messageId: number, payload: string, topic = 't'): void {
   talker.send({ cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, messageId, properties: {} })
 }
 
 /** Creates an offline session `away` that is subscribed to `t`, and returns a publisher. */
-async function withQueue(node: ProcessNode): Promise<Talker> {
+async function withQueue(node: ProcessNode): Promise<TestClient> {
   await node.start()
   const { talker: away } = await talk(node, 'away')
   await away.subscribe('t', 1)
@@ -81,7 +81,7 @@ async function takeAll(node: ProcessNode, last: string): Promise<string[]> {
   const { talker } = await talk(node, 'away')
   let acked = 0
   const ack = () => {
-    for (const packet of talker.heard.slice(acked)) {
+    for (const packet of talker.received.slice(acked)) {
       acked++
       if (packet.cmd === 'publish') talker.send({ cmd: 'puback', messageId: packet.messageId!, reasonCode: 0 })
     }
@@ -104,7 +104,7 @@ describe('a write that the disk refuses', () => {
     const { code } = await node.finished
     expect(code).toBe(1)
     expect(node.output).toMatch(/Disk write failed: exiting.*\n?.*Input\/output error/)
-    expect(talker.heard.filter(({ cmd }) => cmd === 'puback')).toEqual([])
+    expect(talker.received.filter(({ cmd }) => cmd === 'puback')).toEqual([])
     rmSync(order)
     await node.start()
     expect((await takeAll(node, 'kept'))[0]).toBe('kept')
@@ -144,7 +144,7 @@ describe('a write that the disk refuses', () => {
     for (let id = 2; id < 100; id++) send(talker, id, 'x'.repeat(50_000))
     expect((await node.finished).code).toBe(1)
     expect(node.output).toMatch(/Disk write failed: exiting.*\n?.*File too large/)
-    const acked = talker.heard.filter(({ cmd }) => cmd === 'puback').length
+    const acked = talker.received.filter(({ cmd }) => cmd === 'puback').length
     await node.start()
     const { talker: next } = await talk(node, 'publisher')
     expect(await publish(next, 1_000, 'last')).toBe(0)

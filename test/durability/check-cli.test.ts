@@ -2,12 +2,12 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { inboxStart } from '../../src/inbox/index.ts'
-import { KIND_TALLY, withKind } from '../../src/inbox/store/schema.ts'
+import { KIND_QUEUE_STATE, withKind } from '../../src/inbox/store/schema.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { ProcessNode, untilReal } from './process-node.ts'
-import { Talker } from './test-client.ts'
+import { TestClient } from './test-client.ts'
 
 const root = mkdtempSync('/tmp/flockmq-check-')
 const data = `${root}/data`
@@ -17,7 +17,7 @@ beforeAll(async () => {
   await builtMain()
   const node = new ProcessNode(data)
   await node.start()
-  const talker = new Talker(node.dial, untilReal)
+  const talker = new TestClient(node.dial, untilReal)
   await talker.connect('c')
   await talker.subscribe('a', 1)
   for (const payload of ['1', '2']) await talker.publish('a', payload)
@@ -49,7 +49,7 @@ test('checks and counts the records of a killed node, which then starts again', 
 }, 60_000)
 
 test('reports damage by key, and exits with an error code', async () => {
-  const tally = withKind(inboxStart('default' as TenantId, 'c' as InboxId), KIND_TALLY)
+  const tally = withKind(inboxStart('default' as TenantId, 'c' as InboxId), KIND_QUEUE_STATE)
   const engine = await RocksEngine.open({ path: `${data}/store` })
   const put = { type: 'put', key: tally, value: Buffer.of(9) } as const
   await engine.write({ writes: [{ family: 'inbox', write: put }], sync: true })
@@ -68,7 +68,7 @@ test('reports damage by key, and exits with an error code', async () => {
 test('refuses a database that has lost durable writes', async () => {
   const node = new ProcessNode(`${root}/lost`)
   await node.start()
-  const talker = new Talker(node.dial, untilReal)
+  const talker = new TestClient(node.dial, untilReal)
   await talker.connect('c')
   await node.stop()
   rmSync(`${root}/lost/store/rocksdb`, { recursive: true })

@@ -6,19 +6,19 @@ import { groupInbox, inboxCoprocessor, inboxStart } from '../../src/inbox/index.
 import { decodeGroup, encodeGroup } from '../../src/inbox/store/group-record.ts'
 import {
   decodeNumbers,
-  decodeTally,
+  decodeQueueState,
   decodeWill,
   encodeNumbers,
-  encodeTally,
+  encodeQueueState,
   encodeWill,
-  type Tally,
+  type QueueState,
 } from '../../src/inbox/store/records.ts'
 import {
   KIND_GROUP,
   KIND_NUMBERS,
   KIND_PARTS,
+  KIND_QUEUE_STATE,
   KIND_SESSION,
-  KIND_TALLY,
   KIND_WILL,
   PART_ASSIGNED,
   PART_ENTRY,
@@ -250,10 +250,14 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   ],
   [
     'a lost tally',
-    (db) => db.delete('inbox', withKind(SLEEPER, KIND_TALLY)),
+    (db) => db.delete('inbox', withKind(SLEEPER, KIND_QUEUE_STATE)),
     'The session record or the queue state is missing',
   ],
-  ['a tally that is cut', (db) => db.put('inbox', withKind(SLEEPER, KIND_TALLY), Buffer.of(1)), 'Cannot read a record'],
+  [
+    'a tally that is cut',
+    (db) => db.put('inbox', withKind(SLEEPER, KIND_QUEUE_STATE), Buffer.of(1)),
+    'Cannot read a record',
+  ],
   [
     'a lost subscription',
     (db) => db.delete('inbox', part(db, SLEEPER, PART_FILTER)),
@@ -368,7 +372,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'a will without a session',
     (db) => {
       db.delete('inbox', withKind(SLEEPER, KIND_SESSION))
-      db.delete('inbox', withKind(SLEEPER, KIND_TALLY))
+      db.delete('inbox', withKind(SLEEPER, KIND_QUEUE_STATE))
     },
     'A will is stored without a session',
   ],
@@ -420,11 +424,11 @@ function cut(db: Records, bounds: object, id = 'dist-1'): void {
   db.put('meta', descriptorKey('dist', id), encodeDescriptor({ ...descriptor, ...bounds, id }))
 }
 
-function retally(db: Records, start: Uint8Array, change: (tally: Tally) => void): void {
-  const key = withKind(start, KIND_TALLY)
-  const tally = decodeTally(db.get('inbox', key))
+function retally(db: Records, start: Uint8Array, change: (tally: QueueState) => void): void {
+  const key = withKind(start, KIND_QUEUE_STATE)
+  const tally = decodeQueueState(db.get('inbox', key))
   change(tally)
-  db.put('inbox', key, encodeTally(tally))
+  db.put('inbox', key, encodeQueueState(tally))
 }
 
 /** Returns the key that assigns the first entry of the group's queue to a member. */

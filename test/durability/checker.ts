@@ -22,11 +22,11 @@ export interface Publish {
   /** How often it was sent. Above 1, the broker may legitimately store a QoS 1 message twice. */
   sends: number
   /** The connections on which it was sent. Recorded only in a cluster. */
-  ways?: Way[]
+  ways?: ConnectionRecord[]
 }
 
 /** One connection of a client, from the client's point of view. */
-export interface Way {
+export interface ConnectionRecord {
   node: string
   /** When the CONNECT was sent. */
   dialledMs: number

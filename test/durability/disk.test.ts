@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { check, type History, type Violation } from './checker.ts'
 import { Fleet, skewed } from './fleet.ts'
-import { HastyDisk } from './no-fsync-disk.ts'
+import { NoFsyncDisk } from './no-fsync-disk.ts'
 import { damageOf, type SimulatedNodeOptions } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
 
@@ -62,7 +62,7 @@ test.each(seeds(20))('losing unsynced writes loses no acknowledged message, seed
 
 describe('negative controls: the same clients and checker detect', () => {
   const bad: [string, RunOptions][] = [
-    ['a broker that acknowledges before the disk has it', { wrap: (disk) => new HastyDisk(disk), loss: {} }],
+    ['a broker that acknowledges before the disk has it', { wrap: (disk) => new NoFsyncDisk(disk), loss: {} }],
     ['a tenant with durability none', { settings: { durability: 'none' } }],
     ['a disk that lies about what it synced', { loss: { tornDurable: 3 } }],
   ]

@@ -1,6 +1,6 @@
 import type { Random } from '../../src/base/clock.ts'
 import { owed } from './checker.ts'
-import type { Peer, Surroundings } from './peer.ts'
+import type { ClientEnvironment, Peer } from './peer.ts'
 import { Publisher } from './publisher.ts'
 import { Subscriber } from './subscriber.ts'
 
@@ -25,10 +25,10 @@ export class Fleet {
   readonly sleepers: Subscriber[]
   /** The members of the shared subscription: one that stays connected and one that reconnects repeatedly. */
   readonly members: Subscriber[]
-  readonly #around: Surroundings
+  readonly #around: ClientEnvironment
   readonly #until: Until
 
-  constructor(surroundings: Surroundings, until: Until) {
+  constructor(surroundings: ClientEnvironment, until: Until) {
     this.#around = surroundings
     this.#until = until
     const publisher = (clientId: string, version: 4 | 5) =>

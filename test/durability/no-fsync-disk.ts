@@ -1,7 +1,7 @@
 import type { Batch, Engine } from '../../src/kv/engine/engine.ts'
 
 /** A deliberately unsafe engine for negative controls. It resolves a batch once it is readable, and syncs it later. */
-export class HastyDisk implements Engine {
+export class NoFsyncDisk implements Engine {
   readonly persistent = true
   readonly #disk: Engine
 

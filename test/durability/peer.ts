@@ -9,7 +9,7 @@ import {
   parser,
 } from 'mqtt-packet'
 import type { Random } from '../../src/base/clock.ts'
-import type { Anomaly, History, Way } from './checker.ts'
+import type { Anomaly, ConnectionRecord, History } from './checker.ts'
 
 /** A client's end of a connection. */
 export interface Link {
@@ -27,7 +27,7 @@ export interface Link {
 export type Dial = (handlers: { onData: (bytes: Buffer) => void; onClose: () => void }) => Link
 
 /** The environment that all clients of a run share. */
-export interface Surroundings {
+export interface ClientEnvironment {
   dial: Dial
   history: History
   random: Random
@@ -40,7 +40,7 @@ export type Version = 4 | 5
 export interface PeerOptions {
   clientId: string
   version: Version
-  surroundings: Surroundings
+  surroundings: ClientEnvironment
   /** Receive Maximum of an MQTT 5 client, which the broker must obey. Default 65,535. */
   receiveMaximum?: number
   /** The session ends with its connection. Default false. */
@@ -62,7 +62,7 @@ const NEVER_SECONDS = 0xffffffff
 export abstract class Peer {
   readonly clientId: string
   protected readonly version: Version
-  protected readonly around: Surroundings
+  protected readonly around: ClientEnvironment
   protected readonly receiveMaximum: number
   protected readonly transient: boolean
   /** The number of connections so far. */
@@ -98,7 +98,7 @@ export abstract class Peer {
   }
 
   /** The current connection. Undefined with a single node. */
-  protected get way(): Way | undefined {
+  protected get way(): ConnectionRecord | undefined {
     const node = this.#link?.node
     return node === undefined ? undefined : { node, dialledMs: this.#dialledMs, acceptedMs: this.#acceptedMs }
   }

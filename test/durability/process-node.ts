@@ -3,7 +3,7 @@ import { seededRandom } from '../../src/base/clock.ts'
 import { ANY_PORTS, type CliProcess, type Finished, spawnCli } from '../cli/run-cli.ts'
 import { newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'
-import { type Dial, dialTcp, type Surroundings } from './peer.ts'
+import { type ClientEnvironment, type Dial, dialTcp } from './peer.ts'
 import type { Stage } from './stage.ts'
 
 /** A node in its own process, which can be killed and restarted on the same data directory. */
@@ -100,7 +100,7 @@ export const untilReal: Until = async (condition, msMax = 30_000) => {
 /** A stage with a real process and real time. */
 export class ProcessStage implements Stage {
   readonly node: ProcessNode
-  readonly surroundings: Surroundings
+  readonly surroundings: ClientEnvironment
   readonly until = untilReal
 
   constructor(data: string, seed: number, settings: readonly string[] = []) {

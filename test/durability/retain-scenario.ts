@@ -1,6 +1,6 @@
 import type { Random } from '../../src/base/clock.ts'
 import { mustConnect, type Stage } from './stage.ts'
-import type { Talker } from './test-client.ts'
+import type { TestClient } from './test-client.ts'
 
 const TOPICS = 8
 /** The payload that deletes a retained message. */
@@ -34,7 +34,7 @@ export async function retainScenario(stage: Stage, rounds: number): Promise<stri
 }
 
 /** Publishes to all topics repeatedly until the connection breaks. */
-function change(talker: Talker, topics: readonly Topic[], random: Random): Promise<unknown> {
+function change(talker: TestClient, topics: readonly Topic[], random: Random): Promise<unknown> {
   return Promise.all(
     topics.map(async (topic) => {
       try {
@@ -46,7 +46,7 @@ function change(talker: Talker, topics: readonly Topic[], random: Random): Promi
   )
 }
 
-async function replace(talker: Talker, topic: Topic, clear: boolean): Promise<void> {
+async function replace(talker: TestClient, topic: Topic, clear: boolean): Promise<void> {
   const index = topic.payloads.length
   const payload = clear ? CLEARED : `${topic.name} ${index}`
   topic.payloads.push(payload)
@@ -61,7 +61,7 @@ async function read(stage: Stage, topics: readonly Topic[]): Promise<string[]> {
   await talker.publish('r/last', 'last')
   await stage.until(() => talker.payloads.includes('last'))
   const found = new Map<string, string>()
-  for (const packet of talker.heard) {
+  for (const packet of talker.received) {
     if (packet.cmd === 'publish' && packet.retain) found.set(packet.topic, packet.payload.toString())
   }
   talker.drop()

@@ -1,4 +1,4 @@
-import { AuthGate } from '../../src/auth/index.ts'
+import { GuardedAuth } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import { assert } from '../../src/base/assert.ts'
 import type { Clock } from '../../src/base/clock.ts'
@@ -11,7 +11,7 @@ import { type MqttOptions, MqttServer } from '../../src/mqtt/index.ts'
 import type { Transport } from '../../src/mqtt/listener/index.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
 import { verifyNode } from '../../src/node/verify.ts'
-import { stay, type TenantSettings } from '../../src/plugin/index.ts'
+import { noRedirect, type TenantSettings } from '../../src/plugin/index.ts'
 import { SettingsSource } from '../../src/tenant/index.ts'
 import type { SimulatedProcess, World } from '../sim/world.ts'
 import type { Dial } from './peer.ts'
@@ -131,8 +131,8 @@ export class SimulatedNode {
     const events = new EventBus({ clock, logger: silentLogger })
     const configured = { default: { queueMessagesMax: 1_000_000, ...this.#options.settings } }
     const settings = new SettingsSource({ configured, plugin: null, logger: silentLogger })
-    const auth = new AuthGate(new NoAuth(), { clock, logger: silentLogger, events, trusted: true })
-    return { auth, events, settings, balancer: stay, reservedTopics: new ReservedTopics() }
+    const auth = new GuardedAuth(new NoAuth(), { clock, logger: silentLogger, events, trusted: true })
+    return { auth, events, settings, balancer: noRedirect, reservedTopics: new ReservedTopics() }
   }
 }
 

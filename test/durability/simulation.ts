@@ -1,17 +1,17 @@
 import { World } from '../sim/world.ts'
 import { type History, newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'
-import type { Surroundings } from './peer.ts'
+import type { ClientEnvironment } from './peer.ts'
 import { SimulatedNode, type SimulatedNodeOptions } from './simulated-node.ts'
 import type { Stage } from './stage.ts'
-import { Talker } from './test-client.ts'
+import { TestClient } from './test-client.ts'
 
 /** One simulated node and the environment of its clients. */
 export class Simulation implements Stage {
   readonly world: World
   readonly node: SimulatedNode
   readonly history: History = newHistory()
-  readonly surroundings: Surroundings
+  readonly surroundings: ClientEnvironment
 
   constructor(seed: number, options: Omit<SimulatedNodeOptions, 'world'> = {}) {
     this.world = new World({ seed })
@@ -47,7 +47,7 @@ export class Simulation implements Stage {
   }
 
   /** Opens a connection without sending CONNECT. */
-  talker(): Talker {
-    return new Talker(this.node.dial, this.until)
+  talker(): TestClient {
+    return new TestClient(this.node.dial, this.until)
   }
 }

@@ -1,10 +1,10 @@
 import type { Until } from './fleet.ts'
-import type { Surroundings } from './peer.ts'
-import { Talker } from './test-client.ts'
+import type { ClientEnvironment } from './peer.ts'
+import { TestClient } from './test-client.ts'
 
 /** A node that can be killed, either as a real process or in a simulation, together with the clock of its clients. */
 export interface Stage {
-  readonly surroundings: Surroundings
+  readonly surroundings: ClientEnvironment
   readonly until: Until
   crash(): Promise<void>
   /** Resolves when clients can connect. A simulated node may not be ready yet. */
@@ -16,9 +16,9 @@ export interface Stage {
 /** Connects. Returns null if the connection is refused or breaks before its CONNACK. */
 export async function tryConnect(
   { surroundings, until }: Stage,
-  ...request: Parameters<Talker['connect']>
-): Promise<{ talker: Talker; sessionPresent: boolean } | null> {
-  const talker = new Talker(surroundings.dial, until)
+  ...request: Parameters<TestClient['connect']>
+): Promise<{ talker: TestClient; sessionPresent: boolean } | null> {
+  const talker = new TestClient(surroundings.dial, until)
   try {
     const { reasonCode, sessionPresent } = await talker.connect(...request)
     if (reasonCode === 0) return { talker, sessionPresent }
@@ -32,8 +32,8 @@ export async function tryConnect(
 /** Retries until the client is connected. */
 export async function mustConnect(
   stage: Stage,
-  ...request: Parameters<Talker['connect']>
-): Promise<{ talker: Talker; sessionPresent: boolean }> {
+  ...request: Parameters<TestClient['connect']>
+): Promise<{ talker: TestClient; sessionPresent: boolean }> {
   for (let tries = 0; tries < 100; tries++) {
     const connected = await tryConnect(stage, ...request)
     if (connected !== null) return connected

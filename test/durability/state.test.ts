@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { expiryScenario } from './expiry-scenario.ts'
-import { HastyDisk } from './no-fsync-disk.ts'
+import { NoFsyncDisk } from './no-fsync-disk.ts'
 import { retainScenario } from './retain-scenario.ts'
 import { damageOf } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
@@ -42,7 +42,7 @@ describe('negative control: an acknowledgement before the sync is detected', () 
     run: (simulation: Simulation) => Promise<readonly unknown[]>,
   ): Promise<number> {
     for (let seed = 1; seed <= 20; seed++) {
-      const simulation = new Simulation(seed, { wrap: (disk) => new HastyDisk(disk), writeMsMax, loss: {} })
+      const simulation = new Simulation(seed, { wrap: (disk) => new NoFsyncDisk(disk), writeMsMax, loss: {} })
       simulation.node.start()
       if ((await run(simulation)).length > 0) return seed
     }

@@ -6,8 +6,8 @@ import type { Dial, Link } from './peer.ts'
 export const NEVER = 0xffffffff
 
 /** A scripted MQTT 5 client that records the packets it receives. It acknowledges nothing by itself. */
-export class Talker {
-  readonly heard: Packet[] = []
+export class TestClient {
+  readonly received: Packet[] = []
   closed = false
   readonly #until: Until
   readonly #link: Link
@@ -16,7 +16,7 @@ export class Talker {
   constructor(dial: Dial, until: Until) {
     this.#until = until
     const packets = parser({ protocolVersion: 5 })
-    packets.on('packet', (packet) => void this.heard.push(packet))
+    packets.on('packet', (packet) => void this.received.push(packet))
     this.#link = dial({
       onData: (bytes) => void packets.parse(bytes),
       onClose: () => {
@@ -61,18 +61,18 @@ export class Talker {
   /** Takes the next packet of this type and packet id, leaving earlier packets in place. */
   async expect<Cmd extends PacketCmd>(cmd: Cmd, packetId?: number): Promise<Packet & { cmd: Cmd }> {
     const fits = (packet: Packet) => packet.cmd === cmd && (packetId === undefined || packet.messageId === packetId)
-    const at = () => this.heard.findIndex(fits)
+    const at = () => this.received.findIndex(fits)
     if (!(await this.#until(() => at() >= 0 || this.closed)) || at() < 0) {
       throw new Error(
-        `No ${cmd}; received ${this.heard.map((packet) => packet.cmd).join(', ')}, closed: ${this.closed}`,
+        `No ${cmd}; received ${this.received.map((packet) => packet.cmd).join(', ')}, closed: ${this.closed}`,
       )
     }
-    return this.heard.splice(at(), 1)[0] as Packet & { cmd: Cmd }
+    return this.received.splice(at(), 1)[0] as Packet & { cmd: Cmd }
   }
 
   /** The payloads of the received PUBLISH packets. */
   get payloads(): string[] {
-    return this.heard.flatMap((packet) => (packet.cmd === 'publish' ? [packet.payload.toString()] : []))
+    return this.received.flatMap((packet) => (packet.cmd === 'publish' ? [packet.payload.toString()] : []))
   }
 
   /** Drops the connection without DISCONNECT, which triggers the will. */

@@ -2,7 +2,7 @@ import { check, type Publish, type Violation } from './checker.ts'
 import { payloadOf } from './peer.ts'
 import { mustConnect, type Stage, tryConnect } from './stage.ts'
 import { Subscriber } from './subscriber.ts'
-import { NEVER, type Talker } from './test-client.ts'
+import { NEVER, type TestClient } from './test-client.ts'
 
 /** The Will Delay Interval of the clients that have one, in seconds. */
 const DELAY_SECONDS = 1
@@ -14,7 +14,7 @@ interface Bearer {
   qos: 1 | 2
   delaySeconds: number
   expirySeconds: number
-  connection: Talker | null
+  connection: TestClient | null
   /** The will of the current or most recent connection. */
   will: Publish | null
   /** When the client closed the connection or found it closed. */

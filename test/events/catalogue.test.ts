@@ -4,7 +4,7 @@ import { OTHER_TENANTS } from '../../src/events/drop-counters.ts'
 import { EventLog } from '../../src/events/event-log.ts'
 import { DROP_REASONS, DropCounters, EVENTS, EventBus, type EventType } from '../../src/events/index.ts'
 import type { BrokerEvent, EventPlugin } from '../../src/plugin/index.ts'
-import { figuresOf, ManualClock, recordingLogger, tenant } from '../plugin/helpers.ts'
+import { ManualClock, metricsOf, recordingLogger, tenant } from '../plugin/helpers.ts'
 
 const acme = tenant('acme')
 
@@ -99,7 +99,7 @@ describe('the bus', () => {
     for (let i = 0; i < 100; i++) bus.report('client.pinged', acme, 'c', 0, {})
     expect(after.events).toHaveLength(100)
     expect(logger.lines).toHaveLength(7)
-    expect(figuresOf(bus)).toEqual({ 'flockmq_event_plugin_failures_total{plugin=broken}': 100 })
+    expect(metricsOf(bus)).toEqual({ 'flockmq_event_plugin_failures_total{plugin=broken}': 100 })
   })
 })
 
@@ -120,7 +120,7 @@ describe('dropped messages', () => {
       },
       { tenant: 'other', reasonCode: 0, detail: { reason: 'expired', topic: 'u', qos: 0, count: 2 } },
     ])
-    expect(figuresOf(bus)).toEqual({
+    expect(metricsOf(bus)).toEqual({
       'flockmq_messages_dropped_total{tenant=acme,reason=expired}': 3,
       'flockmq_messages_dropped_total{tenant=acme,reason=too-large}': 1,
       'flockmq_messages_dropped_total{tenant=other,reason=expired}': 2,
@@ -131,7 +131,7 @@ describe('dropped messages', () => {
     const counters = new DropCounters(10)
     for (let i = 0; i < 100; i++) counters.add(tenant(`t${i}`), DROP_REASONS[i % DROP_REASONS.length]!, 1)
     counters.add(tenant('t3'), 'quota', 5)
-    const figures = figuresOf(counters)
+    const figures = metricsOf(counters)
     const tenants = new Set(Object.keys(figures).map((name) => /tenant=([^,]+)/.exec(name)![1]))
     expect(tenants.size).toBe(11)
     expect(tenants).toContain(OTHER_TENANTS)

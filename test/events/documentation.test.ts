@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { DROP_REASONS, EVENTS } from '../../src/events/index.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
-import { endedWord, refusedWord } from '../../src/mqtt/connection/disconnect-reasons.ts'
+import { disconnectEventReason, refusalEventReason } from '../../src/mqtt/connection/disconnect-reasons.ts'
 import { withGeneratedBlocks } from '../config/generated-page.ts'
 import { markdownTable } from '../config/markdown.ts'
 
@@ -38,9 +38,9 @@ test('every event of the catalogue is named by a test', () => {
 
 test('the reason codes map to exactly the connection reasons in the catalogue', () => {
   const codes = Object.values(REASON)
-  const refused = new Set([...codes.map(refusedWord), 'auth-aborted'])
+  const refused = new Set([...codes.map(refusalEventReason), 'auth-aborted'])
   expect([...refused].sort()).toEqual([...EVENTS['client.refused'].reasons].sort())
-  const ended = new Set(codes.map(endedWord))
+  const ended = new Set(codes.map(disconnectEventReason))
   expect([...ended].sort()).toEqual([...EVENTS['client.disconnected'].reasons].sort())
 })
 
@@ -84,7 +84,9 @@ function typeTable(): string {
 
 function connectionReasonTable(): string {
   const rows = Object.entries(REASON).flatMap(([name, code]) => {
-    const reasons = [refusedWord(code), endedWord(code)].map((word) => (word === 'internal' ? '' : codeList([word])))
+    const reasons = [refusalEventReason(code), disconnectEventReason(code)].map((word) =>
+      word === 'internal' ? '' : codeList([word]),
+    )
     const isAlias = Object.entries(REASON).find(([, other]) => other === code)![0] !== name
     if (isAlias || reasons.join('') === '') return []
     const hex = code.toString(16).toUpperCase().padStart(2, '0')

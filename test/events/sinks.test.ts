@@ -7,7 +7,7 @@ import { makeSinks, type Sink } from '../../src/events/sinks/index.ts'
 import { SINK_OPTIONS, type SinkOptions } from '../../src/events/sinks/options.ts'
 import type { TopicSink } from '../../src/events/sinks/topic.ts'
 import type { BrokerAccess } from '../../src/plugin/index.ts'
-import { figuresOf, ManualClock, recordingLogger, tenant } from '../plugin/helpers.ts'
+import { ManualClock, metricsOf, recordingLogger, tenant } from '../plugin/helpers.ts'
 
 const defaults = Object.entries(SINK_OPTIONS).map(([name, option]) => [name, option.default])
 const optionsOf = (given: Partial<SinkOptions>) => ({ ...(Object.fromEntries(defaults) as SinkOptions), ...given })
@@ -20,7 +20,7 @@ function setup(given: Partial<SinkOptions>, clock = new ManualClock()) {
   events.add(sink)
   const connected = (clientId: string, name = 't') => events.report('client.connected', tenant(name), clientId, 0, {})
   const count = (result: 'taken' | 'lost') =>
-    figuresOf(sink)[`flockmq_event_sink_events_total{sink=mine,result=${result}}`]
+    metricsOf(sink)[`flockmq_event_sink_events_total{sink=mine,result=${result}}`]
   return { events, sink, logger, clock, connected, count }
 }
 
@@ -63,7 +63,7 @@ test('a webhook gets events in ordered batches, and each batch is retried until 
   for (const client of ['b', 'c']) connected(client)
   await vi.waitFor(() => expect(logger.lines).toMatchObject([{ message: 'Cannot send events to webhook: retrying' }]))
   for (const client of ['d', 'e', 'f', 'g']) connected(client)
-  expect([count('lost'), figuresOf(sink)['flockmq_event_sink_waiting{sink=mine}']]).toEqual([1, 5])
+  expect([count('lost'), metricsOf(sink)['flockmq_event_sink_waiting{sink=mine}']]).toEqual([1, 5])
   clock.advance(499)
   expect(hook.calls).toHaveLength(2)
   hook.status = 200

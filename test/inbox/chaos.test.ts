@@ -3,7 +3,7 @@ import type { InboxId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { InboxClient } from '../../src/inbox/client.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
-import type { Answer, Command, Effect, Query, Response } from '../../src/inbox/store/command.ts'
+import type { Command, Effect, InboxQueryResult, Query, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { inboxStart } from '../../src/inbox/store/schema.ts'
 import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
@@ -14,7 +14,7 @@ import { Device, Fleet, Publisher } from './fleet.ts'
 import { GroupFleet } from './fleet-group.ts'
 import { TENANT } from './harness.ts'
 
-type Options = Partial<ChaosOptions<Command, Response, Query, Answer, Effect>>
+type Options = Partial<ChaosOptions<Command, Response, Query, InboxQueryResult, Effect>>
 
 /** Links keep breaking for this long. A run of 60 rounds takes about 3 s. */
 const CUTS_MS = 4_000
@@ -23,7 +23,7 @@ const startOf = (name: string) => inboxStart(TENANT, name as InboxId)
 
 function chaosOf(seed: number, options: Options) {
   const observer = new InboxObserver(silentLogger, (callback) => callback())
-  const chaos = chaosWorld<Command, Response, Query, Answer, Effect>({
+  const chaos = chaosWorld<Command, Response, Query, InboxQueryResult, Effect>({
     seed,
     coprocessor: () => ({ ...inboxCoprocessor }),
     makeObserver: () => observer,

@@ -20,7 +20,7 @@ class Lone {
   apply(...commands: Command[]): Response[] {
     const context = { nowMs: this.nowMs, index: ++this.index, boundary: {} }
     const { writes, responses, effects } = inboxCoprocessor.mutate(commands, this.reader, context)
-    this.engine.land({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
+    this.engine.apply({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
     this.effects = effects
     return responses
   }

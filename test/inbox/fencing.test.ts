@@ -64,7 +64,7 @@ class Ranges {
   }
 
   private land(writes: readonly Write[]): void {
-    this.engine.land({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
+    this.engine.apply({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
   }
 }
 

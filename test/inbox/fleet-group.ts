@@ -1,5 +1,5 @@
 import type { Message, QoS } from '../../src/base/message.ts'
-import type { Attached, Feed, FeedEntry, GroupKey, InsertTarget, Owner } from '../../src/inbox/index.ts'
+import type { Attached, Feed, FeedEntry, GroupKey, InsertTarget, SessionHandle } from '../../src/inbox/index.ts'
 import type { Fleet } from './fleet.ts'
 import { message, TENANT } from './harness.ts'
 
@@ -42,7 +42,7 @@ export class GroupFleet {
 export class GroupDevice {
   readonly name: string
   busy = false
-  owner: Owner | null = null
+  owner: SessionHandle | null = null
   readonly #all: GroupFleet
   /** The client's QoS 2 state: packet ids received and not yet released. */
   readonly #held = new Set<number>()
@@ -60,7 +60,12 @@ export class GroupDevice {
     const { fleet, group } = this.#all
     const attach = (): Promise<Attached> =>
       fleet.inbox.attach({
-        ...{ tenant: TENANT, inbox: this.name as Owner['inbox'], connection: `g/${++fleet.connections}`, node: 'n1' },
+        ...{
+          tenant: TENANT,
+          inbox: this.name as SessionHandle['inbox'],
+          connection: `g/${++fleet.connections}`,
+          node: 'n1',
+        },
         ...{ cleanStart: false, expirySeconds: 0xffffffff, will: null, limits: LIMITS },
         client: { user: '', address: '', protocol: 5 },
       })

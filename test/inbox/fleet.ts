@@ -2,7 +2,15 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/base/message.ts'
 import { InboxClient, type OtherInboxes } from '../../src/inbox/client.ts'
 import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
-import type { Dedup, Feed, FeedEntry, InboxLimits, InsertTarget, Owner, WillPublisher } from '../../src/inbox/index.ts'
+import type {
+  Dedup,
+  Feed,
+  FeedEntry,
+  InboxLimits,
+  InsertTarget,
+  SessionHandle,
+  WillPublisher,
+} from '../../src/inbox/index.ts'
 import type { InboxObserver } from '../../src/inbox/observer.ts'
 import type { World } from '../sim/world.ts'
 import { TENANT } from './harness.ts'
@@ -78,7 +86,7 @@ export class Device {
   readonly delivered: string[] = []
   incarnation = 0
   busy = false
-  owner: Owner | null = null
+  owner: SessionHandle | null = null
   wills = 0
   readonly willsDue: string[] = []
   readonly willsNever: string[] = []
@@ -115,7 +123,7 @@ export class Device {
     const connection = `n1/${++fleet.connections}`
     const will = `${name}-will-${++this.wills}`
     const attached = await fleet.inbox.attach({
-      ...{ tenant: TENANT, inbox: name as Owner['inbox'], connection, node: 'n1', cleanStart: false },
+      ...{ tenant: TENANT, inbox: name as SessionHandle['inbox'], connection, node: 'n1', cleanStart: false },
       ...{ expirySeconds: 0xffffffff, client: { user: '', address: '', protocol: 5 }, limits: LIMITS },
       will: { message: toMessage(will, name, 1), delaySeconds: 0 },
     })
@@ -152,7 +160,7 @@ export class Device {
     this.busy = false
   }
 
-  #open(owner: Owner, life: number): void {
+  #open(owner: SessionHandle, life: number): void {
     const credit = 1 + this.fleet.world.random.below(40)
     const feed: Feed = this.fleet.inbox.open(
       owner,
@@ -222,7 +230,7 @@ export class Device {
     })
   }
 
-  #mustConflict(owner: Owner): void {
+  #mustConflict(owner: SessionHandle): void {
     this.fleet.inbox.subscribe(owner, []).then(
       () => this.fleet.faults.push(`${this.name} has two owners`),
       (error: { code?: string }) => {
@@ -239,7 +247,7 @@ export class Publisher {
   readonly acknowledged = new Map<string, string[]>()
   readonly fleet: Fleet
   open = 0
-  #owner: Owner | null = null
+  #owner: SessionHandle | null = null
   #sent = 0
 
   constructor(fleet: Fleet, name: string) {
@@ -249,7 +257,13 @@ export class Publisher {
 
   async start(): Promise<void> {
     const attached = await this.fleet.inbox.attach({
-      ...{ tenant: TENANT, inbox: this.name as Owner['inbox'], connection: this.name, node: 'n1', cleanStart: false },
+      ...{
+        tenant: TENANT,
+        inbox: this.name as SessionHandle['inbox'],
+        connection: this.name,
+        node: 'n1',
+        cleanStart: false,
+      },
       ...{ expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 }, limits: LIMITS },
     })
     this.#owner = attached.owner

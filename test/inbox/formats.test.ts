@@ -4,17 +4,17 @@ import type { Message } from '../../src/base/message.ts'
 import type { FeedEntry, InboxHead } from '../../src/inbox/contract.ts'
 import { FEED } from '../../src/inbox/feed/remote/channels.ts'
 import {
-  type Letter,
-  LetterWriter,
-  type News,
-  NewsWriter,
-  readLetters,
-  readNews,
+  type FeedUpdate,
+  FeedUpdateWriter,
+  readFeedUpdates,
+  readWatchRequests,
+  type WatchRequest,
+  WatchRequestWriter,
 } from '../../src/inbox/feed/remote/codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Answer, Command, Query, Response } from '../../src/inbox/store/command.ts'
+import type { Command, InboxQueryResult, Query, Response } from '../../src/inbox/store/command.ts'
 import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/fencing.ts'
-import { decodeGroup, encodeGroup, type Group } from '../../src/inbox/store/group-record.ts'
+import { decodeGroup, encodeGroup, type SharedGroupRecord } from '../../src/inbox/store/group-record.ts'
 import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/store/queue-entry-codec.ts'
 import * as records from '../../src/inbox/store/records.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
@@ -139,9 +139,9 @@ frozen(
     session: [session, '0102ac02027831026e310175033a3a31053c80d095ffbc3104090203'],
   },
 )
-frozen<records.Tally>(
+frozen<records.QueueState>(
   'the state of a queue on disk',
-  { encode: records.encodeTally, decode: records.decodeTally },
+  { encode: records.encodeQueueState, decode: records.decodeQueueState },
   {
     tally: [
       {
@@ -163,7 +163,7 @@ frozen<records.StoredWill>(
     ],
   },
 )
-frozen<records.Numbers>(
+frozen<records.PublishNumbers>(
   'publish numbers on disk',
   { encode: records.encodeNumbers, decode: records.decodeNumbers },
   {
@@ -180,7 +180,7 @@ frozen<records.Numbers>(
     ],
   },
 )
-frozen<records.Marks>(
+frozen<records.DedupMarks>(
   'deduplication marks on disk',
   { encode: records.encodeMarks, decode: records.decodeMarks },
   { marks: [{ floor: 300, lastMs: MS, seen: [301, 700] }, '01ac0280d095ffbc3102018f03'] },
@@ -197,7 +197,7 @@ const groupMember = {
   ...{ inbox: 'c2', incarnation: 300, options, connection: 'x2', attachment: 2 },
   ...{ node: 'n1', nodeIncarnation: 3, credit: 400, assigned: 5 },
 }
-frozen<Group>(
+frozen<SharedGroupRecord>(
   'a group on disk',
   { encode: encodeGroup, decode: decodeGroup },
   {
@@ -253,7 +253,7 @@ const start = Buffer.from('s')
 const group = { tenant: 't' as TenantId, group: 'g', filter: 'a/+' }
 frozen('keys', KEY, {
   session: [schema.withKind(key, schema.KIND_SESSION), '740063310001'],
-  tally: [schema.withKind(key, schema.KIND_TALLY), '740063310002'],
+  tally: [schema.withKind(key, schema.KIND_QUEUE_STATE), '740063310002'],
   will: [schema.withKind(key, schema.KIND_WILL), '740063310003'],
   numbers: [schema.withKind(key, schema.KIND_NUMBERS), '740063310004'],
   group: [schema.withKind(key, schema.KIND_GROUP), '740063310005'],
@@ -345,7 +345,7 @@ const head: InboxHead = {
   ...{ address: '::1', protocol: 5, expirySeconds: 60, detachedAtMs: MS, subscriptions: 4 },
   ...{ queuedMessages: 5, queuedBytes: 600 },
 }
-const answers: EachType<Extract<Answer, { type: string }>> = {
+const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
   feed: [
     { type: 'feed', head: 1, tail: 300, window: 200, sentUpTo: 100, messagesMax: 1_000, queueQos0: true },
     '01010907047479706506046665656404686561640401047461696c04ac020677696e646f7704c8010873656e745570546f04640b6d657373616765734d617804e807097175657565516f733003',
@@ -383,7 +383,7 @@ frozen('a query result', STRUCTURED, answers)
 // --- between nodes
 
 const name = schema.nameOf(key)
-const letters: EachType<Letter> = {
+const letters: EachType<WatchRequest> = {
   watch: [{ type: 'watch', name, connection: 'x1' }, '01ac0200057400633100027831'],
   unwatch: [{ type: 'unwatch', name, connection: 'x1' }, '01ac0201057400633100027831'],
   limit: [{ type: 'limit', name, upTo: 300 }, '01ac0202057400633100ac02'],
@@ -392,15 +392,15 @@ const letters: EachType<Letter> = {
     '01ac0203057400633100ac0201010205ac022101054318bcfe568000000000012c00030002000000020000612f62703101016869',
   ],
 }
-frozen<Letter>(
+frozen<WatchRequest>(
   'a watch request',
   {
     encode: (letter) => {
-      const writer = new LetterWriter()
+      const writer = new WatchRequestWriter()
       writer.write(300, letter)
       return writer.finish()
     },
-    decode: (bytes) => readLetters(bytes).letters[0],
+    decode: (bytes) => readWatchRequests(bytes).letters[0],
   },
   {
     ...letters,
@@ -412,7 +412,7 @@ frozen<Letter>(
 )
 
 const ended = { incarnation: 300, reason: 'replaced' } as const
-const news: EachType<News> = {
+const news: EachType<FeedUpdate> = {
   watching: [{ type: 'watching', name, connection: 'x1' }, '0100057400633100027831'],
   lost: [{ type: 'lost', name, connection: 'x1' }, '0101057400633100027831'],
   tail: [{ type: 'tail', name, sequence: 300, incarnation: undefined }, '0102057400633100ac02'],
@@ -430,13 +430,13 @@ const news: EachType<News> = {
   ],
   ended: [{ type: 'ended', name, ...ended }, '0106057400633100ac0202'],
 }
-const newsOf = (format: number): Format<News> => ({
+const newsOf = (format: number): Format<FeedUpdate> => ({
   encode: (each) => {
-    const writer = new NewsWriter(format)
+    const writer = new FeedUpdateWriter(format)
     writeNews(writer, each)
     return writer.finish()
   },
-  decode: (bytes) => readNews(bytes)[0],
+  decode: (bytes) => readFeedUpdates(bytes)[0],
 })
 frozen('feed updates in format 1', newsOf(1), news)
 frozen('feed updates in format 2', newsOf(2), {
@@ -454,7 +454,7 @@ frozen(
 )
 frozen('a feed stream request', asking, { second: [{ number: 2 ** 40, format: 2 }, '010000000000 02'] })
 
-function writeNews(writer: NewsWriter, each: News): void {
+function writeNews(writer: FeedUpdateWriter, each: FeedUpdate): void {
   switch (each.type) {
     case 'watching':
     case 'lost':

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { QoS } from '../../src/base/message.ts'
-import type { FeedOptions, GroupKey, InboxLimits, InsertTarget, Owner } from '../../src/inbox/index.ts'
+import type { FeedOptions, GroupKey, InboxLimits, InsertTarget, SessionHandle } from '../../src/inbox/index.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import { type Client, LIMITS, message, TENANT, text, World } from './harness.ts'
 
@@ -9,7 +9,7 @@ const GROUP: GroupKey = { tenant: TENANT, group: 'g', filter: 'a/#', ordered: fa
 const ORDERED: GroupKey = { ...GROUP, ordered: true }
 
 interface Member {
-  owner: Owner
+  owner: SessionHandle
   client: Client
 }
 

@@ -20,7 +20,7 @@ import type {
   InboxSubscription,
   InsertResult,
   InsertTarget,
-  Owner,
+  SessionHandle,
   Will,
   WillOwner,
   WillPublisher,
@@ -219,18 +219,18 @@ export class World implements WillPublisher {
     })
   }
 
-  async owner(inbox: string, fields: Partial<AttachRequest> = {}): Promise<Owner> {
+  async owner(inbox: string, fields: Partial<AttachRequest> = {}): Promise<SessionHandle> {
     return (await this.attach(inbox, fields)).owner
   }
 
-  detach(owner: Owner, fields: { expirySeconds?: number; discardWill?: boolean; sentUpTo?: number } = {}) {
+  detach(owner: SessionHandle, fields: { expirySeconds?: number; discardWill?: boolean; sentUpTo?: number } = {}) {
     const { expirySeconds = null, discardWill = false, sentUpTo = 0 } = fields
     return this.inbox.detach({ owner, expirySeconds, discardWill, sentUpTo })
   }
 
   insert(
     payload: string | Message,
-    targets: readonly (Owner | InsertTarget)[],
+    targets: readonly (SessionHandle | InsertTarget)[],
     qos: QoS = 1,
     dedup: Dedup | null = null,
   ): Promise<InsertResult[]> {
@@ -244,13 +244,13 @@ export class World implements WillPublisher {
     })
   }
 
-  open(owner: Owner, options: Partial<FeedOptions> = {}): Client {
+  open(owner: SessionHandle, options: Partial<FeedOptions> = {}): Client {
     const client = new Client()
     client.feed = this.inbox.open(owner, { credit: 100, bytesMax: 1_000_000, ...options }, client)
     return client
   }
 
-  openGroup(group: GroupKey, owner: Owner, options: Partial<FeedOptions> = {}): Client {
+  openGroup(group: GroupKey, owner: SessionHandle, options: Partial<FeedOptions> = {}): Client {
     const client = new Client()
     client.feed = this.inbox.openGroup(group, owner, { credit: 100, bytesMax: 1_000_000, ...options }, client)
     return client
@@ -299,7 +299,7 @@ export class World implements WillPublisher {
   }
 }
 
-export function toTarget(target: Owner | InsertTarget, qos: QoS): InsertTarget {
+export function toTarget(target: SessionHandle | InsertTarget, qos: QoS): InsertTarget {
   if ('qos' in target) return target
   return {
     inbox: target.inbox,

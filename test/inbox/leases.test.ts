@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
-import { FrontLeases } from '../../src/inbox/leases/lease-holder.ts'
-import { arrange, rangeOf } from '../../src/inbox/leases/range-cover.ts'
+import { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
+import { coveringRanges, rangeOf } from '../../src/inbox/leases/range-cover.ts'
 import type { Command, Response } from '../../src/inbox/store/command.ts'
-import type { Answer, Ask, MatchMessage } from '../../src/kv/lease/index.ts'
+import type { LeaseRequest, LeaseResponse, MatchMessage } from '../../src/kv/lease/index.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { TestClock } from './harness.ts'
 
@@ -35,7 +35,7 @@ class Clocks extends TestClock {
 /** One lease-holding node. The test acts as the leader of its ranges. */
 class Front {
   readonly clock = new Clocks()
-  readonly asks: { range: string; ask: Ask }[] = []
+  readonly asks: { range: string; ask: LeaseRequest }[] = []
   readonly commands: Command[] = []
   readonly lost: string[] = []
   readonly suspended = new Set<string>()
@@ -44,12 +44,12 @@ class Front {
   lonely = false
   enterAnswer: Response = 'done'
   finishRenewal = () => {}
-  readonly leases: FrontLeases
+  readonly leases: InboxLeaseHolder
   #receive!: (from: string, range: string, message: MatchMessage) => void
   #incarnation = 4
 
   constructor() {
-    this.leases = new FrontLeases({
+    this.leases = new InboxLeaseHolder({
       ...{ node: 'n1', clock: this.clock, log: silentLogger, here: () => [] },
       incarnations: { next: () => ++this.#incarnation },
       slept: () => {},
@@ -100,7 +100,7 @@ class Front {
   answer(answer: { type: 'granted'; forMs: number } | { type: 'refused'; reason: 'fenced' | 'version' }): void {
     for (const { range: of, ask } of this.asks.splice(0)) {
       const { holder, incarnation } = ask
-      const given = { ...answer, holder, incarnation, ask: ask.ask, index: 0 } as Answer
+      const given = { ...answer, holder, incarnation, ask: ask.ask, index: 0 } as LeaseResponse
       this.#receive('leader', of, { type: 'answer', answer: given })
     }
   }
@@ -142,10 +142,10 @@ describe('a lease holder', () => {
     front.grant()
     front.owns('c', 'x')
     front.clock.nowMs += 8_700
-    front.leases.look(front.clock.monotonic())
+    front.leases.check(front.clock.monotonic())
     expect(front.lost).toEqual([])
     front.clock.nowMs += 200
-    front.leases.look(front.clock.monotonic())
+    front.leases.check(front.clock.monotonic())
     expect(front.lost).toEqual(['c'])
   })
 
@@ -218,7 +218,7 @@ describe('a lease holder', () => {
     front.grant()
     front.owns('c', 'x')
     front.clock.nowMs += 100_000
-    front.leases.look(front.clock.monotonic())
+    front.leases.check(front.clock.monotonic())
     front.leases.tick()
     expect(front.leases.holds(Buffer.from('x'))).toBe(true)
     expect(front.lost).toEqual([])
@@ -269,16 +269,16 @@ describe('a lease holder', () => {
 describe('range descriptors of different ages', () => {
   const ids = (ranges: readonly RangeDescriptor[] | null) => ranges?.map(({ id }) => id) ?? null
   test('the newest ones are selected, provided that they cover all keys', () => {
-    expect(ids(arrange([]))).toBe(null)
-    expect(ids(arrange([range('r', 1)]))).toEqual(['r'])
-    expect(ids(arrange([range('r', 1), range('s', 2, 'm')]))).toBe(null)
-    expect(ids(arrange([range('s', 2, 'm'), range('r', 1), range('r', 2, undefined, 'm')]))).toEqual(['r', 's'])
+    expect(ids(coveringRanges([]))).toBe(null)
+    expect(ids(coveringRanges([range('r', 1)]))).toEqual(['r'])
+    expect(ids(coveringRanges([range('r', 1), range('s', 2, 'm')]))).toBe(null)
+    expect(ids(coveringRanges([range('s', 2, 'm'), range('r', 1), range('r', 2, undefined, 'm')]))).toEqual(['r', 's'])
     // After a merge, the left range covers everything again.
-    expect(ids(arrange([range('r', 3), range('s', 2, 'm'), range('r', 2, undefined, 'm')]))).toEqual(['r'])
+    expect(ids(coveringRanges([range('r', 3), range('s', 2, 'm'), range('r', 2, undefined, 'm')]))).toEqual(['r'])
   })
 
   test('a key is found in exactly one range', () => {
-    const all = arrange([range('a', 1, undefined, 'g'), range('b', 1, 'g', 'p'), range('c', 1, 'p')])!
+    const all = coveringRanges([range('a', 1, undefined, 'g'), range('b', 1, 'g', 'p'), range('c', 1, 'p')])!
     const found = ['', 'fz', 'g', 'oz', 'p', 'z'].map((key) => rangeOf(all, Buffer.from(key))!.id)
     expect(found).toEqual(['a', 'a', 'b', 'b', 'c', 'c'])
     expect(rangeOf([], Buffer.from('x'))).toBe(null)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import type { Owner } from '../../src/inbox/index.ts'
+import type { SessionHandle } from '../../src/inbox/index.ts'
 import type { Query } from '../../src/inbox/store/command.ts'
 import { code, LIMITS, message, World } from './harness.ts'
 
@@ -16,7 +16,7 @@ function watchLookups({ ranges }: World, change: (query: Query) => Promise<Query
   return lookups
 }
 
-async function offline(world: World, ids: readonly string[], queueQos0 = false): Promise<Owner[]> {
+async function offline(world: World, ids: readonly string[], queueQos0 = false): Promise<SessionHandle[]> {
   const owners = await Promise.all(ids.map((id) => world.owner(id, { limits: { ...LIMITS, queueQos0 } })))
   await Promise.all(owners.map((owner) => world.detach(owner)))
   return owners
@@ -38,7 +38,7 @@ test('a leader of an earlier release, which ignores the batch, is queried for ea
     const { others: _others, ...single } = query as Extract<Query, { type: 'qos0' }>
     return single
   })
-  const missing = { ...owners[0]!, inbox: 'c' as Owner['inbox'] }
+  const missing = { ...owners[0]!, inbox: 'c' as SessionHandle['inbox'] }
   expect(await world.insert('m', [...owners, missing], 0)).toEqual(['dropped', 'ok', 'absent'])
   expect(lookups).toHaveLength(3)
 })
@@ -87,7 +87,7 @@ test('the nearest replica is read when the linearizable read fails, but cannot d
   const lookups: Query[] = watchLookups(world, (query) =>
     lookups.length === 1 ? Promise.reject(new BrokerError('TIMEOUT', 'The range is being merged')) : query,
   )
-  const missing = { ...owner!, inbox: 'd' as Owner['inbox'] }
+  const missing = { ...owner!, inbox: 'd' as SessionHandle['inbox'] }
   expect(await world.insert('m', [owner!, missing], 0)).toEqual(['ok', 'dropped'])
 })
 

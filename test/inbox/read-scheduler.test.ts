@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { PageRounds } from '../../src/inbox/feed/read-scheduler.ts'
+import { QueueReadScheduler } from '../../src/inbox/feed/read-scheduler.ts'
 import { World } from '../sim/world.ts'
 
 /** Each read is named by its tenant's letter and a number. Two reads fill a round. */
 function setup(...names: string[]) {
   const world = new World({ seed: 1 })
-  const rounds = new PageRounds(world.clock)
+  const rounds = new QueueReadScheduler(world.clock)
   const asked = new Map<string, () => void>()
   for (const name of names) {
     const begin = (done: () => void) => {

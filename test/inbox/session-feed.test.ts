@@ -1,15 +1,21 @@
 import { expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
-import type { Owner } from '../../src/inbox/contract.ts'
-import { PageRounds } from '../../src/inbox/feed/read-scheduler.ts'
-import type { FeedHost } from '../../src/inbox/feed/scheduler.ts'
-import { type Grown, QueueFeed } from '../../src/inbox/feed/session-feed.ts'
-import type { Answer, Command, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
+import type { SessionHandle } from '../../src/inbox/contract.ts'
+import { QueueReadScheduler } from '../../src/inbox/feed/read-scheduler.ts'
+import type { FeedScheduler } from '../../src/inbox/feed/scheduler.ts'
+import { type Grown, SessionFeed } from '../../src/inbox/feed/session-feed.ts'
+import type { Command, InboxQueryResult, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
 import { encodeEntry } from '../../src/inbox/store/queue-entry-codec.ts'
 import { inboxStart, nameOf } from '../../src/inbox/store/schema.ts'
 import { Client, message, TENANT } from './harness.ts'
 
-const owner: Owner = { tenant: TENANT, inbox: 'c' as InboxId, incarnation: 1, connection: 'n1/2', attachment: 2 }
+const owner: SessionHandle = {
+  tenant: TENANT,
+  inbox: 'c' as InboxId,
+  incarnation: 1,
+  connection: 'n1/2',
+  attachment: 2,
+}
 
 /** The effect that a replica emits when it applies an insert. */
 function fresh(sequence: number): Grown {
@@ -27,21 +33,21 @@ const plain = { retain: false, standing: false, subscriptionIds: [] }
 const key = inboxStart(TENANT, 'c' as InboxId)
 
 /** A feed on stubbed ranges, with no timers or other background work. */
-function feedOn(ranges: object): { feed: QueueFeed; client: Client } {
+function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
-    ...{ listen: (each: QueueFeed) => each.heard(), reserve: () => true, release: () => {} },
+    ...{ listen: (each: SessionFeed) => each.resync(), reserve: () => true, release: () => {} },
     ...{ nowMs: () => 0, wake: () => {}, tickLater: () => {}, closed: () => {} },
-    pages: new PageRounds({ after: () => () => {} }),
-  } as unknown as FeedHost
+    pages: new QueueReadScheduler({ after: () => () => {} }),
+  } as unknown as FeedScheduler
   const client = new Client()
-  const feed = new QueueFeed(host, key, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)
+  const feed = new SessionFeed(host, key, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)
   return { feed, client }
 }
 
 test('an entry that a lagging replica reports may have been sent already, so it is read again and sent with DUP', async () => {
   const asked: Query[] = []
-  const answers: Record<string, Answer> = {
+  const answers: Record<string, InboxQueryResult> = {
     open: { type: 'feed', head: 1, tail: 3, window: 64, sentUpTo: 2, messagesMax: 1_000, queueQos0: false },
     entries: {
       ...{ type: 'entries', sequences: [1, 2], examined: 2 },
@@ -104,7 +110,15 @@ test('the feed reports which trim covers its acknowledgements, and which trim is
 })
 
 test('late entries of an earlier session are not sent, and do not hide entries of this one', async () => {
-  const open: Answer = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
+  const open: InboxQueryResult = {
+    type: 'feed',
+    head: 1,
+    tail: 0,
+    window: 64,
+    sentUpTo: 0,
+    messagesMax: 1_000,
+    queueQos0: false,
+  }
   const { feed, client } = feedOn({ query: async () => open })
   feed.open()
   const old = fresh(1)

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
-import { Owners } from '../../src/inbox/leases/attached-sessions.ts'
-import type { FrontLeases } from '../../src/inbox/leases/lease-holder.ts'
-import { Attaching } from '../../src/inbox/session-ownership.ts'
+import { AttachedSessions } from '../../src/inbox/leases/attached-sessions.ts'
+import type { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
+import { SessionOwnership } from '../../src/inbox/session-ownership.ts'
 import type { AttachCommand, Command, DetachCommand } from '../../src/inbox/store/command.ts'
 import { TestClock } from './harness.ts'
 
@@ -19,14 +19,14 @@ test('a detach that could not be stored is proposed before the next attach, so t
   } as unknown as InboxRanges
   let holds = false
   const leases = {
-    owners: new Owners(),
+    owners: new AttachedSessions(),
     incarnation: 1,
     holds: () => holds,
     ready: async () => {},
     look: () => {},
     addOwner: () => {},
-  } as unknown as FrontLeases
-  const attaching = new Attaching({ ranges, clock: new TestClock(), leases })
+  } as unknown as InboxLeaseHolder
+  const attaching = new SessionOwnership({ ranges, clock: new TestClock(), leases })
 
   await attaching.detach({ type: 'detach', key, connection: 'old', discardWill: true } as DetachCommand)
   expect(proposed).toEqual([])

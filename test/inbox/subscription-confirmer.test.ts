@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest'
-import type { Owner } from '../../src/inbox/contract.ts'
-import type { QueueFeed } from '../../src/inbox/feed/session-feed.ts'
-import { Confirms } from '../../src/inbox/subscription-confirmer.ts'
+import type { SessionHandle } from '../../src/inbox/contract.ts'
+import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
+import { SubscriptionConfirmer } from '../../src/inbox/subscription-confirmer.ts'
 
-const owner = { connection: 'n1/2' } as Owner
+const owner = { connection: 'n1/2' } as SessionHandle
 
 /** A feed with acknowledgements that its next trim, number 3, will cover. */
 function marks() {
   const feed = { nextTrim: 3, trimmed: 2 }
   const sent: string[][] = []
   let ticks = 0
-  const confirms = new Confirms({
-    feedOf: () => feed as QueueFeed,
+  const confirms = new SubscriptionConfirmer({
+    feedOf: () => feed as SessionFeed,
     tickLater: () => void ticks++,
     send: (_owner, filters) => void sent.push([...filters]),
   })

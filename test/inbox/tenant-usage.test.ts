@@ -5,17 +5,18 @@ import { InboxObserver } from '../../src/inbox/observer.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { inboxStart } from '../../src/inbox/store/schema.ts'
-import { noneStored, StoredBook } from '../../src/inbox/tenant-usage.ts'
+import { emptyInboxUsage, InboxUsageTracker } from '../../src/inbox/tenant-usage.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { LIMITS, START_MS, TENANT } from './harness.ts'
 
 test('only a few tenants are named, and the sum of the others is complete', () => {
-  const book = new StoredBook()
+  const book = new InboxUsageTracker()
   for (const range of ['r1', 'r2', 'r3']) {
     book.open(range)
-    for (const tenant of ['a', 'b', 'c', 'd']) book.add(range, tenant as TenantId, { ...noneStored(), sessions: 2 })
+    for (const tenant of ['a', 'b', 'c', 'd'])
+      book.add(range, tenant as TenantId, { ...emptyInboxUsage(), sessions: 2 })
   }
   const named = book.named(2, new Set(['r1', 'r3']))
   expect([...named].map(([name, { sessions }]) => [name, sessions])).toEqual([
@@ -27,9 +28,9 @@ test('only a few tenants are named, and the sum of the others is complete', () =
 })
 
 test('tenants without usage do not count towards the limit of named tenants', () => {
-  const book = new StoredBook()
+  const book = new InboxUsageTracker()
   book.open('r')
-  const one = { ...noneStored(), sessions: 1, subscriptions: 2 }
+  const one = { ...emptyInboxUsage(), sessions: 1, subscriptions: 2 }
   for (let i = 0; i < 100; i++) {
     book.add('r', `gone${i}` as TenantId, one)
     book.add('r', `gone${i}` as TenantId, one, -1)
@@ -57,7 +58,7 @@ test('a session attached right after a merge is counted once', () => {
     const reader = readerOf(range)
     const context = { nowMs: START_MS, index: 1, boundary: range }
     const { writes, effects } = inboxCoprocessor.mutate([command], reader, context)
-    engine.land({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
+    engine.apply({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
     return () => observer.applied(range, { ...context, writes, effects, leader: true, reader })
   }
   const [left, right] = [rangeOf('r1', { end: keyOf('m') }), rangeOf('r2', { start: keyOf('m') })]

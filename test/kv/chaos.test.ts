@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
-import { Streams } from '../../src/kv/range/client-sessions.ts'
+import { ClientSessions } from '../../src/kv/range/client-sessions.ts'
 import { type ChaosOptions, type ChaosWorld, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { bytes, Toy, type ToyCommand, type ToyEffect, ToyObserver, type ToyQuery, type ToyResponse } from './toy.ts'
@@ -147,8 +147,8 @@ describe('the chaos test catches', () => {
   }
 
   test('duplicates that are applied again', async () => {
-    const { admit } = Streams.prototype
-    vi.spyOn(Streams.prototype, 'admit').mockImplementation(function (this: Streams, ...args) {
+    const { admit } = ClientSessions.prototype
+    vi.spyOn(ClientSessions.prototype, 'admit').mockImplementation(function (this: ClientSessions, ...args) {
       const admission = admit.apply(this, args)
       return admission.error === null ? { repeated: 0, error: null } : admission
     })
@@ -156,8 +156,8 @@ describe('the chaos test catches', () => {
   })
 
   test('gaps that are accepted', async () => {
-    const { admit } = Streams.prototype
-    vi.spyOn(Streams.prototype, 'admit').mockImplementation(function (this: Streams, run, ...rest) {
+    const { admit } = ClientSessions.prototype
+    vi.spyOn(ClientSessions.prototype, 'admit').mockImplementation(function (this: ClientSessions, run, ...rest) {
       return admit.call(this, { ...run, previous: 0 }, ...rest)
     })
     expect(await caught()).toBeGreaterThan(3)
@@ -172,7 +172,7 @@ describe('the chaos test catches', () => {
   })
 
   test('duplicates that get a different response', async () => {
-    vi.spyOn(Streams.prototype, 'recall').mockImplementation((_run, count) =>
+    vi.spyOn(ClientSessions.prototype, 'recall').mockImplementation((_run, count) =>
       Array.from({ length: count }, () => ({ length: 1, nowMs: 0 })),
     )
     expect(await caught()).toBeGreaterThan(3)
@@ -201,7 +201,7 @@ describe('the chaos test catches', () => {
   })
 
   test('a split that does not copy the client sessions', async () => {
-    vi.spyOn(Streams.prototype, 'copyTo').mockImplementation(() => {})
+    vi.spyOn(ClientSessions.prototype, 'copyTo').mockImplementation(() => {})
     expect(await caught({ splitMs: 150, splitsMax: 20 })).toBeGreaterThan(0)
   })
 })

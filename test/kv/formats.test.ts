@@ -3,9 +3,8 @@ import type { HostId } from '../../src/base/ids.ts'
 import type { CommandBatch } from '../../src/kv/client/transport.ts'
 import { encodeNumber, writesOf } from '../../src/kv/engine/disk/layout.js'
 import { decodeCommands, encodeCommands } from '../../src/kv/meta/codec.ts'
-import type { MetaAnswer, MetaChange, MetaCommand, MetaQuery, MetaResponse } from '../../src/kv/meta/index.ts'
+import type { MetaChange, MetaCommand, MetaQuery, MetaQueryResult, MetaResponse } from '../../src/kv/meta/index.ts'
 import {
-  booksValue,
   clusterKey,
   clusterValue,
   gateKey,
@@ -16,10 +15,11 @@ import {
   memberValue,
   originKey,
   originValue,
-  readBooks,
   readRecord,
+  readTotals,
   settingKey,
   settingValue,
+  totalsValue,
 } from '../../src/kv/meta/schema.ts'
 import { FrameCursor } from '../../src/kv/raft/frame-bytes.ts'
 import { hashWrites, joinHashes } from '../../src/kv/range/checksum.ts'
@@ -28,15 +28,15 @@ import { decodeEntry, type Entry, encodeEntry } from '../../src/kv/range/entry.t
 import { decodeMergeState, encodeMergeState } from '../../src/kv/range/merge.ts'
 import * as rangeSchema from '../../src/kv/range/schema.ts'
 import {
-  decodeAnswers,
   decodeBatch,
   decodeRequest,
-  encodeAnswers,
+  decodeResponses,
   encodeBatch,
   encodeRequest,
+  encodeResponses,
   serviceOf,
 } from '../../src/kv/remote/call-codec.ts'
-import { decodeLetters, encodeLetters } from '../../src/kv/remote/lease-links.ts'
+import { decodeLeaseMessages, encodeLeaseMessages } from '../../src/kv/remote/lease-links.ts'
 import { RECEIPT } from '../../src/kv/remote/memory-acks.ts'
 import { decodePackets, encodePackets } from '../../src/kv/remote/packet-codec.ts'
 import type { Pair } from '../../src/kv/snapshot/chunker.ts'
@@ -44,7 +44,7 @@ import { Packer, Unpacker } from '../../src/kv/snapshot/chunker.ts'
 import { decodeMarker, encodeMarker } from '../../src/kv/snapshot/schema.ts'
 import * as raftSchema from '../../src/kv/store/replica/raft-schema.ts'
 import type { Packet } from '../../src/kv/store/transport/packet.ts'
-import { ANSWERS } from '../../src/kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../../src/kv/store/transport/response-codec.ts'
 import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../formats.ts'
 import { bytes, LIMITS } from './snapshot/fixture.ts'
 
@@ -98,7 +98,7 @@ frozen<Packet>(
   packets,
 )
 
-const META = { encode: encodeCommands, decode: decodeCommands, values: ANSWERS }
+const META = { encode: encodeCommands, decode: decodeCommands, values: RESPONSE_CODEC }
 const gone: MetaCommand = { type: 'gone', host: 'h1' as HostId }
 const run = { stream: 'h1.2', previous: 6, first: 9, count: 1, answered: 5 }
 const batch = { range: 'r1', epochVersion: 2, keys: [bytes('k')], commands: [gone], bytes: 300, early: true }
@@ -124,10 +124,14 @@ frozen<{ service: ServiceName; query: unknown }>(
   'a range query',
   {
     encode: ({ service, query }) =>
-      encodeRequest(service, { range: 'r1', epochVersion: 2, key: bytes('k'), linearizable: true, query }, ANSWERS),
+      encodeRequest(
+        service,
+        { range: 'r1', epochVersion: 2, key: bytes('k'), linearizable: true, query },
+        RESPONSE_CODEC,
+      ),
     decode: (frame) => {
       const cursor = new FrameCursor(frame, 'a question')
-      return { service: serviceOf(cursor), query: decodeRequest(cursor, ANSWERS).query }
+      return { service: serviceOf(cursor), query: decodeRequest(cursor, RESPONSE_CODEC).query }
     },
   },
   {
@@ -139,7 +143,10 @@ frozen<{ service: ServiceName; query: unknown }>(
 )
 frozen<readonly unknown[]>(
   'range responses',
-  { encode: (values) => encodeAnswers(values, ANSWERS), decode: (frame) => decodeAnswers(frame, ANSWERS) },
+  {
+    encode: (values) => encodeResponses(values, RESPONSE_CODEC),
+    decode: (frame) => decodeResponses(frame, RESPONSE_CODEC),
+  },
   {
     plain: [
       [undefined, null, false, true, 300, -1.5, 'é', Uint8Array.of(1, 2), [1], { a: 'b' }],
@@ -151,11 +158,11 @@ frozen('an early acknowledgement', onChannel(RECEIPT), {
   receipt: [{ stream: 'h1.2', number: 2 ** 40 }, '01000000000068312e32'],
 })
 
-type Letters = Parameters<typeof encodeLetters>[0]
+type Letters = Parameters<typeof encodeLeaseMessages>[0]
 const who = { holder: 'h2', incarnation: 7 }
 frozen<Letters>(
   'lease messages',
-  { encode: encodeLetters, decode: (frame) => decodeLetters(Buffer.from(frame)) },
+  { encode: encodeLeaseMessages, decode: (frame) => decodeLeaseMessages(Buffer.from(frame)) },
   {
     asks: [
       [
@@ -265,9 +272,12 @@ frozen<{ config: typeof CONFIG; next: number }>(
   { encode: ({ config, next }) => raftSchema.encodeConfig(config, next), decode: raftSchema.decodeConfig },
   { config: [{ config: CONFIG, next: 5 }, '01020102020103010401030105'] },
 )
-frozen<raftSchema.Gone>(
+frozen<raftSchema.ReplicaTombstone>(
   'a replica tombstone',
-  { encode: ({ replica, absorption }) => raftSchema.encodeGone(replica, absorption), decode: raftSchema.decodeGone },
+  {
+    encode: ({ replica, absorption }) => raftSchema.encodeTombstone(replica, absorption),
+    decode: raftSchema.decodeTombstone,
+  },
   {
     removed: [{ replica: 300, absorption: null }, 'ac02'],
     merged: [{ replica: 2, absorption: { into: 'r1', version: 5 } }, '0202723105'],
@@ -275,7 +285,7 @@ frozen<raftSchema.Gone>(
 )
 frozen(
   'an uninitialized replica',
-  { encode: raftSchema.encodeNewcomer, decode: raftSchema.decodeNewcomer },
+  { encode: raftSchema.encodeUninitialized, decode: raftSchema.decodeUninitialized },
   {
     newcomer: [
       { replica: 3, emptiedFor: { index: 300, term: 2 }, descriptor: DESCRIPTOR },
@@ -337,13 +347,13 @@ frozen('keys of a range and of its log', KEY, {
   descriptor: [rangeSchema.descriptorKey('inbox', 'r1'), '696e626f780072310064'],
   applied: [rangeSchema.appliedKey('inbox', 'r1'), '696e626f780072310061'],
   configuration: [rangeSchema.configKey('inbox', 'r1'), '696e626f780072310063'],
-  newcomer: [rangeSchema.newcomerKey('inbox', 'r1'), '696e626f78007231006e'],
+  newcomer: [rangeSchema.uninitializedKey('inbox', 'r1'), '696e626f78007231006e'],
   merge: [rangeSchema.mergeKey('inbox', 'r1'), '696e626f78007231006d'],
   mark: [rangeSchema.markKey('inbox', 'r1', 'h1.2'), '696e626f78007231007368312e32'],
   answers: [rangeSchema.answersKey('inbox', 'r1', 'h1.2', 300), '696e626f78007231007768312e3200000000000000012c'],
   entry: [raftSchema.entryKey('r1', 300), '72310065000000000000012c'],
   'state of the log': [raftSchema.stateKey('r1'), '72310073'],
-  gone: [raftSchema.goneKey('r1'), '72310067'],
+  gone: [raftSchema.tombstoneKey('r1'), '72310067'],
   'lost writes': [raftSchema.LOSS_KEY, '0067'],
 })
 
@@ -442,7 +452,7 @@ frozen<MetaChange>(
 )
 frozen(
   'the meta index records',
-  { encode: booksValue, decode: readBooks },
+  { encode: totalsValue, decode: readTotals },
   {
     books: [{ revision: 300, settings: 2, bytes: 4_000 }, '01ac0202a01f'],
   },
@@ -468,7 +478,7 @@ const queries: EachType<MetaQuery> = {
   ],
 }
 frozen('a meta query', STRUCTURED, queries)
-const answers: EachType<MetaAnswer> = {
+const answers: EachType<MetaQueryResult> = {
   same: [{ type: 'same', revision: 300 }, '010109020474797065060473616d65087265766973696f6e04ac02'],
   page: [
     { type: 'page', revision: 300, changes: [{ type: 'gate', gate: 'f1' }], next: bytes('k') },

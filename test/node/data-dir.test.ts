@@ -14,10 +14,10 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { openDataFolder, openUsedFolder, prepareDataFolder } from '../../src/node/data-dir/data-dir.ts'
+import { openDataDirectory, openExistingDataDirectory, prepareDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
 import { acquireLock, findHolder } from '../../src/node/data-dir/lock.ts'
-import { processMark } from '../../src/node/data-dir/process-start-time.ts'
+import { processStartTime } from '../../src/node/data-dir/process-start-time.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-folder-'))
 let count = 0
@@ -43,7 +43,7 @@ async function liveProcess(): Promise<{ pid: number; end(): Promise<void> }> {
 
 test('a new data directory is created, marked, locked and released', () => {
   const path = join(root, 'new', 'deep')
-  const folder = openDataFolder(path)
+  const folder = openDataDirectory(path)
   expect(folder.path).toBe(path)
   expect(JSON.parse(readFileSync(join(path, 'flockmq.json'), 'utf8'))).toMatchObject({
     format: 1,
@@ -55,17 +55,17 @@ test('a new data directory is created, marked, locked and released', () => {
   expect(findHolder(path)).toMatchObject({ pid: process.pid, api: 'http://127.0.0.1:1' })
   folder.lock.release()
   expect(readdirSync(path)).toEqual(['flockmq.json'])
-  const again = openDataFolder(path)
+  const again = openDataDirectory(path)
   expect(again.hostId).toBe(folder.hostId)
   again.lock.release()
 })
 
 test.skipIf(process.getuid?.() !== 0)('files that root writes to a data directory are handed to its owner', () => {
   const path = emptyFolder()
-  openDataFolder(path).lock.release()
+  openDataDirectory(path).lock.release()
   mkdirSync(join(path, 'store'))
   for (const name of ['', 'flockmq.json', 'store']) chownSync(join(path, name), 12_345, 12_346)
-  const folder = openUsedFolder(path)
+  const folder = openExistingDataDirectory(path)
   writeFileSync(join(path, 'store', 'CURRENT'), 'x')
   folder.lock.release()
   expect(statSync(join(path, 'store', 'CURRENT'))).toMatchObject({ uid: 12_345, gid: 12_346 })
@@ -76,14 +76,14 @@ test('a mount point and the leftovers of a crashed first start do not count as f
   mkdirSync(join(path, 'lost+found'))
   for (const name of ['flockmq.json.new', 'flockmq.log', 'flockmq.pid'])
     writeFileSync(join(path, name), '9999999\nx\n\n')
-  openDataFolder(path).lock.release()
+  openDataDirectory(path).lock.release()
   expect(existsSync(join(path, 'flockmq.json'))).toBe(true)
 })
 
 test('a directory with foreign content is rejected and left untouched', () => {
   const path = emptyFolder()
   writeFileSync(join(path, 'thesis.tex'), 'x')
-  expect(() => openDataFolder(path)).toThrow(/it contains other files \(thesis\.tex\) and no flockmq\.json/)
+  expect(() => openDataDirectory(path)).toThrow(/it contains other files \(thesis\.tex\) and no flockmq\.json/)
   expect(readdirSync(path)).toEqual(['thesis.tex'])
 })
 
@@ -97,7 +97,7 @@ const formats: [string, string][] = [
 test.each(formats)('the format file %s is refused', (text, problem) => {
   const path = emptyFolder()
   writeFileSync(join(path, 'flockmq.json'), text)
-  expect(() => openDataFolder(path)).toThrow(problem)
+  expect(() => openDataDirectory(path)).toThrow(problem)
   expect(readdirSync(path)).toEqual(['flockmq.json'])
   expect(readFileSync(join(path, 'flockmq.json'), 'utf8')).toBe(text)
 })
@@ -105,29 +105,29 @@ test.each(formats)('the format file %s is refused', (text, problem) => {
 test('a path that is not a directory is rejected with a one-line error', () => {
   const path = join(emptyFolder(), 'file')
   writeFileSync(path, '')
-  expect(() => prepareDataFolder(path)).toThrow(
+  expect(() => prepareDataDirectory(path)).toThrow(
     `Cannot use the data directory "${path}": a component of the path is not a directory`,
   )
-  expect(() => prepareDataFolder(join(path, 'x'))).toThrow('a component of the path is not a directory')
+  expect(() => prepareDataDirectory(join(path, 'x'))).toThrow('a component of the path is not a directory')
 })
 
 test('a live process keeps its lock on the directory', async () => {
   const other = await liveProcess()
   const path = emptyFolder()
-  writeFileSync(join(path, 'flockmq.pid'), `${other.pid}\n${processMark(other.pid)}\nhttp://x\n`)
-  expect(findHolder(path)).toEqual({ pid: other.pid, mark: processMark(other.pid), api: 'http://x' })
-  expect(() => openDataFolder(path)).toThrow(`in use by process ${other.pid};`)
+  writeFileSync(join(path, 'flockmq.pid'), `${other.pid}\n${processStartTime(other.pid)}\nhttp://x\n`)
+  expect(findHolder(path)).toEqual({ pid: other.pid, mark: processStartTime(other.pid), api: 'http://x' })
+  expect(() => openDataDirectory(path)).toThrow(`in use by process ${other.pid};`)
   await other.end()
   expect(findHolder(path)).toBeNull()
-  openDataFolder(path).lock.release()
+  openDataDirectory(path).lock.release()
 })
 
 test('a pid that was reused by another process does not hold the lock', async () => {
   const other = await liveProcess()
   const path = emptyFolder()
-  writeFileSync(join(path, 'flockmq.pid'), `${other.pid}\n${processMark(other.pid)}9\n\n`)
+  writeFileSync(join(path, 'flockmq.pid'), `${other.pid}\n${processStartTime(other.pid)}9\n\n`)
   expect(findHolder(path)).toBeNull()
-  openDataFolder(path).lock.release()
+  openDataDirectory(path).lock.release()
   await other.end()
 })
 
@@ -145,7 +145,7 @@ test('only one process at a time replaces a stale pid file', async () => {
   const other = await liveProcess()
   const path = emptyFolder()
   writeFileSync(join(path, 'flockmq.pid'), '9999999\nx\n\n')
-  writeFileSync(join(path, 'flockmq.pid.takeover'), `${other.pid}\n${processMark(other.pid)}\n\n`)
+  writeFileSync(join(path, 'flockmq.pid.takeover'), `${other.pid}\n${processStartTime(other.pid)}\n\n`)
   expect(() => acquireLock(path)).toThrow('another flockmq is starting on it')
   expect(readFileSync(join(path, 'flockmq.pid'), 'utf8')).toContain('9999999')
   await other.end()
@@ -164,11 +164,11 @@ test('a lock that another process took over is not removed', () => {
 
 test('the start time distinguishes processes', async () => {
   const other = await liveProcess()
-  expect(processMark(process.pid)).toBe(processMark(process.pid))
-  expect(processMark(other.pid)).not.toBeNull()
-  expect(processMark(other.pid)).not.toBe(processMark(process.pid))
+  expect(processStartTime(process.pid)).toBe(processStartTime(process.pid))
+  expect(processStartTime(other.pid)).not.toBeNull()
+  expect(processStartTime(other.pid)).not.toBe(processStartTime(process.pid))
   await other.end()
-  expect(processMark(other.pid)).toBeNull()
+  expect(processStartTime(other.pid)).toBeNull()
 })
 
 test('incarnations increase across restarts, and a damaged file prevents the start', () => {

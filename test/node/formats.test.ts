@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { decodeLetter, encodeLetters } from '../../src/admin/tenants/quota-sync.ts'
+import { decodeUsageMessage, encodeUsageMessages } from '../../src/admin/tenants/quota-sync.ts'
 import { decodeSettings, encodeSettings } from '../../src/admin/tenants/records.ts'
 import { decodeRule, encodeRule } from '../../src/admin/traffic-rules/records.ts'
 import type { HostId } from '../../src/base/ids.ts'
@@ -10,7 +10,7 @@ import { identityOf, metadataOf, type NodeIdentity } from '../../src/cluster/mem
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import type { Address } from '../../src/cluster/underlay/index.ts'
 import * as reportCodec from '../../src/kv/controller/store-report-codec.ts'
-import { openDataFolder } from '../../src/node/data-dir/data-dir.ts'
+import { openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
 import type { TrafficRule } from '../../src/rpc/index.ts'
 import type { ServiceInstance } from '../../src/rpc/registry/contract.ts'
@@ -21,9 +21,9 @@ const key = Buffer.from('k')
 
 // --- between nodes
 
-frozen<reportCodec.RangeTiding>(
+frozen<reportCodec.RangeLeaderReport>(
   'range report of a leader',
-  { encode: reportCodec.encodeRangeTiding, decode: reportCodec.decodeRangeTiding },
+  { encode: reportCodec.encodeRangeReport, decode: reportCodec.decodeRangeReport },
   {
     range: [
       {
@@ -39,14 +39,14 @@ frozen<reportCodec.RangeTiding>(
   },
 )
 const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: true }
-frozen<reportCodec.StoreTiding>(
+frozen<reportCodec.StoreStateReport>(
   'store report',
-  { encode: reportCodec.encodeStoreTiding, decode: reportCodec.decodeStoreTiding },
+  { encode: reportCodec.encodeStoreReport, decode: reportCodec.decodeStoreReport },
   { store: [store, '0180808080802003808080808040'] },
 )
-frozen<reportCodec.StoreTiding>(
+frozen<reportCodec.StoreStateReport>(
   'store report of an older version, without the disk size',
-  { encode: null, decode: reportCodec.decodeStoreTiding },
+  { encode: null, decode: reportCodec.decodeStoreReport },
   { store: [{ ...store, diskBytes: 0 }, '01 8080808080 20 03'] },
 )
 frozen<NodeIdentity>(
@@ -84,7 +84,7 @@ frozen<ServiceInstance>(
 const report = { t1: { connections: 300 } }
 frozen(
   'tenant usage',
-  { encode: (letter) => encodeLetters(letter.report, letter.whole)[0]!, decode: decodeLetter },
+  { encode: (letter) => encodeUsageMessages(letter.report, letter.whole)[0]!, decode: decodeUsageMessage },
   { letter: [{ whole: true, report }, '{"whole":true,"report":{"t1":{"connections":300}}}'] },
 )
 
@@ -105,14 +105,14 @@ frozen<TrafficRule>(
 
 test('the files of a data directory keep the format that other builds read', () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
-  const { hostId, lock } = openDataFolder(folder)
+  const { hostId, lock } = openDataDirectory(folder)
   lock.release()
   const written = JSON.parse(readFileSync(join(folder, 'flockmq.json'), 'utf8'))
   expect(written).toEqual({ format: 1, hostId, createdAt: expect.stringMatching(/^\d{4}-.*Z$/) })
 
   writeFileSync(join(folder, 'flockmq.json'), '{"format":1,"hostId":"h1","createdAt":"2026-01-02T03:04:05.678Z"}')
   writeFileSync(join(folder, 'incarnation'), '300\n')
-  const opened = openDataFolder(folder)
+  const opened = openDataDirectory(folder)
   expect(opened.hostId).toBe('h1')
   opened.lock.release()
   expect(new StoredIncarnations(folder).next()).toBe(301)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { HostId } from '../../src/base/ids.ts'
 import type { Address, HostView, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
-import { joinPeers } from '../../src/node/links.ts'
+import { syncPeersWithMembership } from '../../src/node/links.ts'
 import type { LinkKind, LinkState, Peers } from '../../src/rpc/index.ts'
 
 const id = (name: string) => name as HostId
@@ -39,7 +39,7 @@ function world(members: HostView[] = []) {
       }
     },
   } as Partial<Peers> as Peers
-  const end = joinPeers(underlay, peers)
+  const end = syncPeersWithMembership(underlay, peers)
   return {
     told: () => told.splice(0),
     hear: (heard: UnderlayNotice) => notice?.(heard),

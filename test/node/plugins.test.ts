@@ -1,13 +1,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { AuthGate } from '../../src/auth/index.ts'
+import { GuardedAuth } from '../../src/auth/index.ts'
 import { EventBus } from '../../src/events/index.ts'
 import { SINK_OPTIONS, type SinkOptions } from '../../src/events/sinks/options.ts'
 import { type PluginHostOptions, startPlugins } from '../../src/node/plugins.ts'
 import { CircuitBreaker } from '../../src/plugin/circuit-breaker.ts'
 import type { AuthPlugin, AuthResult, EventPlugin, ExtendedAuthRequest } from '../../src/plugin/index.ts'
-import { authRequest, figuresOf, ManualClock, recordingLogger, temporaryFolder, tenant } from '../plugin/helpers.ts'
+import { authRequest, ManualClock, metricsOf, recordingLogger, temporaryFolder, tenant } from '../plugin/helpers.ts'
 
 const never = () => new Promise<never>(() => {})
 const throws = (message: string) => (): never => {
@@ -30,7 +30,7 @@ function gate(plugin: Partial<AuthPlugin>, trusted = false) {
   const failures: unknown[] = []
   events.add({ name: 'f', types: ['plugin.failed'], report: (event) => failures.push(event.detail.reason) })
   const full = { name: 'mine', generation: 0, authenticate: () => ACCEPTED, ...plugin }
-  const auth = new AuthGate(full, { clock, logger, events, trusted, pendingMax: 50, failuresMax: 5, openMs: 1_000 })
+  const auth = new GuardedAuth(full, { clock, logger, events, trusted, pendingMax: 50, failuresMax: 5, openMs: 1_000 })
   return { auth, clock, logger, failures }
 }
 
@@ -76,7 +76,7 @@ describe('the auth plugin guard', () => {
     const { auth, failures } = gate({ authenticate })
     expect(await auth.authenticate(authRequest())).toMatchObject({ result: 'refused', reasonCode: 0x88 })
     expect(failures).toEqual([reason])
-    expect(figuresOf(auth)[`flockmq_plugin_failures_total{plugin=mine,reason=${reason}}`]).toBe(1)
+    expect(metricsOf(auth)[`flockmq_plugin_failures_total{plugin=mine,reason=${reason}}`]).toBe(1)
   })
 
   test('a timeout is a refusal, and the late result is ignored', async () => {
@@ -84,12 +84,12 @@ describe('the auth plugin guard', () => {
     const { auth, clock, failures } = gate({ authenticate: () => new Promise((resolve) => (answer = resolve)) })
     const result = auth.authenticate(authRequest())
     clock.advance(4_999)
-    expect(figuresOf(auth)['flockmq_plugin_pending{plugin=mine}']).toBe(1)
+    expect(metricsOf(auth)['flockmq_plugin_pending{plugin=mine}']).toBe(1)
     clock.advance(1)
     answer(ACCEPTED)
     expect(await result).toMatchObject({ reasonCode: 0x88 })
     expect(failures).toEqual(['timeout'])
-    expect(figuresOf(auth)['flockmq_plugin_pending{plugin=mine}']).toBe(0)
+    expect(metricsOf(auth)['flockmq_plugin_pending{plugin=mine}']).toBe(0)
     expect(clock.pending).toBe(0)
   })
 
@@ -114,7 +114,7 @@ describe('the auth plugin guard', () => {
     for (let i = 0; i < 20; i++) void auth.authenticate(authRequest())
     expect(asked).toBe(5)
     expect(failures.filter((reason) => reason === 'circuit-open')).toHaveLength(15)
-    expect(figuresOf(auth)['flockmq_plugin_circuit_open{plugin=mine}']).toBe(1)
+    expect(metricsOf(auth)['flockmq_plugin_circuit_open{plugin=mine}']).toBe(1)
     clock.advance(1_000)
     void auth.authenticate(authRequest())
     void auth.authenticate(authRequest())
@@ -122,7 +122,7 @@ describe('the auth plugin guard', () => {
     works = true
     clock.advance(1_000)
     for (let i = 0; i < 3; i++) expect(auth.authenticate(authRequest())).toMatchObject({ result: 'accepted' })
-    expect(figuresOf(auth)['flockmq_plugin_circuit_open{plugin=mine}']).toBe(0)
+    expect(metricsOf(auth)['flockmq_plugin_circuit_open{plugin=mine}']).toBe(0)
   })
 
   test('checks that throw, stall or return an invalid result deny access and count as unavailable', async () => {
@@ -182,7 +182,7 @@ test('the circuit breaker allows one call at a time after its cool-down', () => 
   breaker.failed(100)
   expect([breaker.allows(199), breaker.allows(200)]).toEqual([false, true])
   breaker.succeeded()
-  expect([breaker.allows(200), breaker.open, breaker.failuresTotal, breaker.sparedTotal]).toEqual([true, false, 3, 3])
+  expect([breaker.allows(200), breaker.open, breaker.failuresTotal, breaker.rejectedTotal]).toEqual([true, false, 3, 3])
 })
 
 describe('loading plugins', () => {
@@ -205,7 +205,7 @@ describe('loading plugins', () => {
     expect(plugins.settings.of(tenant('acme')).maximumQos).toBe(1)
     expect(plugins.quotas.of(tenant('acme')).totals.connections.fits()).toBe(true)
     expect(plugins.balancer.redirect({ protocol: 5, tenant: tenant('acme'), clientId: 'c', address: '' })).toBeNull()
-    expect(figuresOf(plugins)['flockmq_plugin_calls_total{plugin=none}']).toBe(1)
+    expect(metricsOf(plugins)['flockmq_plugin_calls_total{plugin=none}']).toBe(1)
   })
 
   test('the level of logged events can be changed at run time', async () => {
@@ -227,7 +227,7 @@ describe('loading plugins', () => {
     )
     expect(plugins.auth.name).toBe('file')
     expect(plugins.auth.authenticate(authRequest())).toMatchObject({ result: 'accepted' })
-    expect(figuresOf(plugins)).toHaveProperty('flockmq_auth_users', 0)
+    expect(metricsOf(plugins)).toHaveProperty('flockmq_auth_users', 0)
   })
 
   test('a module may export an object or a factory, or be CommonJS', async () => {
@@ -282,7 +282,7 @@ describe('loading plugins', () => {
     plugins.events.add({ name: 'test', types: ['plugin.failed', 'settings.changed'], report })
     for (const name of ['well', 'odd', 'broken']) expect(plugins.settings.of(tenant(name)).maximumQos).toBe(2)
     expect(reported.splice(0)).toEqual(['plugin.failed odd settings shape', 'plugin.failed broken settings throw'])
-    expect(figuresOf(plugins)).toMatchObject({
+    expect(metricsOf(plugins)).toMatchObject({
       'flockmq_plugin_calls_total{plugin=settings}': 3,
       'flockmq_plugin_failures_total{plugin=settings,reason=shape}': 1,
       'flockmq_plugin_failures_total{plugin=settings,reason=throw}': 1,
@@ -305,7 +305,7 @@ describe('loading plugins', () => {
       })
     const given = answers.map((_, index) => ask(String(index)))
     expect(given).toEqual([null, [['a', 'b']], ...answers.slice(2).map(() => null)])
-    expect(figuresOf(plugins)['flockmq_plugin_failures_total{plugin=user-properties,reason=throw}']).toBe(7)
+    expect(metricsOf(plugins)['flockmq_plugin_failures_total{plugin=user-properties,reason=throw}']).toBe(7)
   })
 
   test('sub-brokers and sinks start once the broker is running', async () => {
@@ -323,7 +323,7 @@ describe('loading plugins', () => {
     })
     plugins.events.report('client.connected', tenant('t'), 'c', 0, {})
     await vi.waitFor(() => expect(done.toSorted()).toEqual(['add r', 'live/client/connected']))
-    expect(figuresOf(plugins)['flockmq_event_sink_events_total{sink=live,result=taken}']).toBe(1)
+    expect(metricsOf(plugins)['flockmq_event_sink_events_total{sink=live,result=taken}']).toBe(1)
     expect(plugins.reservedTopics.has(tenant('t'), 'live/client/connected')).toBe(true)
   })
 

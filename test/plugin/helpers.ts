@@ -61,7 +61,7 @@ export function recordingLogger(): Logger & { lines: LogLine[] } {
 }
 
 /** Returns a source's metrics, keyed as `name{a=b}`. */
-export function figuresOf(source: MetricSource): Record<string, number> {
+export function metricsOf(source: MetricSource): Record<string, number> {
   const figures: Record<string, number> = {}
   const put: MetricSink['counter'] = (name, help, value, labels = {}) => {
     if (!/^flockmq_[a-z_]+$/.test(name) || help === '') throw new Error(`Invalid metric ${name}`)

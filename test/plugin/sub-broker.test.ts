@@ -4,11 +4,11 @@ import {
   type BrokerAccess,
   type Delivery,
   type Receivers,
-  SubBrokerGate,
+  SubBrokerDispatcher,
   type SubBrokerPlugin,
 } from '../../src/plugin/index.ts'
 import { messageOf } from '../mqtt/session/values.ts'
-import { figuresOf, ManualClock, recordingLogger, tenant } from './helpers.ts'
+import { ManualClock, metricsOf, recordingLogger, tenant } from './helpers.ts'
 
 type Routed = Parameters<BrokerAccess['route']>[0]
 
@@ -20,7 +20,7 @@ function setup(plugin: Partial<SubBrokerPlugin>) {
   const types = ['message.dropped', 'deliver.failed']
   events.add({ name: 't', types, report: ({ type, detail }) => dropped.push(`${type} ${detail.reason}`) })
   const full = { name: 'store', acknowledges: true, start() {}, deliver: accept, ...plugin }
-  const gate = new SubBrokerGate(full, { clock, logger, events })
+  const gate = new SubBrokerDispatcher(full, { clock, logger, events })
   const routed: Routed[] = []
   gate.serve({ publish: async () => 0, route: async (route) => void routed.push(route) })
   const told: string[] = []
@@ -57,7 +57,7 @@ test('batches messages that arrive together, and sends those that arrive during 
   answer()
   await stopped
   expect(told).toEqual(['a ok', 'b ok', 'c ok'])
-  expect(figuresOf(gate)['flockmq_sub_broker_messages_total{plugin=store,result=taken}']).toBe(3)
+  expect(metricsOf(gate)['flockmq_sub_broker_messages_total{plugin=store,result=taken}']).toBe(3)
 })
 
 test('applies each result to its own message, and removes the route of a receiver that no longer exists', async () => {

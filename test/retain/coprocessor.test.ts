@@ -4,8 +4,8 @@ import { BrokerError } from '../../src/base/errors.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { Range } from '../../src/kv/range/range.ts'
 import { commandBytes, decodeCommands, encodeCommands, type RetainCommand } from '../../src/retain/store/codec.ts'
-import { type RetainAnswer, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
-import { behindBooks, messageSlot, topicKey } from '../../src/retain/store/schema.ts'
+import { type RetainQueryResult, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
+import { afterUsageIndex, messageSlot, topicKey } from '../../src/retain/store/schema.ts'
 import { readHead } from '../../src/retain/store/usage-index.ts'
 import { CountingReader, LocalRanges, matchAll, message, NO_LIMITS, START_MS, TENANT } from './harness.ts'
 
@@ -87,7 +87,7 @@ describe('one query', () => {
     for (; from !== null; count++) {
       const reader = new CountingReader(range!.reader)
       const query = { type: 'match' as const, tenant: TENANT, filter, from, messagesMax: 1e9, bytesMax: 1e9 }
-      const answer = retainCoprocessor.query(query, reader, context) as Extract<RetainAnswer, { type: 'page' }>
+      const answer = retainCoprocessor.query(query, reader, context) as Extract<RetainQueryResult, { type: 'page' }>
       cost = Math.max(cost, reader.nexts + answer.messages.length + 12 * reader.seeks)
       messages += answer.messages.length
       from = answer.next
@@ -162,7 +162,7 @@ describe('usage indexes', () => {
       coprocessor: retainCoprocessor,
       descriptor: { ...ranges.ranges[0]!.descriptor, end: undefined },
       applied: { index: 0, nowMs: ranges.nowMs, hash: 0 },
-      landed: engineReader(ranges.engine, 'retain'),
+      stored: engineReader(ranges.engine, 'retain'),
       codec: null,
     })
     const page = () =>
@@ -173,7 +173,7 @@ describe('usage indexes', () => {
     expect(page()).toMatchObject({ messages: [...'a,c,c/1,d,e,f'.split(',')].map((topic) => ({ topic })) })
     while (merged.nextDueMs() === 0) ranges.run(merged, merged.due(ranges.nowMs, 100))
     expect(page()).toMatchObject({ messages: { length: 6 } })
-    const books = ranges.keys().filter((each) => behindBooks(each) !== null)
+    const books = ranges.keys().filter((each) => afterUsageIndex(each) !== null)
     expect(books.every((each) => each[0] === 0)).toBe(true)
     // The head, one usage counter and six time index entries.
     expect(books.length).toBe(8)

@@ -6,7 +6,7 @@ import {
   type RetainCommand,
   type RetainResponse,
 } from '../../src/retain/store/codec.ts'
-import type { RetainAnswer, RetainQuery } from '../../src/retain/store/coprocessor.ts'
+import type { RetainQuery, RetainQueryResult } from '../../src/retain/store/coprocessor.ts'
 import * as schema from '../../src/retain/store/schema.ts'
 import { decodeHead, decodeUsage, encodeHead, encodeUsage } from '../../src/retain/store/usage-index.ts'
 import { type EachType, type Format, frozen, STRUCTURED } from '../formats.ts'
@@ -75,7 +75,7 @@ frozen(
 )
 
 const KEY: Format<Uint8Array> = { encode: (bytes) => bytes, decode: null }
-const books = schema.booksStart({ start: Buffer.from('s'), end: undefined })!
+const books = schema.usageIndexStart({ start: Buffer.from('s'), end: undefined })!
 frozen('keys', KEY, {
   topic: [schema.topicKey('t\x01' as TenantId, 'a//\x02'), '74020201610101020301'],
   books: [schema.headKey(books), '730000'],
@@ -107,7 +107,7 @@ const queries: EachType<RetainQuery> = {
   usage: [{ type: 'usage', tenant: 't' as TenantId }, '010109020474797065060575736167650674656e616e74060174'],
 }
 frozen('a query', STRUCTURED, queries)
-const answers: EachType<RetainAnswer> = {
+const answers: EachType<RetainQueryResult> = {
   page: [
     { type: 'page', messages: [message], next: key },
     '010109030474797065060470616765086d657373616765730801090805746f7069630603612f62077061796c6f61640702686903716f7304010672657461696e030a70726f70657274696573070201010d6578706972795365636f6e647304ac020974696d657374616d7004808080adf9e78b03097075626c697368657206027031046e6578740706740161016201',

@@ -10,8 +10,8 @@ import { Range } from '../../src/kv/range/range.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import type { RetainCommand, RetainResponse } from '../../src/retain/store/codec.ts'
-import { type RetainAnswer, type RetainQuery, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
-import type { Counted } from '../../src/retain/store/usage-index.ts'
+import { type RetainQuery, type RetainQueryResult, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
+import type { UsageUpdate } from '../../src/retain/store/usage-index.ts'
 import type { RequestHandler } from '../../src/rpc/index.ts'
 
 export const TENANT = 'acme' as TenantId
@@ -32,13 +32,13 @@ export function message(topic: string, payload: string | Uint8Array, changes: Pa
   }
 }
 
-type AnyRange = Range<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>
+type AnyRange = Range<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
 /**
  * In-memory ranges without a store. Each command is its own log entry, encoded, decoded and applied synchronously. Time
  * advances only when the test advances it.
  */
-export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainAnswer> {
+export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult> {
   readonly engine = new MemoryEngine()
   readonly observer = new RetainObserver()
   /** The client's pending timers, which the test fires by hand. */
@@ -71,7 +71,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
     throw new Error('not used')
   }
 
-  async query(key: Uint8Array, query: RetainQuery): Promise<RetainAnswer> {
+  async query(key: Uint8Array, query: RetainQuery): Promise<RetainQueryResult> {
     this.queries++
     return this.#rangeOf(key).query(query, this.nowMs)
   }
@@ -133,7 +133,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
     const outcome = range.apply(decodeEntry(bytes, (payload) => retainCoprocessor.decode(payload)))
     if (range.halted !== null) throw new Error(range.halted)
     void this.engine.write({ writes: outcome.writes.map((write) => ({ family: 'retain', write })), sync: true })
-    range.landed(outcome.index)
+    range.persisted(outcome.index)
     const { index, nowMs, writes, effects } = outcome
     this.observer.applied(range.descriptor, { index, nowMs, writes, effects, leader: true, reader: range.reader })
     if (outcome.child !== null) this.#add(outcome.child.descriptor, range.descriptor)
@@ -145,7 +145,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
       coprocessor: retainCoprocessor,
       descriptor,
       applied: { index: 0, nowMs: this.nowMs, hash: 0 },
-      landed: engineReader(this.engine, 'retain'),
+      stored: engineReader(this.engine, 'retain'),
       codec: null,
     })
     this.#ranges.push(range)

@@ -8,8 +8,7 @@ import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import {
-  behindBooks,
-  booksStart,
+  afterUsageIndex,
   cutNear,
   headKey,
   slotBytes,
@@ -18,6 +17,7 @@ import {
   tenantStart,
   timeKey,
   topicKey,
+  usageIndexStart,
 } from '../../src/retain/store/schema.ts'
 import { readUsage } from '../../src/retain/store/usage-index.ts'
 import { filterArbitrary, topicArbitrary } from './arbitraries.ts'
@@ -42,10 +42,10 @@ function expectExactBooks(ranges: LocalRanges): number {
   }
   const byTenant = new Map<TenantId, { topics: number; bytes: number }>()
   for (const each of ranges.keys()) {
-    if (behindBooks(each) !== null) continue
+    if (afterUsageIndex(each) !== null) continue
     const value = ranges.engine.get('retain', each)!
     if (value[0] !== 1) continue
-    if (booksStart(ranges.locate(each)) === null) {
+    if (usageIndexStart(ranges.locate(each)) === null) {
       uncounted++
       continue
     }
@@ -137,7 +137,7 @@ describe('one topic', () => {
     expectExactBooks(ranges)
     ranges.nowMs += TOMBSTONE_MS
     ranges.settle()
-    expect(ranges.keys().filter((each) => behindBooks(each) === null)).toEqual([])
+    expect(ranges.keys().filter((each) => afterUsageIndex(each) === null)).toEqual([])
     expect(ranges.keys().length).toBe(1)
     expect(await set('again', 6)).toBe('stored')
   })

@@ -11,9 +11,9 @@ import { RetainClient } from '../../src/retain/client.ts'
 import { createRetain, retainCoprocessor } from '../../src/retain/index.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import { commandBytes, type RetainCommand, type RetainResponse } from '../../src/retain/store/codec.ts'
-import type { RetainAnswer, RetainQuery } from '../../src/retain/store/coprocessor.ts'
-import { behindBooks, slotBytes, TOMBSTONE_MS, topicKey } from '../../src/retain/store/schema.ts'
-import type { Counted } from '../../src/retain/store/usage-index.ts'
+import type { RetainQuery, RetainQueryResult } from '../../src/retain/store/coprocessor.ts'
+import { afterUsageIndex, slotBytes, TOMBSTONE_MS, topicKey } from '../../src/retain/store/schema.ts'
+import type { UsageUpdate } from '../../src/retain/store/usage-index.ts'
 import { chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { World } from '../sim/world.ts'
@@ -85,7 +85,7 @@ describe('on a store', () => {
 describe('under chaos', () => {
   test.each(seeds(12))('acknowledged writes are stored and the usage index is exact, seed %i', async (seed) => {
     const observer = new RetainObserver()
-    const chaos = chaosWorld<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>({
+    const chaos = chaosWorld<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>({
       seed,
       coprocessor: retainCoprocessor,
       makeObserver: () => observer,
@@ -152,7 +152,7 @@ describe('under chaos', () => {
     const landed = engineReader(chaos.engine!, 'retain').cursor()
     const actual = { topics: 0, bytes: 0 }
     while (landed.next()) {
-      if (behindBooks(landed.key) !== null) continue
+      if (afterUsageIndex(landed.key) !== null) continue
       expect(landed.value[0], 'tombstones are gone').toBe(1)
       actual.topics++
       actual.bytes += slotBytes(landed.key, landed.value)

@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { HostId } from '../../src/base/ids.ts'
-import { Control } from '../../src/rpc/admin-rpc.ts'
-import type { AnswerCallback, IncomingCall, Peers, RequestHandler } from '../../src/rpc/index.ts'
+import { AdminRpc } from '../../src/rpc/admin-rpc.ts'
+import type { IncomingCall, Peers, RequestHandler, ResponseCallback } from '../../src/rpc/index.ts'
 
 /** Fake peers that loop every request back to the same node. */
 function world() {
   let handler: RequestHandler<object | null, object>
-  const ask = (question: object | null, callback: AnswerCallback<object>) => {
+  const ask = (question: object | null, callback: ResponseCallback<object>) => {
     const call: Partial<IncomingCall<object>> = {
       answer: (value) => callback(null, value),
       fail: (error) => callback(error, null),
@@ -18,10 +18,15 @@ function world() {
     handleRequests: (_channel: unknown, given: typeof handler) => {
       handler = given
     },
-    request: (_to: HostId, _channel: unknown, question: object, _options: unknown, callback: AnswerCallback<object>) =>
-      ask(question, callback),
+    request: (
+      _to: HostId,
+      _channel: unknown,
+      question: object,
+      _options: unknown,
+      callback: ResponseCallback<object>,
+    ) => ask(question, callback),
   } as unknown as Peers
-  return { control: new Control(peers), ask }
+  return { control: new AdminRpc(peers), ask }
 }
 
 test('requests fail while the node is starting or stopping, and succeed in between', async () => {
@@ -54,9 +59,9 @@ test('registered handlers serve their operations, and their errors are returned'
     throw new TypeError('Oh')
   })
   const node = 'n1' as HostId
-  expect(await control.ask(node, { ask: 'sum', a: 1, b: 2 })).toEqual({ sum: 3 })
-  await expect(control.ask(node, { ask: 'refuse' })).rejects.toMatchObject({ code: 'NOT_LEADER', message: 'No' })
-  await expect(control.ask(node, { ask: 'break' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+  expect(await control.request(node, { ask: 'sum', a: 1, b: 2 })).toEqual({ sum: 3 })
+  await expect(control.request(node, { ask: 'refuse' })).rejects.toMatchObject({ code: 'NOT_LEADER', message: 'No' })
+  await expect(control.request(node, { ask: 'break' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   control.serve(null)
-  await expect(control.ask(node, { ask: 'sum' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+  await expect(control.request(node, { ask: 'sum' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })

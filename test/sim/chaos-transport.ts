@@ -1,9 +1,9 @@
 import type { Random } from '../../src/base/clock.ts'
 import { BrokerError, type ErrorCode } from '../../src/base/errors.ts'
 import type {
-  BatchAnswer,
+  BatchCallback,
   CommandBatch,
-  QueryAnswer,
+  QueryCallback,
   QueryRequest,
   RangeTransport,
 } from '../../src/kv/client/transport.ts'
@@ -69,7 +69,7 @@ export class ChaosTransport<Command, Response, Query, Answer>
     this.rates = rates
   }
 
-  propose(store: string, batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void {
+  propose(store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void {
     for (const key of batch.keys) this.#target.sawKey(key)
     const refuse = (error: BrokerError) => answer(error, [])
     this.#send(
@@ -80,7 +80,7 @@ export class ChaosTransport<Command, Response, Query, Answer>
     )
   }
 
-  query(store: string, request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void {
+  query(store: string, request: QueryRequest<Query>, answer: QueryCallback<Answer>): void {
     this.#send(
       (reply) => this.#target.transport()?.query(store, request, (error, value) => reply(() => answer(error, value))),
       (error) => answer(error, null),
@@ -88,7 +88,7 @@ export class ChaosTransport<Command, Response, Query, Answer>
     )
   }
 
-  landscape(): readonly RangeDescriptor[] {
+  knownRanges(): readonly RangeDescriptor[] {
     return this.#target.landscape()
   }
 
@@ -125,7 +125,7 @@ export class ChaosTransport<Command, Response, Query, Answer>
   #error(codes: readonly ErrorCode[]): BrokerError {
     const code = codes[this.#random.below(codes.length)]!
     this.counts[code] = (this.counts[code] ?? 0) + 1
-    const hint = code === 'EPOCH_MISMATCH' ? { descriptors: this.landscape() } : null
+    const hint = code === 'EPOCH_MISMATCH' ? { descriptors: this.knownRanges() } : null
     return new BrokerError(code, `Injected fault: ${code}`, { hint })
   }
 }

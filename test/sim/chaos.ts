@@ -6,7 +6,7 @@ import type { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver } from '../../src/kv/range/coprocessor.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { CHAOS_RATES, type ChaosRates, ChaosTransport } from './chaos-transport.ts'
-import { Witnessed } from './witness.ts'
+import { DeterminismCheck } from './witness.ts'
 import { World } from './world.ts'
 
 export interface ChaosOptions<Command, Response, Query, Answer, Effect> {
@@ -76,7 +76,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
       this.world,
       {
         transport: () => this.#running?.transport ?? null,
-        landscape: () => this.#running?.transport.landscape() ?? this.#landscape,
+        landscape: () => this.#running?.transport.knownRanges() ?? this.#landscape,
         sawKey: (key) => this.#sawKey(key),
       },
       { ...CHAOS_RATES, ...options.rates },
@@ -122,7 +122,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     if (this.#running === null) return
     this.crashes++
     const { store, observer } = this.#running
-    this.#landscape = this.#running.transport.landscape()
+    this.#landscape = this.#running.transport.knownRanges()
     this.#running = null
     store.abandon()
     this.#process.crash()
@@ -146,10 +146,10 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
       fatal: (error) => this.world.fail(error),
     })
     const observer = makeObserver()
-    const logic = typeof coprocessor === 'function' ? new Witnessed(coprocessor(), coprocessor()) : coprocessor
+    const logic = typeof coprocessor === 'function' ? new DeterminismCheck(coprocessor(), coprocessor()) : coprocessor
     const transport = store.open(logic, observer, { splits })
     this.#running = { store, engine, observer, transport }
-    this.#landscape = transport.landscape()
+    this.#landscape = transport.knownRanges()
   }
 
   /** Splits at `key` where a range allows it. */

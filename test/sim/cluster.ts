@@ -3,9 +3,9 @@ import { silentLogger } from '../../src/base/logging.ts'
 import type { RangeClient } from '../../src/kv/client/client.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import type {
-  BatchAnswer,
+  BatchCallback,
   CommandBatch,
-  QueryAnswer,
+  QueryCallback,
   QueryRequest,
   RangeTransport,
 } from '../../src/kv/client/transport.ts'
@@ -63,8 +63,8 @@ interface Running<Command, Response, Query, Answer, Effect> {
 type Frame<Command, Response, Query, Answer> =
   | { type: 'raft'; packets: readonly Packet[] | Uint8Array }
   | { type: 'lease'; range: string; message: MatchMessage }
-  | { type: 'propose'; batch: CommandBatch<Command>; answer: BatchAnswer<Response> }
-  | { type: 'query'; request: QueryRequest<Query>; answer: QueryAnswer<Answer> }
+  | { type: 'propose'; batch: CommandBatch<Command>; answer: BatchCallback<Response> }
+  | { type: 'query'; request: QueryRequest<Query>; answer: QueryCallback<Answer> }
   | { type: 'reply'; deliver: () => void }
 
 /** Stores on separate simulated machines, and their clients, on a network with loss, delay and partitions. */
@@ -179,7 +179,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     const transport: RangeTransport<Command, Response, Query, Answer> = {
       propose: (store, batch, answer) => this.#say(name, store, { type: 'propose', batch, answer }),
       query: (store, request, answer) => this.#say(name, store, { type: 'query', request, answer }),
-      landscape: () => this.#landscape(),
+      knownRanges: () => this.#landscape(),
       schedule: (flush) => world.defer(flush),
     }
     return new RoutedClient({
@@ -232,7 +232,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
   }
 
   #landscape(): RangeDescriptor[] {
-    return [...this.#running.values()].flatMap(({ transport }) => transport.landscape())
+    return [...this.#running.values()].flatMap(({ transport }) => transport.knownRanges())
   }
 
   #of(name: string): Running<Command, Response, Query, Answer, Effect> {

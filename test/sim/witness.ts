@@ -6,7 +6,7 @@ import type { Coprocessor, MutateContext, Mutation, Reader } from '../../src/kv/
  * Wraps a coprocessor and applies every entry to a second instance too, as another replica would. A result that depends
  * on anything but the entry and the stored state shows up as a difference, which halts the range.
  */
-export class Witnessed<Command, Response, Query, Answer, Effect>
+export class DeterminismCheck<Command, Response, Query, Answer, Effect>
   implements Coprocessor<Command, Response, Query, Answer, Effect>
 {
   readonly service

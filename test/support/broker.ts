@@ -4,10 +4,10 @@ import { join, resolve } from 'node:path'
 import { type Logger, silentLogger } from '../../src/base/logging.ts'
 import { loadConfig } from '../../src/config/index.ts'
 import type { ListenerInfo } from '../../src/node/contract.ts'
-import { openDataFolder } from '../../src/node/data-dir/data-dir.ts'
+import { openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../src/node/index.ts'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
-import { Company } from './companion-nodes.ts'
+import { CompanionNodes } from './companion-nodes.ts'
 
 /** The setting that enables the auth plugin in `auth.js`. */
 export const TEST_AUTH = `plugins.auth=${resolve('test/support/auth.js')}`
@@ -42,7 +42,7 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
   const folder = mkdtempSync('/tmp/flockmq-broker-')
   const data = join(folder, 'data')
   const set = ['log.level=warn', ...(options.set ?? [])]
-  const company = await Company.start(folder, set)
+  const company = await CompanionNodes.start(folder, set)
   const settings = [`node.data=${data}`, ...FREE_PORTS, ...set, ...(company?.settings ?? [])]
   const started = options.process
     ? await startProcess(settings)
@@ -72,7 +72,7 @@ async function startInside(settings: readonly string[], log: Logger): Promise<St
   // Report one core, so that it starts no TLS processes, which would need a build.
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
   const { config } = loadConfig({ file: null, settings, environment: {}, machine })
-  const folder = openDataFolder(config.node.data)
+  const folder = openDataDirectory(config.node.data)
   const context = {
     log: { ...log, level: 'info' },
     hostId: folder.hostId,

@@ -15,16 +15,16 @@ interface Range {
  *
  *     npm run build && TEST_NODES=3 npx vitest run --hookTimeout=120000 test/conformance test/clients
  */
-export class Company {
+export class CompanionNodes {
   readonly #nodes: CliProcess[] = []
   #api = ''
   /** The settings that make the broker under test join this cluster. */
   settings: readonly string[] = []
 
   /** Starts the other nodes. Returns null if tests run with a single broker. */
-  static async start(folder: string, settings: readonly string[]): Promise<Company | null> {
+  static async start(folder: string, settings: readonly string[]): Promise<CompanionNodes | null> {
     if (NODES === 1) return null
-    const company = new Company()
+    const company = new CompanionNodes()
     for (let i = 1; i < NODES; i++) await company.#add(`${folder}/n${i}`, [...settings, `node.name=n${i}`])
     return company
   }

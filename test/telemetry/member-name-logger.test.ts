@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { namingLog } from '../../src/telemetry/member-name-logger.ts'
+import { memberNameLogger } from '../../src/telemetry/member-name-logger.ts'
 
 test('node ids become names in the message and stay ids in the fields', () => {
   const lines: [string, object, string][] = []
   const keep = (level: string) => (fields: object, message: string) => void lines.push([level, fields, message])
-  const log = namingLog(
+  const log = memberNameLogger(
     { debug: keep('debug'), info: keep('info'), warn: keep('warn'), error: keep('error') },
     (id) => ({ i1: 'n1', i2: 'n2' })[id] ?? null,
   )

@@ -3,21 +3,21 @@ import { HybridClock } from '../../src/base/hlc.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Message } from '../../src/base/message.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
-import type { Answerer, Control, Question } from '../../src/rpc/admin-rpc.ts'
-import { readFigures } from '../../src/telemetry/node-stats.ts'
+import type { AdminHandler, AdminRequest, AdminRpc } from '../../src/rpc/admin-rpc.ts'
+import { parseNodeStats } from '../../src/telemetry/node-stats.ts'
 import { SysPublisher } from '../../src/telemetry/sys-publisher.ts'
 import { World } from '../sim/world.ts'
 
 /** Nodes `a`, `b`, ... that respond to each other immediately. Those in `enabled` have `$SYS` enabled. */
 function clusterOf(names: string, enabled: string) {
   const world = new World({ seed: 1 })
-  const answerers = new Map<string, Answerer>()
+  const answerers = new Map<string, AdminHandler>()
   const dead = new Set<string>()
   const published: { by: string; tenant: string; message: Message }[] = []
   for (const id of names) {
     const control = {
-      handle: (_ask: string, answerer: Answerer) => void answerers.set(id, answerer),
-      ask: async (node: string, question: Question) => {
+      handle: (_ask: string, answerer: AdminHandler) => void answerers.set(id, answerer),
+      ask: async (node: string, question: AdminRequest) => {
         if (dead.has(node)) throw new Error('It is gone')
         return answerers.get(node)!(question)
       },
@@ -29,10 +29,10 @@ function clusterOf(names: string, enabled: string) {
     const publisher = new SysPublisher({
       options: { enabled: enabled.includes(id), periodSeconds: 10, tenant: 'ops' },
       version: '1',
-      figures: () => readFigures({ connections: 1 }),
+      figures: () => parseNodeStats({ connections: 1 }),
       ...{
         members,
-        control: control as unknown as Control,
+        control: control as unknown as AdminRpc,
         clock: world.clock,
         hlc: new HybridClock(),
         log: silentLogger,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
-import { type Answer, Caller, connected, KEPT } from './scripted-client.ts'
+import { type Answer, connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 import { Traffic } from './traffic.ts'
 import type { BrokerWorld } from './world.ts'
@@ -64,7 +64,7 @@ const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine
       let caller = await connected(it, at, { id: name })
       const subscribe = async () => {
         if (caller.closed) {
-          caller = new Caller(it, at)
+          caller = new ScriptedClient(it, at)
           await caller.connect(name)
         }
         return caller.subscribe(`${name}/new`)
@@ -74,7 +74,7 @@ const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine
   ],
   'a persistent CONNECT': [
     SERVER_UNAVAILABLE,
-    async (it, at, name) => [() => new Caller(it, at).connect(`${name}-late`, KEPT)],
+    async (it, at, name) => [() => new ScriptedClient(it, at).connect(`${name}-late`, PERSISTENT_SESSION)],
   ],
 }
 
@@ -94,7 +94,7 @@ describe.each(Object.entries(ASKS))('the minority refuses %s within 5 s', (_, [r
       const local = await connected(it, alone, { id: 'local', filters: ['here'] })
       const asks: Ask[] = []
       for (const name of THIRDS) {
-        await connected(it, other, { id: `${name}-reads`, filters: [name], ...KEPT })
+        await connected(it, other, { id: `${name}-reads`, filters: [name], ...PERSISTENT_SESSION })
         asks.push(...(await prepare(it, alone, name)))
       }
       const askAll = () => world.resolve(Promise.all(asks.map((ask) => ask())))

@@ -3,10 +3,10 @@ import { HybridClock } from '../../src/base/hlc.ts'
 import { DistClient } from '../../src/dist/client.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
-import { Streams } from '../../src/kv/range/client-sessions.ts'
+import { ClientSessions } from '../../src/kv/range/client-sessions.ts'
 import type { Run } from '../../src/kv/range/entry.ts'
-import { Clients } from '../../src/mqtt/client-registry/driver.ts'
-import { Registry } from '../../src/mqtt/connection/local-clients.ts'
+import { ClientRegistryDriver } from '../../src/mqtt/client-registry/driver.ts'
+import { LocalClients } from '../../src/mqtt/connection/local-clients.ts'
 import { Outbound } from '../../src/mqtt/session/outbound.ts'
 import { PacketIds } from '../../src/mqtt/session/packet-ids.ts'
 import { RetainClient } from '../../src/retain/client.ts'
@@ -105,11 +105,15 @@ export const BUGS: Record<string, Bug> = {
   },
   'a retried command is not deduplicated': {
     plant: () => {
-      const { admit } = Streams.prototype
-      return replace(Streams.prototype, 'admit', function (this: Streams, run: Run, ...rest: [number, never[]]) {
-        const admission = admit.call(this, run, ...rest)
-        return admission.error === null ? { ...admission, repeated: 0 } : admission
-      })
+      const { admit } = ClientSessions.prototype
+      return replace(
+        ClientSessions.prototype,
+        'admit',
+        function (this: ClientSessions, run: Run, ...rest: [number, never[]]) {
+          const admission = admit.call(this, run, ...rest)
+          return admission.error === null ? { ...admission, repeated: 0 } : admission
+        },
+      )
     },
     breaks: /M2|M9/,
     seed: 10,
@@ -118,8 +122,8 @@ export const BUGS: Record<string, Bug> = {
   'a new connection does not close the older one': {
     plant: () => {
       const undo = [
-        replace(Registry.prototype, 'claim', () => null),
-        replace(Clients.prototype, 'claim', () => Promise.resolve(true)),
+        replace(LocalClients.prototype, 'claim', () => null),
+        replace(ClientRegistryDriver.prototype, 'claim', () => Promise.resolve(true)),
       ]
       return () => {
         for (const each of undo) each()

@@ -1,7 +1,7 @@
-import type { Link } from './client-connection.ts'
+import type { ClientConnection } from './client-connection.ts'
 import type { Device, Subscription } from './device.ts'
 import type { Faults } from './faults.ts'
-import { GROUP, type Ledger, matches, type Publish } from './history.ts'
+import { GROUP, matches, type Publish, type PublishHistory } from './history.ts'
 import { MEET_MS } from './ownership.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -14,13 +14,13 @@ const MEMBER_DIED_MAX = 20
 /** Checks the guarantees M1 to M9 across all clients, where a single packet cannot show a violation. */
 export class Checks {
   readonly #it: BrokerWorld
-  readonly #ledger: Ledger
+  readonly #ledger: PublishHistory
   readonly #faults: Faults
   readonly #devices: readonly Device[]
   /** Lost messages, with the exception in docs/guarantees.md that covers each. */
   readonly #excused = new Map<Publish, string>()
 
-  constructor(it: BrokerWorld, ledger: Ledger, faults: Faults, devices: readonly Device[]) {
+  constructor(it: BrokerWorld, ledger: PublishHistory, faults: Faults, devices: readonly Device[]) {
     this.#it = it
     this.#ledger = ledger
     this.#faults = faults
@@ -84,14 +84,15 @@ export class Checks {
    * that node dies before forwarding it, and it is not sent if that node considers the subscriber's node dead.
    */
   #mayMiss({ nodes, sentMs, answeredMs }: Publish, { current }: Device): boolean {
-    const { machines, partings } = this.#it
+    const { machines, nodeLosses: partings } = this.#it
     const to = current!.machine
     const others = machines.filter((from) => from !== to && nodes.has(from.name))
     return others.some((from) => {
       const arrivedMs = this.#faults.reachedMs(from, to, answeredMs) + SPREAD_MS
       if (partings.diedBetween(from, sentMs, arrivedMs)) return true
       return (
-        partings.gaveUp(from, to, { fromMs: sentMs, untilMs: answeredMs }) && this.#faults.broken(sentMs, answeredMs)
+        partings.consideredDead(from, to, { fromMs: sentMs, untilMs: answeredMs }) &&
+        this.#faults.broken(sentMs, answeredMs)
       )
     })
   }
@@ -134,9 +135,9 @@ export class Checks {
   }
 
   /** Whether the connection was a member while the message was in flight, and its node died before it could pass it on. */
-  #diedWithMember({ sentMs }: Publish, link: Link): boolean {
+  #diedWithMember({ sentMs }: Publish, link: ClientConnection): boolean {
     const { machine, memberships, brokerClosedMs, connectedMs } = link
-    const diedMs = this.#it.partings.firstDeathMs(machine, connectedMs)
+    const diedMs = this.#it.nodeLosses.firstDeathMs(machine, connectedMs)
     return memberships.some(({ fromMs, untilMs }) => {
       const leftMs = Math.min(untilMs, brokerClosedMs)
       if (diedMs < Math.max(sentMs, fromMs) || leftMs < sentMs) return false
@@ -194,9 +195,9 @@ export class Checks {
   }
 
   /** M6: the will was published although its client sent DISCONNECT. */
-  #checkWithdrawnWill(link: Link, { number }: Publish): void {
+  #checkWithdrawnWill(link: ClientConnection, { number }: Publish): void {
     const { endedMs, lastArrivalMs, brokerClosedMs, machine, connectedMs } = link
-    const diedMs = this.#it.partings.firstDeathMs(machine, connectedMs)
+    const diedMs = this.#it.nodeLosses.firstDeathMs(machine, connectedMs)
     if (brokerClosedMs < lastArrivalMs) this.#it.count('excused: will after a DISCONNECT that arrived too late')
     else if (diedMs < brokerClosedMs) this.#it.count('excused: will after DISCONNECT, node died before it closed')
     else if (link.incarnationEnded && this.#faults.lacksQuorum(endedMs, brokerClosedMs)) {

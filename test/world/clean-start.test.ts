@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 /** The client `c` has an offline session with one queued message, and n3 is cut off. */
@@ -9,7 +9,7 @@ async function withIsolatedNode() {
   for (const machine of machines) it.start(machine)
   await it.untilReady()
   await world.run(10_000)
-  const first = await connected(it, machines[0]!, { id: 'c', filters: ['t'], ...KEPT })
+  const first = await connected(it, machines[0]!, { id: 'c', filters: ['t'], ...PERSISTENT_SESSION })
   first.line.cut()
   const publisher = await connected(it, machines[0]!, { id: 'p' })
   expect((await world.resolve(publisher.publish('t', 'queued'))).code).toBe(0)
@@ -24,18 +24,18 @@ test('a Clean Start that was accepted without a quorum takes effect before the n
   const clean = await connected(it, isolated, { id: 'c', protocolVersion: 4 })
   clean.line.cut()
   it.heal()
-  const next = new Caller(it, isolated)
-  expect(await world.resolve(next.connect('c', KEPT))).toMatchObject({ code: 0, present: false })
+  const next = new ScriptedClient(it, isolated)
+  expect(await world.resolve(next.connect('c', PERSISTENT_SESSION))).toMatchObject({ code: 0, present: false })
   await world.run(1_000)
   expect(next.got).toEqual([])
 })
 
 test('a client that asks to resume is refused without a quorum, even with no session expiry, and loses nothing', async () => {
   const { it, world, isolated } = await withIsolatedNode()
-  expect((await world.resolve(new Caller(it, isolated).connect('c', { clean: false }))).code).toBe(0x88)
+  expect((await world.resolve(new ScriptedClient(it, isolated).connect('c', { clean: false }))).code).toBe(0x88)
   it.heal()
   await world.run(20_000)
-  const next = new Caller(it, isolated)
+  const next = new ScriptedClient(it, isolated)
   expect(await world.resolve(next.connect('c', { clean: false }))).toMatchObject({ code: 0, present: true })
   await world.runUntil(() => next.got.length > 0, 5_000)
   expect(next.got).toEqual(['queued'])

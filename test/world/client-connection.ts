@@ -1,7 +1,7 @@
 import type { Buffer } from 'node:buffer'
 import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
 import type { Device } from './device.ts'
-import type { Line } from './fake-socket.ts'
+import type { FakeSocket } from './fake-socket.ts'
 import { GROUP, type Publish } from './history.ts'
 import type { Machine } from './node.ts'
 
@@ -24,7 +24,7 @@ export interface Membership {
  * One network connection of a client. It decodes packets with an independent codec and checks each one that the broker
  * sends.
  */
-export class Link {
+export class ClientConnection {
   readonly number: number
   readonly machine: Machine
   readonly device: Device
@@ -49,7 +49,7 @@ export class Link {
   #incarnation = ''
   /** Packet id of the pending UNSUBSCRIBE from {@link GROUP}. */
   #leavingGroupId = 0
-  #line: Line | null = null
+  #line: FakeSocket | null = null
   readonly #parser
   #parsed: Packet[] = []
   /** The PUBACKs and PUBRECs that the broker has yet to send, in the order of the publishes. */
@@ -62,7 +62,7 @@ export class Link {
   constructor(
     device: Device,
     machine: Machine,
-    { number, cleanStart, kept }: Pick<Link, 'number' | 'cleanStart' | 'kept'>,
+    { number, cleanStart, kept }: Pick<ClientConnection, 'number' | 'cleanStart' | 'kept'>,
   ) {
     this.device = device
     this.machine = machine

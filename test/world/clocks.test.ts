@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Machine } from './node.ts'
-import { Caller, connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { led, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -26,7 +26,7 @@ async function cluster(skewsMs: readonly number[]): Promise<BrokerWorld> {
 
 let clients = 0
 
-async function retain(it: BrokerWorld, caller: Caller, payload: string): Promise<void> {
+async function retain(it: BrokerWorld, caller: ScriptedClient, payload: string): Promise<void> {
   expect((await it.world.resolve(caller.publish('lamp', payload, { retain: true }))).code).toBeLessThan(0x80)
 }
 
@@ -38,14 +38,14 @@ async function retained(it: BrokerWorld, machine: Machine, topic = 'lamp'): Prom
 }
 
 async function hasSession(it: BrokerWorld, machine: Machine, id: string): Promise<boolean> {
-  const { code, present } = await it.world.resolve(new Caller(it, machine).connect(id, KEPT))
+  const { code, present } = await it.world.resolve(new ScriptedClient(it, machine).connect(id, PERSISTENT_SESSION))
   expect(code).toBe(0)
   return present
 }
 
 /** Starts one duration of each kind that ends in 20 s, and one that ends in 600 s. */
 async function startDurations(it: BrokerWorld, machine: Machine): Promise<void> {
-  const reader = await connected(it, machine, { id: 'reader', filters: ['queue', 'will'], ...KEPT })
+  const reader = await connected(it, machine, { id: 'reader', filters: ['queue', 'will'], ...PERSISTENT_SESSION })
   reader.line.cut()
   const publisher = await connected(it, machine, { id: 'publisher' })
   for (const seconds of [20, 600]) {
@@ -58,7 +58,7 @@ async function startDurations(it: BrokerWorld, machine: Machine): Promise<void> 
     const session = { clean: false, properties: { sessionExpiryInterval: seconds } }
     const callers = [
       await connected(it, machine, { id: `session-${seconds}`, ...session }),
-      await connected(it, machine, { id: `will-${seconds}`, will, ...KEPT }),
+      await connected(it, machine, { id: `will-${seconds}`, will, ...PERSISTENT_SESSION }),
     ]
     for (const { line } of callers) line.cut()
     const options = { properties: { messageExpiryInterval: seconds } }
@@ -70,7 +70,7 @@ async function startDurations(it: BrokerWorld, machine: Machine): Promise<void> 
 
 /** The short durations have ended, and the long ones have run for `seconds`. */
 async function expectDurations(it: BrokerWorld, machine: Machine, seconds: number): Promise<void> {
-  const reader = await connected(it, machine, { id: 'reader', ...KEPT })
+  const reader = await connected(it, machine, { id: 'reader', ...PERSISTENT_SESSION })
   await it.world.run(500)
   expect(reader.got).toEqual(['queued 600', 'will 20'])
   expect(Math.abs(600 - seconds - reader.expirySeconds!)).toBeLessThanOrEqual(2)
@@ -81,7 +81,7 @@ async function expectDurations(it: BrokerWorld, machine: Machine, seconds: numbe
 
 test('the last acknowledged retained message wins between nodes with any wall clocks', async () => {
   const it = await cluster([0, -5_000, 10 * YEAR_MS])
-  const callers: Caller[] = []
+  const callers: ScriptedClient[] = []
   for (const machine of it.machines) callers.push(await connected(it, machine, { id: machine.name }))
   for (const first of callers) {
     for (const second of callers) {
@@ -107,8 +107,9 @@ test('a retained message is acknowledged only when the other nodes have passed i
 test('no step of any node closes a connection or makes a node unready', async () => {
   const it = await cluster([0, 0, 0])
   const will = { topic: 'will', payload: 'gone', qos: 1 } as const
-  const callers: Caller[] = []
-  for (const machine of it.machines) callers.push(await connected(it, machine, { id: machine.name, will, ...KEPT }))
+  const callers: ScriptedClient[] = []
+  for (const machine of it.machines)
+    callers.push(await connected(it, machine, { id: machine.name, will, ...PERSISTENT_SESSION }))
   for (const [index, skewMs] of STEPS_MS.entries()) {
     it.machines[index % 3]!.process.skewMs = skewMs
     await it.world.run(4_000)

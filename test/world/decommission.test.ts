@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../src/admin/node-names.ts'
-import { Departure } from '../../src/admin/ranges/decommission.ts'
+import { NodeNames } from '../../src/admin/node-names.ts'
+import { Decommissioner } from '../../src/admin/ranges/decommission.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import type { Machine } from './node.ts'
@@ -9,15 +9,15 @@ import { led, until, votersOf } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** Starts the node's decommission service, which the simulated node leaves out. */
-function departureOf(it: BrokerWorld, machine: Machine): Departure {
+function departureOf(it: BrokerWorld, machine: Machine): Decommissioner {
   const { ranges } = machine.node!
   const members = it.machines.map(({ name, hostId }) => ({ name, id: hostId, state: 'alive' }) as Member)
-  const departure = new Departure({
+  const departure = new Decommissioner({
     meta: ranges.metaRanges,
     state: () => ranges.meta.state,
     self: machine.hostId,
-    names: new Names(() => members),
-    landscape: () => ranges.keeper.landscape(null),
+    names: new NodeNames(() => members),
+    landscape: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),
     held: () => ranges.store.ranges().length,
     leadsMeta: () => ranges.led('cluster').length > 0,
@@ -30,7 +30,7 @@ function departureOf(it: BrokerWorld, machine: Machine): Departure {
 }
 
 /** Returns the resulting state, or the message of the refusal. */
-const attempt = (departure: Departure, { name }: Machine, yes: boolean) =>
+const attempt = (departure: Decommissioner, { name }: Machine, yes: boolean) =>
   departure.begin(name, yes).then(
     ({ state }) => state,
     (error: Error) => error.message,

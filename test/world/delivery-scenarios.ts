@@ -1,7 +1,7 @@
 import type { IConnectPacket, QoS } from 'mqtt-packet'
 import type { Machine } from './node.ts'
 import { oneOf } from './plan.ts'
-import { Caller, KEPT } from './scripted-client.ts'
+import { PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** In a healthy cluster a message arrives within this time, also across a leader transfer or a split. */
@@ -21,7 +21,7 @@ export class Scenario {
   readonly #choices: string[] = []
   readonly #it: BrokerWorld
   readonly #name: string
-  readonly #callers: Caller[] = []
+  readonly #callers: ScriptedClient[] = []
 
   /** @param name unique in the run: the topic, and the prefix of the client ids */
   constructor(it: BrokerWorld, name: string) {
@@ -39,14 +39,14 @@ export class Scenario {
       [1, 0],
     ] as const)
     const publisher = await this.connect('pub')
-    let subscriber = await this.connect('sub', KEPT)
+    let subscriber = await this.connect('sub', PERSISTENT_SESSION)
     await this.subscribe(subscriber, filter, granted)
     for (let round = 0; round < 3; round++) {
       if (this.#choose('goes offline', [true, false])) {
         await this.disconnect(subscriber)
         await this.publish(publisher, 'old', qos)
       }
-      subscriber = await this.connect('sub', KEPT)
+      subscriber = await this.connect('sub', PERSISTENT_SESSION)
       if (this.#choose('subscribes again', [true, false])) await this.subscribe(subscriber, filter, granted)
       const sent = numbers(4)
       for (const payload of sent) await this.publish(publisher, payload, qos)
@@ -59,7 +59,7 @@ export class Scenario {
     const isPersistent = this.#choose('persistent', [true, false])
     // Without a queue, an unordered group promises no order.
     const filter = this.#filter(isPersistent ? ['', '$share/g/', '$oshare/g/'] : ['', '$oshare/g/'])
-    const subscriber = await this.connect('sub', isPersistent ? KEPT : {})
+    const subscriber = await this.connect('sub', isPersistent ? PERSISTENT_SESSION : {})
     await this.subscribe(subscriber, filter, this.#choose('granted', [0, 1, 2, 2]))
     if (filter === this.#name && this.#choose('overlapping', [true, false])) {
       await this.subscribe(subscriber, `${filter}/#`, this.#choose('granted', ANY_QOS))
@@ -78,9 +78,9 @@ export class Scenario {
 
   /** The first message of a connection follows the will of the client's previous connection. */
   async will(): Promise<void> {
-    const subscriber = await this.connect('sub', this.#choose('subscriber', [KEPT, {}]))
+    const subscriber = await this.connect('sub', this.#choose('subscriber', [PERSISTENT_SESSION, {}]))
     await this.subscribe(subscriber, this.#name, this.#choose('granted', [0, 1, 2, 2]))
-    const session = this.#choose('device', [KEPT, {}])
+    const session = this.#choose('device', [PERSISTENT_SESSION, {}])
     const retain = this.#choose('retain', [true, false])
     for (let round = 0; round < 3; round++) {
       const will = { topic: this.#name, payload: Buffer.from('off'), qos: this.#choose('will', ANY_QOS), retain }
@@ -103,7 +103,7 @@ export class Scenario {
     const joinsLate = qos > 0 && this.#choose('clean members join after the messages', [true, false])
     const join = () => Promise.all(members.map((member) => this.subscribe(member, filter, 2)))
     if (!joinsLate) await join()
-    const persistent = await this.connect('kept', KEPT)
+    const persistent = await this.connect('kept', PERSISTENT_SESSION)
     await this.subscribe(persistent, filter, 2)
     await this.disconnect(persistent)
     const sent = numbers(12)
@@ -117,28 +117,28 @@ export class Scenario {
     for (const caller of this.#callers) caller.send({ cmd: 'disconnect', reasonCode: 0 })
   }
 
-  async connect(id: string, fields: Partial<IConnectPacket> = {}, machine?: Machine): Promise<Caller> {
+  async connect(id: string, fields: Partial<IConnectPacket> = {}, machine?: Machine): Promise<ScriptedClient> {
     if (this.#it.up.length === 0) this.#fail('no node is up')
     const node = machine ?? oneOf(this.#it.world.random, this.#it.up)
     this.#choices.push(`${id} on ${node.name}`)
-    const caller = new Caller(this.#it, node)
+    const caller = new ScriptedClient(this.#it, node)
     this.#callers.push(caller)
     this.#accepted('CONNECT', await caller.connect(`${this.#name}-${id}`, fields))
     return caller
   }
 
-  async subscribe(caller: Caller, filter: string, qos: QoS): Promise<void> {
+  async subscribe(caller: ScriptedClient, filter: string, qos: QoS): Promise<void> {
     this.#accepted('SUBSCRIBE', await caller.subscribe(filter, qos))
   }
 
   /** Resolves with the acknowledgement, or immediately at QoS 0. */
-  async publish(caller: Caller, payload: string, qos: QoS, retain = false): Promise<void> {
+  async publish(caller: ScriptedClient, payload: string, qos: QoS, retain = false): Promise<void> {
     if (qos === 0) caller.send({ cmd: 'publish', topic: this.#name, payload, qos, retain, dup: false })
     else this.#accepted('PUBLISH', await caller.publish(this.#name, payload, { qos, retain }))
   }
 
   /** Resolves when the broker has had time to detach the session. */
-  async disconnect(caller: Caller): Promise<void> {
+  async disconnect(caller: ScriptedClient): Promise<void> {
     caller.send({ cmd: 'disconnect', reasonCode: 0 })
     await this.#sleep(300)
   }

@@ -2,7 +2,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Wills } from '../../src/node/wills.ts'
 import { numbers, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Machine } from './node.ts'
-import { Caller, connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -46,7 +46,7 @@ test('the first message of a connection follows the previous will, also when pub
 test('a QoS 1 message does not overtake the QoS 0 message that its publisher sent just before', async () => {
   const it = await cluster(2)
   const [a, b] = it.machines as Three
-  const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...KEPT })
+  const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...PERSISTENT_SESSION })
   const publisher = await connected(it, b, { id: 'pub' })
   const sent = numbers(60)
   for (let i = 0; i < sent.length; i += 2) {
@@ -61,9 +61,9 @@ test('a QoS 0 message that a starting node accepts reaches the existing subscrib
   const it = await cluster(8)
   const [a, restarts] = it.machines as Three
   await it.stop(restarts)
-  const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...KEPT })
+  const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...PERSISTENT_SESSION })
   it.start(restarts)
-  const publisher = new Caller(it, restarts)
+  const publisher = new ScriptedClient(it, restarts)
   void publisher.connect('pub')
   for (const payload of numbers(3)) {
     publisher.send({ cmd: 'publish', topic: 't', payload, qos: 0, retain: false, dup: false })
@@ -89,7 +89,7 @@ test('a stalled node with clean subscribers delays one PUBACK, not all', async (
 
 describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (filter) => {
   const SENT = numbers(24)
-  const sorted = (members: Caller[]) => members.flatMap(({ got }) => got).sort((a, b) => Number(a) - Number(b))
+  const sorted = (members: ScriptedClient[]) => members.flatMap(({ got }) => got).sort((a, b) => Number(a) - Number(b))
 
   /** From several publishers, so that an ordered group uses all its members. */
   async function publishAll(it: BrokerWorld, machine: Machine): Promise<void> {
@@ -108,7 +108,7 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
     const it = await cluster(4)
     const [a, b, c] = it.machines as Three
     const clean = await connected(it, a, { id: 'clean', filters: [filter] })
-    const persistent = await connected(it, b, { id: 'kept', filters: [filter], ...KEPT })
+    const persistent = await connected(it, b, { id: 'kept', filters: [filter], ...PERSISTENT_SESSION })
     persistent.send = () => {}
     await publishAll(it, c)
     await until(it, () => sorted([clean, persistent]).length === SENT.length)
@@ -122,7 +122,7 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
     const it = await cluster(5)
     const [a, b, c] = it.machines as Three
     const clean = await connected(it, a, { id: 'clean', filters: [filter] })
-    await connected(it, b, { id: 'kept', filters: [filter], ...KEPT })
+    await connected(it, b, { id: 'kept', filters: [filter], ...PERSISTENT_SESSION })
     it.kill(b)
     await it.world.run(4_000)
     await publishAll(it, c)
@@ -133,7 +133,7 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
   test('receive what was assigned to a clean member whose node has died', async () => {
     const it = await cluster(6)
     const [a, b, c] = it.machines as Three
-    const persistent = await connected(it, a, { id: 'kept', filters: [filter], ...KEPT })
+    const persistent = await connected(it, a, { id: 'kept', filters: [filter], ...PERSISTENT_SESSION })
     persistent.line.cut()
     const survivor = await connected(it, a, { id: 'survivor', filters: [filter] })
     const doomed = await connected(it, b, { id: 'doomed', filters: [filter] })
@@ -153,15 +153,15 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
     persistent.line.cut()
     await publishAll(it, c)
     // It takes one message, and acknowledges it only after the session has expired.
-    const clean = new Caller(it, a)
+    const clean = new ScriptedClient(it, a)
     await it.world.resolve(clean.connect('clean', { properties: { receiveMaximum: 1 } }))
     const subscribed = clean.subscribe(filter)
-    const unsent: Parameters<Caller['send']>[0][] = []
+    const unsent: Parameters<ScriptedClient['send']>[0][] = []
     clean.send = (packet) => void unsent.push(packet)
     await it.world.resolve(subscribed)
     await it.world.run(4_000)
     expect(clean.got).toEqual(['0'])
-    clean.send = Caller.prototype.send
+    clean.send = ScriptedClient.prototype.send
     for (const packet of unsent) clean.send(packet)
     await until(it, () => groupMembers(it).every((kinds) => kinds.join() === 'node'), 5_000)
     expect(clean.got).toEqual(SENT)

@@ -7,8 +7,8 @@ import type {
   Packet,
   QoS,
 } from 'mqtt-packet'
-import { Link } from './client-connection.ts'
-import { GROUP, type Ledger, matches, type Publish, payloadOf } from './history.ts'
+import { ClientConnection } from './client-connection.ts'
+import { GROUP, matches, type Publish, type PublishHistory, payloadOf } from './history.ts'
 import type { Machine } from './node.ts'
 import { Ownership } from './ownership.ts'
 import { type Outgoing, SessionState } from './session.ts'
@@ -51,7 +51,7 @@ const OUTGOING_MAX = 12
  */
 export class Device {
   readonly it: BrokerWorld
-  readonly ledger: Ledger
+  readonly ledger: PublishHistory
   readonly tenant: string
   readonly id: string
   readonly version: 4 | 5
@@ -64,10 +64,10 @@ export class Device {
   readonly sessions: SessionState[]
   /** The subscriptions of the current session and of ended ones. */
   readonly subscriptions: Subscription[] = []
-  readonly links: Link[] = []
-  readonly wills = new Map<Link, WillPlan>()
+  readonly links: ClientConnection[] = []
+  readonly wills = new Map<ClientConnection, WillPlan>()
   /** The last connection that the client knows to be accepted. */
-  current: Link | null = null
+  current: ClientConnection | null = null
   /** When the broker gave the session to the latest connection that the client knows about. */
   #ownedSinceMs = 0
   readonly #ownership = new Ownership()
@@ -80,12 +80,12 @@ export class Device {
   /** The last connection had Clean Start and may have been accepted while the old session could not be deleted. */
   #cleanStartUnconfirmed = false
   #pings: () => void = () => {}
-  readonly #pending = new Map<number, { link: Link; filter: string; qos: QoS | null }>()
-  onConnected: (link: Link) => void = () => {}
-  onLost: (link: Link) => void = () => {}
-  onMessage: (publish: Publish, packet: IPublishPacket, link: Link) => void = () => {}
+  readonly #pending = new Map<number, { link: ClientConnection; filter: string; qos: QoS | null }>()
+  onConnected: (link: ClientConnection) => void = () => {}
+  onLost: (link: ClientConnection) => void = () => {}
+  onMessage: (publish: Publish, packet: IPublishPacket, link: ClientConnection) => void = () => {}
 
-  constructor(it: BrokerWorld, ledger: Ledger, options: DeviceOptions) {
+  constructor(it: BrokerWorld, ledger: PublishHistory, options: DeviceOptions) {
     const { tenant, id, version, persistent, receiveMaximum, keepAliveSeconds } = options
     this.it = it
     this.ledger = ledger
@@ -125,12 +125,15 @@ export class Device {
 
   // --- client actions
 
-  connect(machine: Machine, { cleanStart = false, will }: { cleanStart?: boolean; will?: WillPlan } = {}): Link | null {
+  connect(
+    machine: Machine,
+    { cleanStart = false, will }: { cleanStart?: boolean; will?: WillPlan } = {},
+  ): ClientConnection | null {
     if (cleanStart) this.#discardSession()
     this.#needsCleanStart ||= cleanStart
     const clean = this.#needsCleanStart
     const kept = will !== undefined || this.#keeps(clean)
-    const link = new Link(this, machine, { number: this.links.length + 1, cleanStart: clean, kept })
+    const link = new ClientConnection(this, machine, { number: this.links.length + 1, cleanStart: clean, kept })
     this.links.push(link)
     if (will !== undefined) this.wills.set(link, will)
     const packet: IConnectPacket = {
@@ -189,11 +192,11 @@ export class Device {
   // --- connection events
 
   /** Called when the broker sends the connection's CONNACK. */
-  owned(link: Link): void {
+  owned(link: ClientConnection): void {
     this.#ownership.owned(link, this.ledger.nowMs)
   }
 
-  acts(link: Link, packet: Packet): void {
+  acts(link: ClientConnection, packet: Packet): void {
     const { nowMs } = this.ledger
     const will = this.wills.get(link)?.publish
     if (will !== undefined && will.leftMs < nowMs) {
@@ -210,11 +213,11 @@ export class Device {
    * Whether the client knows that a later connection has taken over the session. Packets that still arrive on the older
    * one were sent before the takeover, and are ignored.
    */
-  isPast({ ownsSinceMs }: Link): boolean {
+  isPast({ ownsSinceMs }: ClientConnection): boolean {
     return ownsSinceMs !== null && ownsSinceMs < this.#ownedSinceMs
   }
 
-  took(link: Link, packet: Packet): void {
+  took(link: ClientConnection, packet: Packet): void {
     switch (packet.cmd) {
       case 'connack':
         return this.#connected(link, packet)
@@ -238,7 +241,7 @@ export class Device {
     }
   }
 
-  lost(link: Link): void {
+  lost(link: ClientConnection): void {
     for (const [id, pending] of this.#pending) if (pending.link === link) this.#pending.delete(id)
     if (this.current === link) {
       this.current = null
@@ -248,7 +251,7 @@ export class Device {
     this.onLost(link)
   }
 
-  #connected(link: Link, packet: IConnackPacket): void {
+  #connected(link: ClientConnection, packet: IConnackPacket): void {
     const code = (this.version === 5 ? packet.reasonCode : packet.returnCode) ?? 0
     if (code !== 0) {
       this.it.count(`CONNACK ${code}`)
@@ -284,7 +287,7 @@ export class Device {
   }
 
   /** Checks the Session Present flag against what the broker guarantees. */
-  #checkPresent(link: Link, present: boolean): void {
+  #checkPresent(link: ClientConnection, present: boolean): void {
     if (present && link.cleanStart) this.fail(`${link.name}: a session is present after a clean start`)
     if (present && !this.persistent) this.fail(`${link.name}: a session outlived its connection`)
     // Another CONNECT with Clean Start may be in flight, and would end this session too.
@@ -296,7 +299,7 @@ export class Device {
     if (link.cleanStart || this.session.outgoing.length + this.session.incoming.size > 0) this.#discardSession()
   }
 
-  #took(link: Link, packet: IPublishPacket): void {
+  #took(link: ClientConnection, packet: IPublishPacket): void {
     const { topic, qos, messageId = 0, dup, retain, payload } = packet
     const publish = this.ledger.read(this.tenant, topic, payload as Buffer)
     const how = { persistent: this.persistent, shared: this.#shares(topic), sinceMs: this.#sinceMs(topic) }
@@ -325,7 +328,7 @@ export class Device {
   }
 
   /** Sends an acknowledgement, sometimes after a delay. */
-  #later(link: Link, answer: () => void): void {
+  #later(link: ClientConnection, answer: () => void): void {
     const { world } = this.it
     const session = this.session
     const delayMs = world.random.below(8) === 0 ? world.random.below(400) : 0
@@ -343,7 +346,7 @@ export class Device {
     this.#remove(id)
   }
 
-  #recorded(link: Link, id: number, accepted: boolean): void {
+  #recorded(link: ClientConnection, id: number, accepted: boolean): void {
     const found = this.session.outgoing.find((outgoing) => outgoing.id === id)
     if (found !== undefined) this.ledger.answered(found.publish, accepted)
     if (!accepted) return this.#remove(id)
@@ -409,7 +412,7 @@ export class Device {
     this.sessions.push(this.session)
   }
 
-  #ping(link: Link): void {
+  #ping(link: ClientConnection): void {
     this.#pings()
     if (this.keepAliveSeconds === 0) return
     this.#pings = this.it.world.clock.after(this.keepAliveSeconds * 400, () => {

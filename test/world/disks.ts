@@ -5,7 +5,7 @@ import type { Machine } from './node.ts'
  * Describes corruption on a node's disk, or a mismatch with the statistics that the node reports. Returns null if there
  * is none.
  */
-export function wrongWith({ name, node, process, disk }: Machine): string | null {
+export function checkDisk({ name, node, process, disk }: Machine): string | null {
   const found: Record<string, number> = {}
   const damages: string[] = []
   verifyNode(process.disk(disk), {

@@ -3,7 +3,7 @@ import type { World } from '../sim/world.ts'
 import type { Machine } from './node.ts'
 
 /** The events that a client receives from its connection. */
-export interface LineEvents {
+export interface FakeSocketEvents {
   /** Called when the broker writes the bytes. The returned function is called when they arrive. */
   leaving(bytes: Buffer): () => void
   closed(): void
@@ -24,7 +24,7 @@ const shared = Buffer.alloc(1 << 17)
  * A simulated client connection. It delivers bytes in order with a delay, and can break at any byte or go silent
  * permanently.
  */
-export class Line {
+export class FakeSocket {
   readonly machine: Machine
   readonly transport: BrokerEnd
   onGone: () => void = () => {}
@@ -33,7 +33,7 @@ export class Line {
   /** When the broker closed its side, or noticed that the client had. Infinite if its process died first. */
   brokerClosedMs = Number.POSITIVE_INFINITY
   readonly #world: World
-  readonly #events: LineEvents
+  readonly #events: FakeSocketEvents
   readonly #arrivals: [number, number] = [0, 0]
   #sends = 0
   /** Whether the client's side is open. */
@@ -43,7 +43,7 @@ export class Line {
   /** The data that has arrived while the client is not reading. Null while it reads. */
   #stuck: Unread[] | null = null
 
-  constructor(world: World, machine: Machine, events: LineEvents) {
+  constructor(world: World, machine: Machine, events: FakeSocketEvents) {
     this.#world = world
     this.machine = machine
     this.#events = events
@@ -155,7 +155,7 @@ class BrokerEnd implements Transport {
   onData: (buffer: Buffer) => void = () => {}
   onClose: (error: Error | null) => void = () => {}
   onDrain: () => void = () => {}
-  readonly #line: Line
+  readonly #line: FakeSocket
   /** Runs a callback in the node's process, if that is still alive. */
   readonly #within: (act: () => void) => void
   #unread: Buffer[] = []
@@ -165,7 +165,7 @@ class BrokerEnd implements Transport {
   #ended = false
   #closed = false
 
-  constructor(line: Line, within: (act: () => void) => void) {
+  constructor(line: FakeSocket, within: (act: () => void) => void) {
     this.#line = line
     this.#within = within
   }

@@ -1,5 +1,5 @@
 import type { Random } from '../../src/base/clock.ts'
-import { meet } from '../../src/kv/range/merge.ts'
+import { areAdjacent } from '../../src/kv/range/merge.ts'
 import type { RangeStats } from '../../src/kv/store/health/metrics.ts'
 import { LINK_MS } from './history.ts'
 import type { Machine } from './node.ts'
@@ -253,7 +253,10 @@ export class Faults {
     const service = oneOf(this.#random, ['inbox', 'dist', 'retain'] as const)
     const tenant = oneOf(this.#random, ['a', 'b'])
     const name = oneOf(this.#random, ['d', 'g', 'k2', 'p', 's', 't'])
-    const cut = node.ranges.cutNear(service, Buffer.from(`${tenant}${service === 'retain' ? '\x01' : '\0'}${name}`))
+    const cut = node.ranges.splitKeyNear(
+      service,
+      Buffer.from(`${tenant}${service === 'retain' ? '\x01' : '\0'}${name}`),
+    )
     if (cut === null) return null
     node.ranges.store.split(service, cut).catch(ignore)
     return 0
@@ -263,7 +266,7 @@ export class Faults {
   #merge({ node }: Machine): number | null {
     const here = node?.ranges.store.ranges() ?? []
     const pairs = here.flatMap(({ leads, descriptor: left }) => {
-      const isRight = ({ descriptor: right }: RangeStats) => right.service === left.service && meet(left, right)
+      const isRight = ({ descriptor: right }: RangeStats) => right.service === left.service && areAdjacent(left, right)
       return leads ? here.filter(isRight).map((right) => [left.id, right.descriptor.id] as const) : []
     })
     if (pairs.length === 0) return null

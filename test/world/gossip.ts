@@ -23,7 +23,7 @@ import type { SimulatedProcess, World } from '../sim/world.ts'
  * A node's persistent cluster state. The simulation writes it synchronously, so the real driver's syncing is not tested
  * here.
  */
-export type Kept = Persistent
+export type StoredGossipState = Persistent
 
 export interface GossipOptions {
   world: World
@@ -32,8 +32,8 @@ export interface GossipOptions {
   address: Address
   metadata: Metadata
   seeds: readonly Address[]
-  kept: Kept
-  keep: (kept: Kept) => void
+  kept: StoredGossipState
+  keep: (kept: StoredGossipState) => void
   userData: () => boolean
   dissolve: () => Promise<void>
   /** Called if another process uses this node's id. */

@@ -40,7 +40,7 @@ export const LINK_MS = 5_000
  * The history of all publishes in a run. Each payload contains the message's number, so a receiver can look up its
  * record.
  */
-export class Ledger {
+export class PublishHistory {
   readonly publishes: Publish[] = []
   readonly #it: BrokerWorld
 

@@ -2,7 +2,7 @@ import { afterEach, expect, test, vi } from 'vitest'
 import { NodeHolder, NodeLeader } from '../../src/kv/lease/index.ts'
 import { seeds } from '../sim/seeds.ts'
 import { Device } from './device.ts'
-import { Ledger } from './history.ts'
+import { PublishHistory } from './history.ts'
 import type { Machine } from './node.ts'
 import { LONG } from './plan.ts'
 import { run } from './run.ts'
@@ -30,7 +30,7 @@ test.each(seeds(1))(
 async function isolateBusyClients(): Promise<void> {
   const it = await spreadCluster(1)
   const [isolated, other] = it.machines as [Machine, Machine]
-  const ledger = new Ledger(it)
+  const ledger = new PublishHistory(it)
   const options = { tenant: TENANT, version: 5, persistent: false, receiveMaximum: 20, keepAliveSeconds: 0 } as const
   const watcher = new Device(it, ledger, { ...options, id: 'watcher' })
   watcher.onConnected = () => watcher.subscribe('w/+', 0)

@@ -7,7 +7,7 @@ interface Span {
 }
 
 /** Records when nodes died, and when each node considered another one dead. */
-export class Partings {
+export class NodeLossLog {
   readonly #world: World
   readonly #deaths: { machine: Machine; atMs: number }[] = []
   readonly #absences: (Span & { by: Machine; host: string })[] = []
@@ -47,7 +47,7 @@ export class Partings {
   }
 
   /** Whether the first node considered the second one dead at any time in the span. */
-  gaveUp(one: Machine, { hostId }: Machine, span: Span): boolean {
+  consideredDead(one: Machine, { hostId }: Machine, span: Span): boolean {
     return this.#absences.some(({ by, host, fromMs, untilMs }) => {
       return by === one && host === hostId && fromMs <= span.untilMs && untilMs >= span.fromMs
     })

@@ -1,4 +1,4 @@
-import { AuthGate } from '../../src/auth/index.ts'
+import { GuardedAuth } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import type { ClusterClock } from '../../src/base/cluster-clock.ts'
 import type { HostId } from '../../src/base/ids.ts'
@@ -8,11 +8,11 @@ import { Overlay } from '../../src/cluster/overlay/index.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
 import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import { MqttServer } from '../../src/mqtt/index.ts'
-import { joinPeers } from '../../src/node/links.ts'
+import { syncPeersWithMembership } from '../../src/node/links.ts'
 import { RangeNode } from '../../src/node/range-node.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
 import { followRecords } from '../../src/node/wiring/tenants.ts'
-import { stay } from '../../src/plugin/index.ts'
+import { noRedirect } from '../../src/plugin/index.ts'
 import { LINK_OPTIONS } from '../../src/rpc/link/core/index.ts'
 import type { LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
 import { watchAlive } from '../../src/rpc/live-members.ts'
@@ -20,7 +20,7 @@ import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import { Quotas, SettingsSource } from '../../src/tenant/index.ts'
 import { secretOf } from '../rpc/link/sim-links.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
-import { type Kept, SimGossip } from './gossip.ts'
+import { SimGossip, type StoredGossipState } from './gossip.ts'
 import { MachineClock } from './machine-clock.ts'
 import { MQTT_OPTIONS, SETTINGS, watchLog } from './setup.ts'
 import type { BrokerWorld } from './world.ts'
@@ -44,7 +44,7 @@ export class Machine {
   readonly time: MachineClock
   /** The id in its data directory, which changes when the disk is wiped. */
   hostId: HostId
-  kept: Kept = { incarnation: 0, cluster: null, peers: [] }
+  kept: StoredGossipState = { incarnation: 0, cluster: null, peers: [] }
   /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
   /** Null while its process is down. */
@@ -136,7 +136,7 @@ export class Node {
       ...{ pendingMax: 100_000, streamsMax: 64, strangersMax: 256, sessionsMax: 1_024 },
     })
     this.#endListening = wires.listen(machine.rpcAddress, (wire) => guarded(this.peers.accept(wire), process))
-    this.#endJoining = joinPeers(this.gossip, this.peers)
+    this.#endJoining = syncPeersWithMembership(this.gossip, this.peers)
     const overlay = new Overlay({ underlay: this.gossip, clock, random })
     this.#overlay = overlay
     this.ranges = new RangeNode({
@@ -163,12 +163,12 @@ export class Node {
         hasClients: true,
       },
     })
-    watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.partings.sees(machine, alive))
+    watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.nodeLosses.sees(machine, alive))
     this.ranges.start()
-    const auth = new AuthGate(new NoAuth(), { clock, logger: log, events, trusted: true })
+    const auth = new GuardedAuth(new NoAuth(), { clock, logger: log, events, trusted: true })
     this.mqtt = new MqttServer(
       {
-        ...{ ...this.services.parts, auth, balancer: stay, settings, events, clock, log, node, defer },
+        ...{ ...this.services.parts, auth, balancer: noRedirect, settings, events, clock, log, node, defer },
         run: `${node}.${incarnation}`,
       },
       MQTT_OPTIONS,

@@ -1,4 +1,4 @@
-import type { Link } from './client-connection.ts'
+import type { ClientConnection } from './client-connection.ts'
 
 /** Duplicate connections without a session or will must be resolved within this time after a partition heals, in ms. */
 export const MEET_MS = 5_000
@@ -10,13 +10,13 @@ export const MEET_MS = 5_000
  */
 export class Ownership {
   /** The latest connection that the inbox service tracks, by the time of its CONNACK. */
-  #kept: Link | null = null
+  #kept: ClientConnection | null = null
   /** The connection that acted last, tracked or not. */
-  #last: Link | null = null
+  #last: ClientConnection | null = null
   #lastMs = 0
 
   /** Records that the broker sends the CONNACK of `link`. */
-  owned(link: Link, nowMs: number): void {
+  owned(link: ClientConnection, nowMs: number): void {
     if (link.kept) this.#kept = link
     this.#last = link
     this.#lastMs = nowMs
@@ -27,7 +27,7 @@ export class Ownership {
    * the packet is allowed.
    * @param metMs how long all nodes have been up and connected to each other
    */
-  acts(link: Link, nowMs: number, metMs: number): Link | null {
+  acts(link: ClientConnection, nowMs: number, metMs: number): ClientConnection | null {
     const [kept, last] = [this.#kept, this.#last]
     if (link.kept && kept !== null && link.ownsSinceMs! < kept.ownsSinceMs!) return kept
     if (last !== null && last !== link && nowMs - this.#lastMs < metMs - MEET_MS) return last

@@ -1,8 +1,8 @@
 import type { QoS } from 'mqtt-packet'
 import type { Random } from '../../src/base/clock.ts'
-import type { Link } from './client-connection.ts'
+import type { ClientConnection } from './client-connection.ts'
 import { Device, type WillPlan } from './device.ts'
-import type { Ledger } from './history.ts'
+import type { PublishHistory } from './history.ts'
 import type { Machine } from './node.ts'
 import { oneOf, type Plan } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
@@ -72,17 +72,17 @@ function role(tenant: string, id: string, fields: Partial<Role>): Role {
 }
 
 /** One client, whose actions the seed decides. */
-export class Person {
+export class Persona {
   readonly role: Role
   readonly device: Device
   readonly #it: BrokerWorld
-  readonly #ledger: Ledger
+  readonly #ledger: PublishHistory
   readonly #random: Random
   readonly #actMs: number
-  #connecting: Link | null = null
+  #connecting: ClientConnection | null = null
   #still = false
 
-  constructor(it: BrokerWorld, ledger: Ledger, role: Role, actMs: number) {
+  constructor(it: BrokerWorld, ledger: PublishHistory, role: Role, actMs: number) {
     const { random } = it.world
     this.role = role
     this.#it = it
@@ -203,18 +203,18 @@ export class Person {
     return oneOf(this.#random, this.#it.machines)
   }
 
-  #connected(link: Link): void {
+  #connected(link: ClientConnection): void {
     if (this.#connecting === link) this.#connecting = null
     this.#catchUp()
   }
 
-  #lost(link: Link): void {
+  #lost(link: ClientConnection): void {
     if (this.#connecting === link) this.#connecting = null
   }
 }
 
 const WILL = { retain: false, will: true } as const
 
-export function people(it: BrokerWorld, ledger: Ledger, { actMs }: Plan): Person[] {
-  return ROLES.map((each) => new Person(it, ledger, each, actMs))
+export function people(it: BrokerWorld, ledger: PublishHistory, { actMs }: Plan): Persona[] {
+  return ROLES.map((each) => new Persona(it, ledger, each, actMs))
 }

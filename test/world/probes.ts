@@ -1,6 +1,6 @@
 import { Mismatch, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Faults } from './faults.ts'
-import { type Ledger, LINK_MS } from './history.ts'
+import { LINK_MS, type PublishHistory } from './history.ts'
 import { oneOf } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -14,14 +14,14 @@ const RECOVERY_MS = 2 * LINK_MS
  */
 export class Probes {
   readonly #it: BrokerWorld
-  readonly #ledger: Ledger
+  readonly #ledger: PublishHistory
   readonly #faults: Faults
   /** Start times of the running scenarios. */
   readonly #running = new Map<Scenario, number>()
   #started = 0
   #stopTimer = () => {}
 
-  constructor(it: BrokerWorld, ledger: Ledger, faults: Faults) {
+  constructor(it: BrokerWorld, ledger: PublishHistory, faults: Faults) {
     this.#it = it
     this.#ledger = ledger
     this.#faults = faults

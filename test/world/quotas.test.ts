@@ -3,7 +3,7 @@ import type { TenantId } from '../../src/base/ids.ts'
 import { encodePacket } from '../../src/mqtt/codec/index.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { connectOf } from '../mqtt/session/values.ts'
-import type { Line } from './fake-socket.ts'
+import type { FakeSocket } from './fake-socket.ts'
 import { BrokerWorld } from './world.ts'
 
 const it = new BrokerWorld({ seed: 3, nodes: 3 })
@@ -31,11 +31,11 @@ async function storm(
     expirySeconds = 0,
     endMs = 3_000,
   }: { clients: number; everyMs: number; expirySeconds?: number; endMs?: number },
-): Promise<{ codes: number[]; lines: Line[] }> {
+): Promise<{ codes: number[]; lines: FakeSocket[] }> {
   for (const { node } of machines) node!.settings.set(tenant as TenantId, limits)
   await world.run(2_000)
   const codes: number[] = []
-  const lines: Line[] = []
+  const lines: FakeSocket[] = []
   for (let i = 0; i < clients; i++) {
     const leaving = (bytes: Buffer) => () => void codes.push(bytes[3]!)
     const line = it.dial(machines[[0, 0, 1, 0, 0, 2][i % 6]!]!, { leaving, closed: () => {} })!

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import { Caller, connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 /** A persistent publisher on n1 whose first message was refused, and a persistent subscriber on n2. */
@@ -10,9 +10,9 @@ async function afterRefusal(qos: 1 | 2, { received }: { received: boolean }) {
   for (const machine of machines) it.start(machine)
   await it.untilReady()
   await world.run(10_000)
-  const subscriber = await connected(it, machines[1]!, { id: 's', ...KEPT })
+  const subscriber = await connected(it, machines[1]!, { id: 's', ...PERSISTENT_SESSION })
   await world.resolve(subscriber.subscribe('t', 2))
-  const publisher = await connected(it, machines[0]!, { id: 'p', ...KEPT })
+  const publisher = await connected(it, machines[0]!, { id: 'p', ...PERSISTENT_SESSION })
   vi.spyOn(machines[0]!.node!.services.parts.inbox, 'insert').mockImplementationOnce((_tenant, _insert, done) => {
     done(new BrokerError('NO_QUORUM', 'No quorum'), null)
   })
@@ -22,8 +22,8 @@ async function afterRefusal(qos: 1 | 2, { received }: { received: boolean }) {
   /** Reconnects to n3, and retransmits these payloads under the packet ids 1, 2 and so on. Returns the reason codes. */
   const retransmit = async (...payloads: string[]) => {
     publisher.line.cut()
-    const next = new Caller(it, machines[2]!)
-    expect(await world.resolve(next.connect('p', KEPT))).toMatchObject({ code: 0, present: true })
+    const next = new ScriptedClient(it, machines[2]!)
+    expect(await world.resolve(next.connect('p', PERSISTENT_SESSION))).toMatchObject({ code: 0, present: true })
     const answers = await world.resolve(
       Promise.all(payloads.map((each) => next.publish('t', each, { qos, dup: true }))),
     )
@@ -67,15 +67,15 @@ test('a refused QoS 2 retransmission frees its packet id for the next message', 
   const [machine] = it.machines
   it.start(machine!)
   await it.untilReady()
-  const subscriber = await connected(it, machine!, { id: 's', ...KEPT })
+  const subscriber = await connected(it, machine!, { id: 's', ...PERSISTENT_SESSION })
   await world.resolve(subscriber.subscribe('t', 2))
-  const before = await connected(it, machine!, { id: 'p', ...KEPT })
+  const before = await connected(it, machine!, { id: 'p', ...PERSISTENT_SESSION })
   before.line.stop()
   void before.publish('t', 'first', { qos: 2 })
   await world.runUntil(() => subscriber.got.length === 1, 5_000)
   before.line.cut()
 
-  const after = await connected(it, machine!, { id: 'p', ...KEPT })
+  const after = await connected(it, machine!, { id: 'p', ...PERSISTENT_SESSION })
   const { dist } = machine!.node!.services.parts
   const isSure = vi.spyOn(dist, 'isSure').mockReturnValue(false)
   vi.spyOn(dist, 'whenSure').mockImplementationOnce((_tenant, _bytes, done) => {

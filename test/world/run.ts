@@ -1,8 +1,8 @@
 import { Checks } from './checks.ts'
 import { Device } from './device.ts'
-import { wrongWith } from './disks.ts'
+import { checkDisk } from './disks.ts'
 import { Faults } from './faults.ts'
-import { Ledger, type Publish, Violation } from './history.ts'
+import { type Publish, PublishHistory, Violation } from './history.ts'
 import { people } from './personas.ts'
 import { type Plan, planOf } from './plan.ts'
 import { Probes } from './probes.ts'
@@ -35,7 +35,7 @@ export async function run(seed: number, options: RunOptions = {}): Promise<Outco
   const { tell, settleMsMax = SETTLE_MS_MAX, ...given } = options
   const plan = planOf(seed, given)
   const it = new BrokerWorld({ seed, nodes: plan.nodes })
-  if (tell !== undefined) it.onWord = tell
+  if (tell !== undefined) it.onLogLine = tell
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')
   process.on('unhandledRejection', (error) => it.world.fail(error))
@@ -52,7 +52,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   if (plan.meanMs['clock jump'] !== undefined) for (const { time } of it.machines) time.misadjust(world.random)
   await found(it)
   for (const key of plan.splits) await split(it, key)
-  const ledger = new Ledger(it)
+  const ledger = new PublishHistory(it)
   const all = people(it, ledger, plan)
   const faults = new Faults(plan, it)
   const devices = all.map(({ device }) => device)
@@ -72,7 +72,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   checks.tooMuch()
   await within(it, settleMsMax, () => time.wrong())
   await checkRetained(it, ledger, checks)
-  await within(it, settleMsMax, () => it.up.map(wrongWith).find((what) => what !== null) ?? null)
+  await within(it, settleMsMax, () => it.up.map(checkDisk).find((what) => what !== null) ?? null)
   for (const { outcome, qos } of ledger.publishes) it.count(`published ${qos} ${outcome}`)
   const received = devices.flatMap(({ sessions }) => sessions.map(({ seen }) => seen.size))
   const counts = {
@@ -84,7 +84,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
 }
 
 /** Checks the retained messages with new clients on two nodes. */
-async function checkRetained(it: BrokerWorld, ledger: Ledger, checks: Checks): Promise<void> {
+async function checkRetained(it: BrokerWorld, ledger: PublishHistory, checks: Checks): Promise<void> {
   for (const tenant of ['a', 'b']) {
     for (const machine of [it.machines[0]!, it.machines.at(-1)!]) {
       const id = `late-${machine.name}`
@@ -121,7 +121,7 @@ async function found(it: BrokerWorld): Promise<void> {
 
 async function split(it: BrokerWorld, key: string): Promise<void> {
   for (const { node } of it.up) {
-    const cut = node!.ranges.cutNear('inbox', Buffer.from(key))
+    const cut = node!.ranges.splitKeyNear('inbox', Buffer.from(key))
     if (cut !== null) await it.world.resolve(node!.ranges.store.split('inbox', cut).catch(() => {}))
   }
 }

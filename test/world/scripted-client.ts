@@ -1,11 +1,11 @@
 import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
-import type { Line } from './fake-socket.ts'
+import type { FakeSocket } from './fake-socket.ts'
 import type { Machine } from './node.ts'
 import type { BrokerWorld } from './world.ts'
 
 export const TENANT = 'acme'
 /** CONNECT options for a persistent session. */
-export const KEPT = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
+export const PERSISTENT_SESSION = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
 
 /** In place of a reason code: the connection was closed without a response. */
 export const CLOSED = 0x100
@@ -25,12 +25,12 @@ export interface Answer {
  * One connection that a test controls step by step. It acknowledges every delivery. Its promises settle only while the
  * simulation runs.
  */
-export class Caller {
+export class ScriptedClient {
   /** The received payloads, in order. */
   readonly got: string[] = []
   /** The Message Expiry Interval of the last message that had one. */
   expirySeconds: number | null = null
-  readonly line: Line
+  readonly line: FakeSocket
   closed = false
   readonly #version: 4 | 5
   readonly #it: BrokerWorld
@@ -122,8 +122,8 @@ export async function connected(
   it: BrokerWorld,
   machine: Machine,
   { id, filters = [], ...fields }: Partial<IConnectPacket> & { id: string; filters?: readonly string[] },
-): Promise<Caller> {
-  const caller = new Caller(it, machine, fields.protocolVersion === 4 ? 4 : 5)
+): Promise<ScriptedClient> {
+  const caller = new ScriptedClient(it, machine, fields.protocolVersion === 4 ? 4 : 5)
   const codes = [(await it.world.resolve(caller.connect(id, fields))).code]
   for (const filter of filters) codes.push((await it.world.resolve(caller.subscribe(filter))).code)
   if (codes.some((code) => code >= 0x80)) throw new Error(`Client "${id}" is refused at ${machine.name}: ${codes}`)

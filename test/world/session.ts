@@ -1,4 +1,4 @@
-import type { Ledger, Publish } from './history.ts'
+import type { Publish, PublishHistory } from './history.ts'
 
 /** An unfinished publish by this client, with its packet id and whether its PUBREC has arrived. */
 export interface Outgoing {
@@ -45,10 +45,10 @@ export class SessionState {
   /** The last live (not retained) delivery, by topic. */
   readonly #live = new Map<string, Publish>()
   readonly #name: string
-  readonly #ledger: Ledger
+  readonly #ledger: PublishHistory
   #lastId = 0
 
-  constructor(name: string, ledger: Ledger) {
+  constructor(name: string, ledger: PublishHistory) {
     this.#name = name
     this.#ledger = ledger
   }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Machine } from './node.ts'
-import { Caller, connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -10,13 +10,17 @@ const NO_SUBSCRIBERS = 0x10
 
 describe.each([
   ['without sessions', {}],
-  ['with sessions', KEPT],
+  ['with sessions', PERSISTENT_SESSION],
 ])('an ordered group of members %s on three nodes', (_, kept) => {
   const PUBLISHERS = 12
   const EACH = 10
 
   /** Publishes from all publishers concurrently. Returns what each member received from each publisher. */
-  async function round(it: BrokerWorld, publishers: Caller[], members: Caller[]): Promise<string[][][]> {
+  async function round(
+    it: BrokerWorld,
+    publishers: ScriptedClient[],
+    members: ScriptedClient[],
+  ): Promise<string[][][]> {
     const sent = publishers.flatMap((publisher, p) =>
       Array.from({ length: EACH }, (_, n) => publisher.publish(`jobs/${n % 2}`, `${p} ${n}`)),
     )
@@ -40,12 +44,12 @@ describe.each([
 
   test('sends all messages of a publisher to one member, from any node, and a leaving member moves only its own', async () => {
     const it = await spreadCluster(1)
-    const members: Caller[] = []
+    const members: ScriptedClient[] = []
     for (const [i, machine] of it.machines.entries()) {
       members.push(await connected(it, machine, { id: `${THIRDS[i]}-member`, filters: ['$oshare/g/jobs/+'], ...kept }))
     }
     const publishersFrom = async (first: number) => {
-      const all: Caller[] = []
+      const all: ScriptedClient[] = []
       for (let p = 0; p < PUBLISHERS; p++) all.push(await connected(it, it.machines[(first + p) % 3]!, { id: `p${p}` }))
       return all
     }
@@ -69,25 +73,25 @@ describe('a session expires by its interval', () => {
   const GONE_MS = { min: 9_000, max: 13_000 }
 
   /** Connects one session per range, so that one of them is on its range's leader. Each subscribes to its own name. */
-  async function sessionsAt(it: BrokerWorld, machine: Machine): Promise<Caller[]> {
-    const callers: Caller[] = []
+  async function sessionsAt(it: BrokerWorld, machine: Machine): Promise<ScriptedClient[]> {
+    const callers: ScriptedClient[] = []
     for (const id of THIRDS) callers.push(await connected(it, machine, { id, filters: [id], ...BRIEF }))
     return callers
   }
 
-  async function expectThere(it: BrokerWorld, probe: Caller): Promise<void> {
+  async function expectThere(it: BrokerWorld, probe: ScriptedClient): Promise<void> {
     const answers = await it.world.resolve(Promise.all(THIRDS.map((topic) => probe.publish(topic, 'x'))))
     expect(answers.map(({ code }) => code)).toEqual([0, 0, 0])
     expect(stored(it)).toBe(3)
   }
 
   /** Checks that the sessions are gone, together with their queues and routes. */
-  async function expectGone(it: BrokerWorld, probe: Caller): Promise<void> {
+  async function expectGone(it: BrokerWorld, probe: ScriptedClient): Promise<void> {
     expect(stored(it)).toBe(0)
     expect(it.up.map(({ node }) => node!.services.parts.dist.stats().routes)).toEqual(it.up.map(() => 0))
     for (const id of THIRDS) {
       expect(await it.world.resolve(probe.publish(id, 'x'))).toMatchObject({ code: NO_SUBSCRIBERS })
-      const caller = new Caller(it, it.up[0]!)
+      const caller = new ScriptedClient(it, it.up[0]!)
       expect(await it.world.resolve(caller.connect(id, BRIEF))).toMatchObject({ code: 0, present: false })
       await it.world.run(100)
       expect(caller.got).toEqual([])

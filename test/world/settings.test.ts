@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../src/admin/node-names.ts'
-import { Steering } from '../../src/admin/ranges/balancer-admin.ts'
-import { SettingsDesk } from '../../src/admin/tenants/settings-admin.ts'
+import { NodeNames } from '../../src/admin/node-names.ts'
+import { BalancerAdmin } from '../../src/admin/ranges/balancer-admin.ts'
+import { SettingsAdmin } from '../../src/admin/tenants/settings-admin.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { encodePacket } from '../../src/mqtt/codec/index.ts'
@@ -21,7 +21,7 @@ test('a setting changed on one node takes effect on all others within a second',
   const nodes = () => it.machines.map(({ node }) => node!)
   await world.runUntil(() => nodes().every(({ ready, ranges }) => ready && ranges.meta.state.cluster !== null))
   const deskOf = ({ ranges, settings }: Node) =>
-    new SettingsDesk({
+    new SettingsAdmin({
       meta: ranges.metaRanges,
       state: () => ranges.meta.state,
       settings,
@@ -49,12 +49,16 @@ test('an inbox range is split once, near the key that a rule names', async () =>
   it.start(it.machines[0]!)
   await it.untilReady()
   const { ranges } = it.machines[0]!.node!
-  const steering = new Steering({
+  const steering = new BalancerAdmin({
     ...{ meta: ranges.metaRanges, replication: ranges.replication, now: () => 0, state: () => ranges.meta.state },
-    ...{ rules: () => ranges.rules(), landscape: () => ranges.keeper.landscape(null), names: new Names(() => []) },
+    ...{
+      rules: () => ranges.rules(),
+      landscape: () => ranges.balanceController.clusterState(null),
+      names: new NodeNames(() => []),
+    },
   })
   const cuts: string[] = []
-  it.onWord = (line) => void (line.includes('splitting at the preSplit key') && cuts.push(line))
+  it.onLogLine = (line) => void (line.includes('splitting at the preSplit key') && cuts.push(line))
   await it.world.resolve(steering.set('services.inbox.preSplit', Buffer.from('acme\0m').toString('hex')))
   await it.world.run(60_000)
   const starts = ranges.store.ranges().flatMap(({ descriptor: { service, start } }) => {

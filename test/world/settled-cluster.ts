@@ -1,6 +1,6 @@
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { Machine } from './node.ts'
-import { setRule, steeringOf, until, votersOf } from './spread-cluster.ts'
+import { balancerAdminOf, setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 export function settledCluster(seed: number, nodes: number): Promise<BrokerWorld> {
@@ -18,9 +18,9 @@ export async function settle(it: BrokerWorld): Promise<BrokerWorld> {
     const { ranges } = it.machines[0]!.node!
     const isReplicated = ({ descriptor }: { descriptor: RangeDescriptor }) =>
       votersOf(descriptor).length === (descriptor.service === 'cluster' && count >= 5 ? 5 : 3)
-    const heard = ranges.tidings.ranges()
+    const heard = ranges.storeReports.ranges()
     const isQuiet = heard.every(({ changedForMs, ledForMs }) => Math.min(changedForMs, ledForMs) > 1_500)
-    const hasPlans = steeringOf(it.machines[0]!.node!).list().plan.length > 0
+    const hasPlans = balancerAdminOf(it.machines[0]!.node!).list().plan.length > 0
     return (
       ranges.meta.state.members.size === count &&
       heard.length === 4 &&
@@ -36,6 +36,6 @@ export async function settle(it: BrokerWorld): Promise<BrokerWorld> {
 
 /** The machines that vote in the service's only range. */
 export function votersFor(it: BrokerWorld, service: 'inbox' | 'retain'): Machine[] {
-  const voters = votersOf(it.up[0]!.node!.ranges.tidings.landscape(service)[0]!)
+  const voters = votersOf(it.up[0]!.node!.ranges.storeReports.rangesOf(service)[0]!)
   return it.machines.filter(({ hostId }) => voters.includes(hostId))
 }

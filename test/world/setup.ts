@@ -24,13 +24,13 @@ export const SETTINGS: Partial<TenantSettings> = {}
 
 /** Returns a logger that fails the run on any ERROR line. No injected fault may cause one. */
 export function watchLog(it: BrokerWorld, node: string): Logger {
-  const say = (level: string) => (fields: object, message: string) => it.said(level, node, fields, message)
+  const say = (level: string) => (fields: object, message: string) => it.recordLog(level, node, fields, message)
   return {
     ...silentLogger,
     info: say('info'),
     warn: say('warn'),
     error: (fields, message) => {
-      it.said('error', node, fields, message)
+      it.recordLog('error', node, fields, message)
       const { err } = fields as { err?: unknown }
       it.world.fail(new Error(`${node}: ${message}`, { cause: err }))
     },

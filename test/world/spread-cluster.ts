@@ -1,5 +1,5 @@
-import { Names } from '../../src/admin/node-names.ts'
-import { Steering } from '../../src/admin/ranges/balancer-admin.ts'
+import { NodeNames } from '../../src/admin/node-names.ts'
+import { BalancerAdmin } from '../../src/admin/ranges/balancer-admin.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { Machine, Node } from './node.ts'
 import { TENANT } from './scripted-client.ts'
@@ -12,10 +12,14 @@ const CUTS = ['h', 'p']
 const LOOK_MS = 250
 
 /** Returns the node's admin interface to the balancers. */
-export function steeringOf({ ranges }: Node): Steering {
-  return new Steering({
+export function balancerAdminOf({ ranges }: Node): BalancerAdmin {
+  return new BalancerAdmin({
     ...{ meta: ranges.metaRanges, replication: ranges.replication, now: () => 0, state: () => ranges.meta.state },
-    ...{ rules: () => ranges.rules(), landscape: () => ranges.keeper.landscape(null), names: new Names(() => []) },
+    ...{
+      rules: () => ranges.rules(),
+      landscape: () => ranges.balanceController.clusterState(null),
+      names: new NodeNames(() => []),
+    },
   })
 }
 
@@ -43,7 +47,7 @@ export async function spreadCluster(seed: number, spare = 0): Promise<BrokerWorl
 }
 
 export async function setRule(it: BrokerWorld, name: string, value: string): Promise<void> {
-  await it.world.resolve(steeringOf(it.up[0]!.node!).set(name, value))
+  await it.world.resolve(balancerAdminOf(it.up[0]!.node!).set(name, value))
 }
 
 /** Returns the ranges with user data that have a leader. */

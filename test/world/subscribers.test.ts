@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { encodePacket, PACKET } from '../../src/mqtt/codec/index.ts'
 import { connectOf, subscriptionOf } from '../mqtt/session/values.ts'
-import type { Line } from './fake-socket.ts'
+import type { FakeSocket } from './fake-socket.ts'
 import { BrokerWorld } from './world.ts'
 
 /** Set SUBSCRIBERS=100000 on machines that cannot open enough sockets for `bench -- cluster subscriptions`. */
@@ -19,7 +19,7 @@ test(`${SUBSCRIBERS} subscribers of one filter on three nodes are three routes, 
   let subscribed = 0
   const got = new Uint8Array(SUBSCRIBERS)
   const subscriptions = [subscriptionOf('one')]
-  let line!: Line
+  let line!: FakeSocket
   for (let i = 0; i < SUBSCRIBERS; i++) {
     const leaving = (bytes: Buffer) => () => {
       if (bytes[0]! >> 4 === PACKET.SUBACK) subscribed++

@@ -1,7 +1,7 @@
 import type { IConnectPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
 import type { Machine } from './node.ts'
-import { Caller, connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS } from './spread-cluster.ts'
 
 // A client whose node has failed connects to another one. Each node leads one range of each service, and there is a client in
@@ -13,7 +13,7 @@ const LEASE_MS = 10_000
 
 function fieldsOf(id: string, kind: Kind): Partial<IConnectPacket> {
   const will = { topic: `${id}/status`, payload: Buffer.from(`${id} offline`), qos: 1, retain: true } as const
-  return { ...(kind === 'clean with a will' ? {} : KEPT), ...(kind === 'persistent' ? {} : { will }) }
+  return { ...(kind === 'clean with a will' ? {} : PERSISTENT_SESSION), ...(kind === 'persistent' ? {} : { will }) }
 }
 
 /** Connects a client of each kind in each range to the node that will fail, and a subscriber of their wills to another one. */
@@ -21,7 +21,7 @@ async function setUp(seed: number) {
   const it = await spreadCluster(seed)
   const [failing, next, third] = [0, 1, 2].map((i) => it.machines[(seed + i) % 3]) as [Machine, Machine, Machine]
   const watcher = await connected(it, third, { id: 'watcher', filters: ['+/status'] })
-  const clients: { id: string; kind: Kind; old: Caller }[] = []
+  const clients: { id: string; kind: Kind; old: ScriptedClient }[] = []
   for (const prefix of THIRDS) {
     for (const [i, kind] of KINDS.entries()) {
       const id = `${prefix}${i}`
@@ -44,7 +44,7 @@ async function reconnectAll({ it, next, clients }: Scene): Promise<Record<Kind, 
   const startMs = world.elapsedMs
   const waitedMs = { 'clean with a will': 0, persistent: 0, 'persistent with a will': 0 }
   const reconnect = async ({ id, kind }: Scene['clients'][number]): Promise<void> => {
-    const caller = new Caller(it, next)
+    const caller = new ScriptedClient(it, next)
     const { code, present } = await caller.connect(id, fieldsOf(id, kind))
     if (code === 0x88) return reconnect({ id, kind, old: caller })
     expect([code, present]).toEqual([0, kind !== 'clean with a will'])

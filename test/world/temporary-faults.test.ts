@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Machine } from './node.ts'
-import { Caller, CLOSED, connected } from './scripted-client.ts'
+import { CLOSED, connected, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster } from './spread-cluster.ts'
 
 const SERVER_BUSY = 0x89
@@ -24,8 +24,8 @@ test.each([4, 5] as const)(
     expect(tookMs).toBeLessThan(6_000)
 
     it.start(second)
-    const subscribe = async (): Promise<Caller> => {
-      const device = new Caller(it, first, protocolVersion)
+    const subscribe = async (): Promise<ScriptedClient> => {
+      const device = new ScriptedClient(it, first, protocolVersion)
       await device.connect('device')
       const answer = await device.subscribe('config')
       expect([1, SERVER_BUSY, CLOSED]).toContain(answer.code)

@@ -1,5 +1,5 @@
 import type { Machine } from './node.ts'
-import { type Answer, type Caller, connected, KEPT } from './scripted-client.ts'
+import { type Answer, connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { THIRDS } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -17,8 +17,8 @@ export interface Report {
 
 interface Stream {
   topic: string
-  publisher: Caller
-  subscriber: Caller
+  publisher: ScriptedClient
+  subscriber: ScriptedClient
   answers: Promise<Answer>[]
 }
 
@@ -40,7 +40,7 @@ export class Traffic {
   static async start(it: BrokerWorld, from: Machine, to: Machine): Promise<Traffic> {
     const streams: Stream[] = []
     for (const topic of THIRDS) {
-      const subscriber = await connected(it, to, { id: `${topic}-reads`, filters: [topic], ...KEPT })
+      const subscriber = await connected(it, to, { id: `${topic}-reads`, filters: [topic], ...PERSISTENT_SESSION })
       streams.push({ topic, subscriber, publisher: await connected(it, from, { id: `${topic}-writes` }), answers: [] })
     }
     return new Traffic(it, streams)

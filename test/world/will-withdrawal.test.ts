@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { connected, KEPT } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 const WILL = { topic: 'w', payload: Buffer.from('will'), qos: 1, retain: false } as const
@@ -11,14 +11,14 @@ async function clientWithWill(fields: object) {
   await it.world.run(10_000)
   const leader = it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!
   const other = it.machines.find((machine) => machine !== leader)!
-  const watcher = await connected(it, other, { id: 'watcher', filters: ['w'], ...KEPT })
+  const watcher = await connected(it, other, { id: 'watcher', filters: ['w'], ...PERSISTENT_SESSION })
   const client = await connected(it, leader, { id: 'c', will: WILL, ...fields })
   return { it, leader, watcher, client }
 }
 
 test.each([
   ['a clean session', {}],
-  ['a persistent session', KEPT],
+  ['a persistent session', PERSISTENT_SESSION],
   ['MQTT 3.1.1', { protocolVersion: 4 }],
 ])(
   'once the broker has closed after a DISCONNECT, the will stays withdrawn though the node dies: %s',

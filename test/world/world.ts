@@ -3,9 +3,9 @@ import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { BrokerEvent } from '../../src/plugin/index.ts'
 import { Wires } from '../sim/wires.ts'
 import { World } from '../sim/world.ts'
-import { Line, type LineEvents } from './fake-socket.ts'
+import { FakeSocket, type FakeSocketEvents } from './fake-socket.ts'
 import { Machine, Node } from './node.ts'
-import { Partings } from './node-loss-log.ts'
+import { NodeLossLog } from './node-loss-log.ts'
 
 export interface BrokerWorldOptions {
   seed: number
@@ -22,24 +22,24 @@ export class BrokerWorld {
   /** Events of all nodes. */
   onEvent: (node: string, event: BrokerEvent) => void = () => {}
   /** Receives each node log line and each packet that clients send or receive. */
-  onWord: (line: string) => void = () => {}
+  onLogLine: (line: string) => void = () => {}
   /** How long all nodes have been up and connected to each other, in ms. */
   metMs: () => number = () => Number.POSITIVE_INFINITY
   /** The last time at which that was not the case. */
   apartUntilMs: () => number = () => Number.NEGATIVE_INFINITY
   /** Records which nodes died, and which considered others dead. */
-  readonly partings: Partings
+  readonly nodeLosses: NodeLossLog
   /** Event counts, by name. */
   readonly counts: Record<string, number> = {}
   /** A hash of all traffic. The same seed must give the same hash. */
   #trace = 0x811c9dc5
-  #lines = new Set<Line>()
+  #lines = new Set<FakeSocket>()
   readonly #cuts = new Set<string>()
 
   constructor({ seed, nodes }: BrokerWorldOptions) {
     this.world = new World({ seed })
     this.wires = new Wires(this.world)
-    this.partings = new Partings(this.world)
+    this.nodeLosses = new NodeLossLog(this.world)
     this.machines = Array.from({ length: nodes }, (_, index) => new Machine(this, index))
   }
 
@@ -77,7 +77,7 @@ export class BrokerWorld {
     if (node === null) return
     machine.node = null
     node.end()
-    this.partings.died(machine)
+    this.nodeLosses.died(machine)
     if (powerLoss) machine.time.powerOff()
     machine.process.crash(powerLoss ? { survivors: 0 } : undefined)
     for (const line of this.#lines) if (line.machine === machine) line.broke()
@@ -113,10 +113,10 @@ export class BrokerWorld {
   }
 
   /** Opens a client connection. Returns null if the node is not listening. */
-  dial(machine: Machine, events: LineEvents): Line | null {
+  dial(machine: Machine, events: FakeSocketEvents): FakeSocket | null {
     const { node, process } = machine
     if (node === null) return null
-    const line = new Line(this.world, machine, events)
+    const line = new FakeSocket(this.world, machine, events)
     this.#lines.add(line)
     line.onGone = () => this.#lines.delete(line)
     const info: ConnectionInfo = {
@@ -132,7 +132,7 @@ export class BrokerWorld {
   }
 
   note(what: string): void {
-    this.onWord(`${this.world.elapsedMs.toFixed(1)} ${what}`)
+    this.onLogLine(`${this.world.elapsedMs.toFixed(1)} ${what}`)
     let hash = this.#trace
     const text = `${this.world.elapsedMs.toFixed(3)} ${what}`
     for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
@@ -160,7 +160,7 @@ export class BrokerWorld {
     this.onEvent(node, event)
   }
 
-  said(level: string, node: string, fields: object, message: string): void {
+  recordLog(level: string, node: string, fields: object, message: string): void {
     const { err } = fields as { err?: unknown }
     const cause = err instanceof Error ? `: ${err.message}` : ''
     this.note(`${level} ${node} ${message}${cause}`)

@@ -1,10 +1,10 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { Keeper } from '../../kv/controller/balance-controller.ts'
-import type { MoveOrder, Mover } from '../../mqtt/index.ts'
-import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Names } from '../node-names.ts'
+import type { BalanceController } from '../../kv/controller/balance-controller.ts'
+import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
+import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { NodeNames } from '../node-names.ts'
 
 export interface DrainInfo {
   node: string
@@ -19,17 +19,17 @@ export interface DrainInfo {
 }
 
 export interface DrainOptions {
-  control: Control
-  names: Names
-  keeper: Pick<Keeper, 'drain' | 'endDrain' | 'draining' | 'leadersToGive'>
+  control: AdminRpc
+  names: NodeNames
+  keeper: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToGive'>
   /** Null if this node serves no MQTT clients. */
-  mover: Mover | null
+  mover: Redirector | null
   connections(): number
   quorumAtRisk?(): string[]
   /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
   /** Returns the redirect targets for all clients of a node, or null if no other node can take them. */
-  placesFor(node: HostId): Promise<MoveOrder['to'] | null>
+  placesFor(node: HostId): Promise<RedirectRequest['to'] | null>
   /** The default number of clients to disconnect per second. */
   perSecond: number
   log: Logger
@@ -41,7 +41,7 @@ const PER_SECOND_MAX = 100_000
 const HAND_OVER_MS_MAX = 10_000
 
 type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
-type Order = Pick<MoveOrder, 'perSecond' | 'to'>
+type Order = Pick<RedirectRequest, 'perSecond' | 'to'>
 
 /**
  * Drains a node for maintenance. The node transfers its range leaderships, rejects new clients and disconnects its
@@ -83,13 +83,13 @@ export class Drain {
   async #request(node: string, more: { order?: object | null }): Promise<DrainInfo> {
     const { names, control } = this.#options
     const id = names.find(node)
-    const status = (await control.ask(id, { ask: DRAIN_REQUEST, ...more })) as DrainStatus
+    const status = (await control.request(id, { ask: DRAIN_REQUEST, ...more })) as DrainStatus
     return { node: names.of(id), id, ...status }
   }
 
   // --- Request handler on the drained node
 
-  #handleRequest({ order }: Question): DrainStatus {
+  #handleRequest({ order }: AdminRequest): DrainStatus {
     const { keeper, mover, connections, quorumAtRisk, announce, log } = this.#options
     if (order === null && keeper.draining) {
       keeper.endDrain()
@@ -100,13 +100,13 @@ export class Drain {
       const parsed = this.#parseOrder(order)
       void keeper.drain(HAND_OVER_MS_MAX)
       announce(true)
-      mover?.empty(parsed)
+      mover?.drain(parsed)
       log.info({ perSecond: parsed.perSecond }, 'Drain started: moving range leaderships and clients to other nodes')
     }
     return {
       draining: keeper.draining,
       connections: connections(),
-      leaders: keeper.leadersToGive,
+      leaders: keeper.leadersToTransfer,
       quorumAtRisk: quorumAtRisk?.(),
     }
   }
@@ -124,7 +124,7 @@ export class Drain {
   }
 }
 
-function isTarget(target: unknown): target is MoveOrder['to'][number] {
+function isTarget(target: unknown): target is RedirectRequest['to'][number] {
   const { reference, count } = (target ?? {}) as Record<string, unknown>
   return typeof reference === 'string' && Number.isSafeInteger(count)
 }

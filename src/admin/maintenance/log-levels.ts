@@ -1,26 +1,26 @@
 import { BrokerError } from '../../base/errors.ts'
 import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
-import type { Control } from '../../rpc/admin-rpc.ts'
-import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
+import type { AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
-import type { Names } from '../node-names.ts'
+import type { NodeNames } from '../node-names.ts'
 
 export interface LogLevelList {
   nodes: { node: string; level: LogLevel; configured: LogLevel }[]
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 /** A log level change. A null `level` restores the configured level. */
-export interface LogLevelWish {
+export interface LogLevelChange {
   level: LogLevel | null
   /** Node name or id, or null for all nodes. */
   node: string | null
 }
 
 export interface LogLevelOptions {
-  control: Control
-  everywhere: Everywhere
-  names: Names
+  control: AdminRpc
+  everywhere: ClusterBroadcast
+  names: NodeNames
   log: LeveledLogger
   configured: LogLevel
   /** Called on every change, so that the node can stop generating events that would not be logged. */
@@ -42,7 +42,7 @@ export class LogLevels {
     return this.#request({}, null)
   }
 
-  set({ level, node }: LogLevelWish): Promise<LogLevelList> {
+  set({ level, node }: LogLevelChange): Promise<LogLevelList> {
     return this.#request({ set: level }, node)
   }
 
@@ -50,7 +50,7 @@ export class LogLevels {
     const { everywhere, names } = this.#options
     const only = node === null ? null : names.find(node)
     const request = { ask: LOG_LEVEL_REQUEST, ...more }
-    const { answers, silent } = await everywhere.ask<{ level: LogLevel; configured: LogLevel }>(request, { only })
+    const { answers, silent } = await everywhere.request<{ level: LogLevel; configured: LogLevel }>(request, { only })
     const nodes = answers.map(({ node: { id }, answer: { level, configured } }) => ({
       node: names.of(id),
       level,

@@ -13,7 +13,7 @@ const FIELD_BYTES_MAX = 65_535
  * A message in the JSON form that API callers send. The payload and the correlation data each have a text field and a
  * `Base64` field for binary content. If neither is set, the value is empty.
  */
-export interface GivenMessage {
+export interface MessageInput {
   topic: string
   payload?: string
   payloadBase64?: string
@@ -32,7 +32,7 @@ export interface GivenMessage {
 
 const text = (description: string) => ({ type: 'string', maxLength: FIELD_BYTES_MAX, description }) as const
 
-/** Schemas of the {@link GivenMessage} options that are simple enough to also be query parameters. */
+/** Schemas of the {@link MessageInput} options that are simple enough to also be query parameters. */
 export const MESSAGE_OPTIONS = {
   qos: {
     type: 'integer',
@@ -69,7 +69,7 @@ export function messageBodyBytes(packetBytesMax: number): number {
   return Math.ceil((packetBytesMax * 4) / 3) + FIELD_BYTES_MAX
 }
 
-/** JSON Schema of {@link GivenMessage}. */
+/** JSON Schema of {@link MessageInput}. */
 export const MESSAGE = {
   type: 'object',
   required: ['topic'],
@@ -89,7 +89,7 @@ export const MESSAGE = {
 } as const
 
 /** Converts the JSON form to a Message. The topic is not validated here, but by the router. */
-export function toMessage(given: GivenMessage, payload: Uint8Array | null, timestamp: number): Message {
+export function toMessage(given: MessageInput, payload: Uint8Array | null, timestamp: number): Message {
   return {
     topic: given.topic,
     payload: payload ?? bytesOf('payload', given.payload, given.payloadBase64) ?? NO_BYTES,
@@ -102,7 +102,7 @@ export function toMessage(given: GivenMessage, payload: Uint8Array | null, times
   }
 }
 
-function propertiesOf(given: GivenMessage): Uint8Array {
+function propertiesOf(given: MessageInput): Uint8Array {
   const { payloadFormatIndicator, contentType, responseTopic, userProperties } = given
   const correlationData = bytesOf('correlationData', given.correlationData, given.correlationDataBase64)
   const properties: ForwardedProperties = {}
@@ -153,8 +153,8 @@ export function quote(value: string): string {
   return JSON.stringify(value.length > 100 ? `${value.slice(0, 100)}...` : value)
 }
 
-/** A message in the JSON form that the API returns. It has the same field names as {@link GivenMessage}. */
-export interface ShownMessage extends GivenMessage {
+/** A message in the JSON form that the API returns. It has the same field names as {@link MessageInput}. */
+export interface MessageOutput extends MessageInput {
   qos: QoS
   retain: boolean
   /** The payload size. */
@@ -167,7 +167,7 @@ export interface ShownMessage extends GivenMessage {
  * Converts a message to its JSON form, with the remaining lifetime as `expirySeconds`. If `payload` is false, the
  * payload and properties are omitted, for callers that may not read messages.
  */
-export function showMessage(message: Message, clock: Clock, payload: boolean): ShownMessage {
+export function showMessage(message: Message, clock: Clock, payload: boolean): MessageOutput {
   const { topic, qos, retain, publisher, timestamp } = message
   const expirySeconds = remainingExpirySeconds(message, clock.now())
   return {
@@ -182,12 +182,12 @@ export function showMessage(message: Message, clock: Clock, payload: boolean): S
 }
 
 /** Returns the bytes as a text field if they are valid UTF-8, otherwise as a `Base64` field. */
-export function showBytes(name: 'payload' | 'correlationData', bytes: Uint8Array): Partial<GivenMessage> {
+export function showBytes(name: 'payload' | 'correlationData', bytes: Uint8Array): Partial<MessageInput> {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
   return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}Base64`]: buffer.toString('base64') }
 }
 
-export function showProperties(properties: ForwardedProperties): Partial<GivenMessage> {
+export function showProperties(properties: ForwardedProperties): Partial<MessageInput> {
   const { payloadFormatIndicator, contentType, responseTopic, correlationData, userProperties = [] } = properties
   const byName = new Map<string, string | string[]>()
   for (const [name, value] of userProperties) {

@@ -7,8 +7,8 @@ import type { Message } from '../../base/message.ts'
 import { PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import type { Router, TenantTraffic } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import type { QuotaBook, RateName, SettingsSource } from '../../tenant/index.ts'
-import { type GivenMessage, quote, toMessage } from './dto.ts'
+import type { QuotaIndex, RateName, SettingsSource } from '../../tenant/index.ts'
+import { type MessageInput, quote, toMessage } from './dto.ts'
 
 /** Maximum total size of pending HTTP publishes. Above it, callers get OVERLOADED. */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
@@ -27,7 +27,7 @@ export interface PublisherParts {
   router: Router
   settings: SettingsSource
   traffic: TenantTraffic
-  quotas: QuotaBook
+  quotas: QuotaIndex
   hlc: HybridClock
   clock: Clock
   /** The node's packet size limit. The tenant's limit also applies. */
@@ -35,20 +35,20 @@ export interface PublisherParts {
 }
 
 /** The result of a publish, as a PUBACK would report it. */
-export interface Published {
+export interface PublishResult {
   /** 0, or 16 if no subscriber matched. */
   reasonCode: number
   reason: string
 }
 
 /** The result of one message in a batch. `error` and `code` are set if it was not published. */
-export type Outcome = Published & { error?: string; code?: string }
+export type BatchPublishResult = PublishResult & { error?: string; code?: string }
 
 /**
  * Publishes messages for API callers. It applies the tenant's rules for an MQTT PUBLISH, and resolves once the message
  * is persisted wherever it must be.
  */
-export class Publisher {
+export class ApiPublisher {
   readonly #parts: PublisherParts
   #waitingBytes = 0
 
@@ -57,7 +57,7 @@ export class Publisher {
   }
 
   /** @param payload the raw payload, or null to take it from `given` */
-  async publish(tenant: TenantId, given: GivenMessage, payload: Uint8Array | null = null): Promise<Published> {
+  async publish(tenant: TenantId, given: MessageInput, payload: Uint8Array | null = null): Promise<PublishResult> {
     const message = this.accept(tenant, given, payload)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
     if (this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
@@ -76,7 +76,7 @@ export class Publisher {
   }
 
   /** Publishes the messages in order. A failed message does not stop the others. */
-  publishAll(tenant: TenantId, messages: readonly GivenMessage[]): Promise<Outcome[]> {
+  publishAll(tenant: TenantId, messages: readonly MessageInput[]): Promise<BatchPublishResult[]> {
     return Promise.all(messages.map((given) => this.publish(tenant, given).catch(outcomeOf)))
   }
 
@@ -84,7 +84,7 @@ export class Publisher {
    * Builds the message and charges it to the tenant's rate quotas. Throws if a client of the tenant could not publish
    * it now.
    */
-  accept(tenant: TenantId, given: GivenMessage, payload: Uint8Array | null = null): Message {
+  accept(tenant: TenantId, given: MessageInput, payload: Uint8Array | null = null): Message {
     const { router, settings, traffic, quotas, hlc, clock } = this.#parts
     const topic = Buffer.from(given.topic)
     const slot = router.find(tenant, topic, 0, topic.length)
@@ -112,7 +112,7 @@ export class Publisher {
     return message
   }
 
-  #check(settings: TenantSettings, given: GivenMessage, message: Message, bytes: number): void {
+  #check(settings: TenantSettings, given: MessageInput, message: Message, bytes: number): void {
     const { maximumQos, retainEnabled, payloadFormatValidation } = settings
     if (message.qos > maximumQos) {
       throw new PublishRejected(REASON.QOS_NOT_SUPPORTED, given, `the tenant's maximum QoS is ${maximumQos}`)
@@ -141,7 +141,7 @@ export class Publisher {
 class PublishRejected extends BrokerError {
   readonly #reasonCode: number
 
-  constructor(reasonCode: number, { topic }: GivenMessage, why: string) {
+  constructor(reasonCode: number, { topic }: MessageInput, why: string) {
     super('INVALID_ARGUMENT', `Cannot publish to ${quote(topic)}: ${reasonName(reasonCode)}; ${why}`)
     this.#reasonCode = reasonCode
   }
@@ -151,13 +151,13 @@ class PublishRejected extends BrokerError {
   }
 }
 
-const SUCCESS: Published = { reasonCode: REASON.SUCCESS, reason: reasonName(REASON.SUCCESS) }
-const NO_SUBSCRIBERS: Published = {
+const SUCCESS: PublishResult = { reasonCode: REASON.SUCCESS, reason: reasonName(REASON.SUCCESS) }
+const NO_SUBSCRIBERS: PublishResult = {
   reasonCode: REASON.NO_MATCHING_SUBSCRIBERS,
   reason: reasonName(REASON.NO_MATCHING_SUBSCRIBERS),
 }
 
-function outcomeOf(error: unknown): Outcome {
+function outcomeOf(error: unknown): BatchPublishResult {
   if (!(error instanceof BrokerError)) throw error
   const { reasonCode, code, message } = error
   return { reasonCode, reason: reasonName(reasonCode), error: message, code }

@@ -5,8 +5,8 @@ import { type Message, NO_BYTES } from '../../base/message.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Retainer } from '../../mqtt/index.ts'
 import type { Retain, RetainLimits, RetainResult } from '../../retain/index.ts'
-import { type GivenMessage, quote, type ShownMessage, showMessage } from './dto.ts'
-import type { Publisher } from './publisher.ts'
+import { type MessageInput, type MessageOutput, quote, showMessage } from './dto.ts'
+import type { ApiPublisher } from './publisher.ts'
 
 /** Maximum bytes per page. A larger message gets a page of its own. */
 const PAGE_BYTES = 1024 * 1024
@@ -18,7 +18,7 @@ export interface RetainedParts {
   retain: Retain
   retainer: Retainer
   events: Pick<EventBus, 'report'>
-  publisher: Publisher
+  publisher: ApiPublisher
   clock: Clock
 }
 
@@ -30,7 +30,7 @@ export interface RetainedQuery {
 }
 
 /** Reads and changes a tenant's retained messages for the API. Changes are not delivered to current subscribers. */
-export class Retained {
+export class RetainedAdmin {
   readonly #parts: RetainedParts
 
   constructor(parts: RetainedParts) {
@@ -42,20 +42,20 @@ export class Retained {
     tenant: TenantId,
     query: RetainedQuery,
     payload: boolean,
-  ): Promise<{ messages: ShownMessage[]; next: string | null }> {
+  ): Promise<{ messages: MessageOutput[]; next: string | null }> {
     const { messages, next } = await this.#page(tenant, query)
     const { clock } = this.#parts
     return { messages: messages.map((message) => showMessage(message, clock, payload)), next }
   }
 
-  async get(tenant: TenantId, topic: string): Promise<ShownMessage> {
+  async get(tenant: TenantId, topic: string): Promise<MessageOutput> {
     const message = await this.#parts.retain.get(tenant, topic)
     if (message === null) throw new BrokerError('NOT_FOUND', `No message is retained for ${quote(topic)}`)
     return showMessage(message, this.#parts.clock, true)
   }
 
   /** Stores the message like a PUBLISH with RETAIN, but without delivering it to current subscribers. */
-  async set(tenant: TenantId, given: GivenMessage): Promise<{ result: RetainResult }> {
+  async set(tenant: TenantId, given: MessageInput): Promise<{ result: RetainResult }> {
     const message = this.#parts.publisher.accept(tenant, { ...given, retain: true })
     return { result: await this.#parts.retainer.set(tenant, message) }
   }

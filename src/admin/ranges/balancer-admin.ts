@@ -4,9 +4,9 @@ import {
   BALANCERS,
   type BalancerName,
   balance,
+  type ClusterState,
   canonicalRuleText,
   isEnabled,
-  type Landscape,
   type Rules,
   type RuleText,
   textsFrom,
@@ -20,9 +20,9 @@ import {
   textsOf,
 } from '../../kv/controller/rules.ts'
 import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
-import type { Names } from '../node-names.ts'
+import type { NodeNames } from '../node-names.ts'
 
-export interface SteeringOptions {
+export interface BalancerAdminOptions {
   meta: MetaRanges
   /** Returns this node's copy of the meta range, which may lag. */
   state(): MetaState
@@ -30,8 +30,8 @@ export interface SteeringOptions {
   /** Returns the effective balancer rules. */
   rules(): Rules
   /** Returns the view of the whole cluster that a dry run plans with. */
-  landscape(): Landscape
-  names: Names
+  landscape(): ClusterState
+  names: NodeNames
   /** Returns the wall-clock time in milliseconds. */
   now(): number
 }
@@ -74,10 +74,10 @@ const ANY_KEY = new Uint8Array(1)
 const VALUE_CHARS_MAX = 16_384
 
 /** Shows the balancers and their plan, and changes their rules. */
-export class Steering {
-  readonly #options: SteeringOptions
+export class BalancerAdmin {
+  readonly #options: BalancerAdminOptions
 
-  constructor(options: SteeringOptions) {
+  constructor(options: BalancerAdminOptions) {
     this.#options = options
   }
 
@@ -86,7 +86,14 @@ export class Steering {
     const effective = rules()
     const infos = this.rules()
     const plan = balance(landscape(), now(), effective).map(({ balancer, range, store, action, reason }): PlanItem => {
-      return { balancer, range, node: names.of(store), id: store, action: action.type, reason: names.inText(reason) }
+      return {
+        balancer,
+        range,
+        node: names.of(store),
+        id: store,
+        action: action.type,
+        reason: names.replaceIds(reason),
+      }
     })
     const balancers = BALANCERS.map((name): BalancerInfo => {
       const source = infos.find((rule) => rule.name === `enabled.${name}`)!.source

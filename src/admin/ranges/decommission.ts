@@ -3,23 +3,23 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import {
+  type ClusterState,
   type DecommissionPlan,
   decommissionPlan,
-  type Landscape,
   type Rules,
   type StoreView,
 } from '../../kv/balance/index.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import { Forgotten } from '../../kv/controller/unknown-stores.ts'
+import { UnknownStores } from '../../kv/controller/unknown-stores.ts'
 import { META_LIMITS, type MetaCommand, type MetaState } from '../../kv/meta/index.ts'
-import type { Names } from '../node-names.ts'
+import type { NodeNames } from '../node-names.ts'
 
-export interface DepartureOptions {
+export interface DecommissionerOptions {
   meta: MetaRanges
   state(): MetaState
   self: HostId
-  names: Names
-  landscape(): Landscape
+  names: NodeNames
+  landscape(): ClusterState
   /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
   unreachable?(): Promise<readonly string[]>
   rules(): Rules
@@ -33,7 +33,7 @@ export interface DepartureOptions {
   log: Logger
 }
 
-export interface DepartureInfo {
+export interface DecommissionInfo {
   node: string
   id: HostId
   state: 'member' | 'leaving' | 'gone'
@@ -69,15 +69,15 @@ const ANY_KEY = new Uint8Array(1)
  * Removes nodes from the cluster permanently. This class marks a node as leaving, and the balancers move its replicas
  * away. The node then records its own removal once it is empty. If it is dead, the leader of the meta range does so.
  */
-export class Departure {
-  readonly #options: DepartureOptions
+export class Decommissioner {
+  readonly #options: DecommissionerOptions
   /** Per node, the number of consecutive checks that found no replicas on it. */
   readonly #emptyChecks = new Map<string, number>()
-  readonly #forgotten = new Forgotten()
+  readonly #forgotten = new UnknownStores()
   #stopTimer: (() => void) | null = null
   #stopped = false
 
-  constructor(options: DepartureOptions) {
+  constructor(options: DecommissionerOptions) {
     this.#options = options
   }
 
@@ -95,7 +95,7 @@ export class Departure {
   }
 
   /** Returns the progress of a node's decommission, or the plan for one that has not started. */
-  info(nameOrId: string, unreachable: readonly string[] = []): DepartureInfo {
+  info(nameOrId: string, unreachable: readonly string[] = []): DecommissionInfo {
     const { state, names } = this.#options
     if (state().gone.has(nameOrId))
       return { node: names.of(nameOrId), id: nameOrId as HostId, state: 'gone', plan: null }
@@ -112,7 +112,7 @@ export class Departure {
   }
 
   /** Starts a decommission. With `yes`, it proceeds despite warnings such as reduced redundancy. */
-  async begin(nameOrId: string, yes: boolean): Promise<DepartureInfo> {
+  async begin(nameOrId: string, yes: boolean): Promise<DecommissionInfo> {
     const { id } = this.info(nameOrId)
     const unreachable = (await this.#options.unreachable?.()) ?? []
     const info = await this.#afterElections(nameOrId, unreachable)
@@ -129,7 +129,7 @@ export class Departure {
     throw new BrokerError('CONFLICT', conflict)
   }
 
-  async cancel(nameOrId: string): Promise<DepartureInfo> {
+  async cancel(nameOrId: string): Promise<DecommissionInfo> {
     const info = this.info(nameOrId)
     if (info.state === 'gone')
       throw new BrokerError('CONFLICT', `Cannot cancel the decommission: ${info.node} has already been removed`)
@@ -138,7 +138,7 @@ export class Departure {
   }
 
   /** A range also has no leader for a moment during an election or a handover, which is no reason to refuse. */
-  async #afterElections(nameOrId: string, unreachable: readonly string[]): Promise<DepartureInfo> {
+  async #afterElections(nameOrId: string, unreachable: readonly string[]): Promise<DecommissionInfo> {
     await this.#waitWhile(() => {
       const { plan } = this.info(nameOrId, unreachable)
       if (plan === null || plan.refused.length === 0 || plan.restart.length > 0) return false
@@ -190,7 +190,7 @@ export class Departure {
     if (gaps.length > 0) return null
     const holding = new Set(ranges.flatMap(({ descriptor }) => descriptor.replicas.map(({ store }) => store)))
     const known = new Map(stores.map((store) => [store.id, store]))
-    const missed = this.#forgotten.look(members.keys(), new Set(known.keys()), this.#options.clock.monotonic())
+    const missed = this.#forgotten.update(members.keys(), new Set(known.keys()), this.#options.clock.monotonic())
     for (const { host, leaving } of members.values()) {
       if (leaving || holding.has(host)) continue
       const store = known.get(host)
@@ -250,8 +250,8 @@ export class Departure {
 
   #named(plan: DecommissionPlan): DecommissionPlan {
     const { names } = this.#options
-    const named = (texts: readonly string[]) => texts.map((text) => names.inText(text))
-    const remaining = plan.remaining.map((each) => ({ ...each, waits: names.inText(each.waits) }))
+    const named = (texts: readonly string[]) => texts.map((text) => names.replaceIds(text))
+    const remaining = plan.remaining.map((each) => ({ ...each, waits: names.replaceIds(each.waits) }))
     const restart = plan.restart.map((id) => names.of(id)).sort()
     return { ...plan, restart, refused: named(plan.refused), warnings: named(plan.warnings), remaining }
   }
@@ -273,7 +273,7 @@ function forgottenStore(id: string): StoreView {
 }
 
 /** Returns why the node must not be decommissioned now, or null. `yes` accepts the warnings, but never a refusal. */
-export function refusalOf({ node, plan }: DepartureInfo, yes: boolean): string | null {
+export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): string | null {
   if (plan === null) return null
   // The CLI also passes plans from nodes of an older release, which have no `restart`.
   const { refused, warnings, restart = [] } = plan

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { GATE_HOLD, type MetaState } from '../../kv/meta/index.ts'
-import type { Names } from '../node-names.ts'
+import type { NodeNames } from '../node-names.ts'
 
 export interface GateInfo {
   feature: string
@@ -17,11 +17,11 @@ export interface GateList {
   gates: GateInfo[]
 }
 
-export interface GatesOptions {
+export interface FeatureGateAdminOptions {
   meta: Pick<MetaRanges, 'mutate'>
   /** Returns this node's copy of the meta range, which may lag. */
   state(): MetaState
-  names: Pick<Names, 'of'>
+  names: Pick<NodeNames, 'of'>
 }
 
 /** The meta service has a single range, so any key routes to it. */
@@ -31,10 +31,10 @@ const ANY_KEY = new Uint8Array(1)
  * Lists the feature gates and holds them closed. Once a gate opens, nodes cannot be rolled back to a version without
  * its feature.
  */
-export class Gates {
-  readonly #options: GatesOptions
+export class FeatureGateAdmin {
+  readonly #options: FeatureGateAdminOptions
 
-  constructor(options: GatesOptions) {
+  constructor(options: FeatureGateAdminOptions) {
     this.#options = options
   }
 

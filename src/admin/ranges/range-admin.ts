@@ -6,14 +6,14 @@ import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import type { Store } from '../../kv/store/store.ts'
-import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Names } from '../node-names.ts'
-import type { Gather } from './range-collector.ts'
+import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { NodeNames } from '../node-names.ts'
+import type { RangeCollector } from './range-collector.ts'
 
-export interface ByHandOptions {
-  control: Control
-  gather: Gather
-  names: Names
+export interface RangeAdminOptions {
+  control: AdminRpc
+  gather: RangeCollector
+  names: NodeNames
   store: Pick<Store, 'ranges' | 'split' | 'transfer' | 'change' | 'merge'>
   self: HostId
   /** Returns a valid split key near the given key, or null if there is none. */
@@ -36,14 +36,14 @@ export interface ByHandOptions {
 }
 
 /** A manual operation on a range. Nodes are identified by host id. */
-export type Act =
+export type RangeOperation =
   /** `key` is hexadecimal, or null to split in the middle. */
   | { type: 'split'; key: string | null }
   | { type: 'transfer'; to: HostId }
   | { type: 'move'; from: HostId; to: HostId }
   | { type: 'merge' }
 
-export interface Done {
+export interface RangeOperationResult {
   /** False if the operation is still running in the background. */
   done: boolean
   message: string
@@ -60,16 +60,16 @@ const CAUGHT_UP = 100
 const COPY_MS_MAX = 3_600_000
 
 /** Runs an operator's split, transfer, move or merge on the store that leads the range. */
-export class ByHand {
-  readonly #options: ByHandOptions
+export class RangeAdmin {
+  readonly #options: RangeAdminOptions
 
-  constructor(options: ByHandOptions) {
+  constructor(options: RangeAdminOptions) {
     this.#options = options
     options.control.handle(OPERATION_REQUEST, (request) => this.#perform(...parseOperation(request)))
   }
 
   /** Runs the operation, forwarding it to the range's leader if that is another node. */
-  async act(range: string, act: Act): Promise<Done> {
+  async act(range: string, act: RangeOperation): Promise<RangeOperationResult> {
     const { gather, control, self } = this.#options
     const { range: found } = await gather.range(range)
     if (found.leader === null)
@@ -77,7 +77,7 @@ export class ByHand {
     if (act.type === 'move') await this.#checkTarget(range, act.to)
     const leader = found.leader.id as HostId
     if (leader === self) return await this.#perform(range, act)
-    return (await control.ask(leader, { ask: OPERATION_REQUEST, range, act }, DEADLINE_MS)) as Done
+    return (await control.request(leader, { ask: OPERATION_REQUEST, range, act }, DEADLINE_MS)) as RangeOperationResult
   }
 
   /** Moving a vote to a node that cannot cast it may cost the range its quorum. */
@@ -89,7 +89,7 @@ export class ByHand {
     if ((await unreachable?.())?.includes(to)) throw refuse('the node does not respond')
   }
 
-  async #perform(id: string, act: Act): Promise<Done> {
+  async #perform(id: string, act: RangeOperation): Promise<RangeOperationResult> {
     const { names, store } = this.#options
     const { descriptor } = this.#leaderStats(id)
     switch (act.type) {
@@ -108,7 +108,7 @@ export class ByHand {
     }
   }
 
-  async #split(descriptor: RangeDescriptor, hex: string | null): Promise<Done> {
+  async #split(descriptor: RangeDescriptor, hex: string | null): Promise<RangeOperationResult> {
     const { store, cutNear, middleOf } = this.#options
     const { id, service, start } = descriptor
     const key = hex === null ? await middleOf(descriptor) : new Uint8Array(Buffer.from(hex, 'hex'))
@@ -132,7 +132,7 @@ export class ByHand {
     return { done: true, message: `Split range "${id}" at ${hexOf(key)}` }
   }
 
-  async #merge({ id, end }: RangeDescriptor): Promise<Done> {
+  async #merge({ id, end }: RangeDescriptor): Promise<RangeOperationResult> {
     const { store, gather } = this.#options
     if (end === undefined) throw invalidArgument(`Range "${id}" has no right neighbour: it is the last one`)
     const service = this.#leaderStats(id).descriptor.service
@@ -142,7 +142,7 @@ export class ByHand {
     return { done: true, message: `Merged range "${right}" into range "${id}"` }
   }
 
-  async #rightOf(service: string, start: string, gather: Gather): Promise<string | null> {
+  async #rightOf(service: string, start: string, gather: RangeCollector): Promise<string | null> {
     let after: string | null = ''
     while (after !== null) {
       const page = await gather.list({ service, id: null, after, limit: 1_000 })
@@ -153,7 +153,7 @@ export class ByHand {
     return null
   }
 
-  async #move(descriptor: RangeDescriptor, from: HostId, to: HostId): Promise<Done> {
+  async #move(descriptor: RangeDescriptor, from: HostId, to: HostId): Promise<RangeOperationResult> {
     const { names, store, log, clock } = this.#options
     const { id, replicas } = descriptor
     const leaves = replicas.find((replica) => replica.store === from)
@@ -221,7 +221,7 @@ function successorOf({ descriptor, lag, leads }: RangeStats): string | null {
 }
 
 /** Validates a range operation received from another node. */
-function parseOperation({ range, act }: Question): [string, Act] {
+function parseOperation({ range, act }: AdminRequest): [string, RangeOperation] {
   const { type, key, to, from } = (act ?? {}) as Record<string, unknown>
   const isText = (value: unknown) => typeof value === 'string'
   const valid =
@@ -230,7 +230,7 @@ function parseOperation({ range, act }: Question): [string, Act] {
     (type === 'move' && isText(to) && isText(from)) ||
     type === 'merge'
   if (!isText(range) || !valid) throw invalidArgument("This node's version does not support the range operation")
-  return [range as string, act as Act]
+  return [range as string, act as RangeOperation]
 }
 
 function invalidArgument(message: string): BrokerError {

@@ -1,4 +1,4 @@
-import type { Landscape } from '../../kv/balance/index.ts'
+import type { ClusterState } from '../../kv/balance/index.ts'
 
 /** A summary of one node's store, built from gossiped reports. */
 export interface StoreInfo {
@@ -30,7 +30,7 @@ export interface StoreList {
 
 /** Summarizes every store, sorted by node name. */
 export function storesOf(
-  { stores, ranges }: Landscape,
+  { stores, ranges }: ClusterState,
   nameOf: (store: string) => string,
   isStopped: (store: string) => boolean = () => false,
 ): StoreInfo[] {

@@ -1,5 +1,5 @@
 import type { HostId } from '../../base/ids.ts'
-import { type HeardRange, LAG_SMALL } from '../../kv/controller/store-reports.ts'
+import { LAG_SMALL, type ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 
@@ -14,7 +14,7 @@ export interface RangeQuery {
 }
 
 /** A store's report on one of its replicas, sent over the admin RPC channel. */
-export interface ToldReplica {
+export interface ReplicaReport {
   id: string
   service: string
   /** The boundary keys in hexadecimal. Null means unbounded. */
@@ -36,14 +36,14 @@ export interface ToldReplica {
   lag: Readonly<Record<string, number | null>>
 }
 
-export interface ToldPage {
-  ranges: ToldReplica[]
+export interface ReplicaReportPage {
+  ranges: ReplicaReport[]
   /** Whether more ranges follow this page. */
   more: boolean
 }
 
 /** A node that was queried, with the outcome. */
-export interface AskedNode {
+export interface QueriedNode {
   name: string
   id: HostId
   state: string
@@ -92,14 +92,14 @@ export interface RangeInfo {
 }
 
 export interface RangeList {
-  nodes: AskedNode[]
+  nodes: QueriedNode[]
   ranges: RangeInfo[]
   /** The `after` value for the next page, or null on the last page. */
   next: string | null
 }
 
 /** Returns one page of a store's replicas. */
-export function pageOf(stats: readonly RangeStats[], query: RangeQuery): ToldPage {
+export function pageOf(stats: readonly RangeStats[], query: RangeQuery): ReplicaReportPage {
   const found = stats.filter(({ descriptor }) => matches(descriptor, query)).sort(byId)
   return { ranges: found.slice(0, query.limit).map(toReport), more: found.length > query.limit }
 }
@@ -110,12 +110,12 @@ export function pageOf(stats: readonly RangeStats[], query: RangeQuery): ToldPag
  * cover ranges whose nodes do not respond.
  */
 export function mergePages(
-  pages: ReadonlyMap<string, ToldPage>,
-  heard: readonly HeardRange[],
+  pages: ReadonlyMap<string, ReplicaReportPage>,
+  heard: readonly ReportedRange[],
   query: RangeQuery,
-): { groups: RangeGroup[]; next: string | null } {
-  const groups = new Map<string, RangeGroup>()
-  const groupOf = (id: string): RangeGroup => {
+): { groups: CollectedRange[]; next: string | null } {
+  const groups = new Map<string, CollectedRange>()
+  const groupOf = (id: string): CollectedRange => {
     const group = groups.get(id) ?? { id, reports: new Map(), heard: null }
     groups.set(id, group)
     return group
@@ -130,7 +130,7 @@ export function mergePages(
     if (matches(report.descriptor, query)) groupOf(report.descriptor.id).heard = report
   }
   // A gossiped report is stale if all of the range's nodes responded and none has it: the range has been merged away.
-  const exists = ({ reports, heard: hint }: RangeGroup) =>
+  const exists = ({ reports, heard: hint }: CollectedRange) =>
     reports.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
   const all = [...groups.values()].filter(exists).sort((a, b) => compare(a.id, b.id))
   const whole = until === null ? all : all.filter(({ id }) => id <= until)
@@ -139,20 +139,20 @@ export function mergePages(
 }
 
 /** All reports about one range. */
-export interface RangeGroup {
+export interface CollectedRange {
   id: string
   /** The replicas' own reports, by store id. */
-  reports: Map<string, ToldReplica>
-  heard: HeardRange | null
+  reports: Map<string, ReplicaReport>
+  heard: ReportedRange | null
 }
 
-type Shape = Pick<ToldReplica, 'service' | 'start' | 'end' | 'epoch' | 'replicas' | 'term'>
+type Shape = Pick<ReplicaReport, 'service' | 'start' | 'end' | 'epoch' | 'replicas' | 'term'>
 
 /**
  * Combines the reports about a range. `answered` says whether a store's node responded, and `nameOf` gives its name.
  */
 export function rangeOf(
-  group: RangeGroup,
+  group: CollectedRange,
   nameOf: (store: string) => string,
   answered: (store: string) => boolean,
 ): RangeInfo {
@@ -182,7 +182,7 @@ export function rangeOf(
   }
 }
 
-function noteOf(own: ToldReplica | undefined, answered: boolean, lag: number | null): string {
+function noteOf(own: ReplicaReport | undefined, answered: boolean, lag: number | null): string {
   if (!answered) return 'node does not respond'
   if (own === undefined) return 'waiting for a snapshot'
   if (own.leads) return 'ok'
@@ -191,7 +191,7 @@ function noteOf(own: ToldReplica | undefined, answered: boolean, lag: number | n
 }
 
 /** Returns the boundaries and replica set with the newest epoch, and the highest term reported. */
-function newest({ reports, heard }: RangeGroup): Shape {
+function newest({ reports, heard }: CollectedRange): Shape {
   let best: Shape | null = null
   let term = heard?.term ?? 0
   const hinted = heard === null ? [] : [shapeOf(heard)]
@@ -202,7 +202,7 @@ function newest({ reports, heard }: RangeGroup): Shape {
   return { ...best!, term }
 }
 
-function shapeOf({ descriptor, term }: HeardRange): Shape {
+function shapeOf({ descriptor, term }: ReportedRange): Shape {
   const { service, epoch, replicas } = descriptor
   return { service, ...boundsOf(descriptor), epoch, replicas: [...replicas], term }
 }
@@ -211,7 +211,7 @@ function isNewer(a: Epoch, b: Epoch): boolean {
   return a.version > b.version || (a.version === b.version && a.confVersion > b.confVersion)
 }
 
-function toReport(stats: RangeStats): ToldReplica {
+function toReport(stats: RangeStats): ReplicaReport {
   const { descriptor, role, term, leads, lastIndex, commit, index, logBytes, halted, quiescent, joint, lag } = stats
   const { id, service, epoch, replicas } = descriptor
   return {

@@ -3,7 +3,7 @@
  * counts.
  */
 import type { HostId } from '../../base/ids.ts'
-import type { MoveOrder } from '../../mqtt/index.ts'
+import type { RedirectRequest } from '../../mqtt/index.ts'
 
 /** A node that serves clients. */
 export interface NodeLoad {
@@ -15,7 +15,7 @@ export interface NodeLoad {
 }
 
 /** One node's part of the plan. The caller chooses the rate. */
-export interface Move extends Omit<MoveOrder, 'perSecond'> {
+export interface Move extends Omit<RedirectRequest, 'perSecond'> {
   from: HostId
 }
 
@@ -45,7 +45,7 @@ export function planMoves(nodes: readonly NodeLoad[], spreadPercent: number): Mo
  * Plans redirect targets for all clients of a node, so that the other nodes end up even. Returns null if there is no
  * other node.
  */
-export function planEmptying(nodes: readonly NodeLoad[], from: HostId): MoveOrder['to'] | null {
+export function planDrainTargets(nodes: readonly NodeLoad[], from: HostId): RedirectRequest['to'] | null {
   const others = nodes.filter(({ id }) => id !== from)
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
@@ -56,7 +56,7 @@ export function planEmptying(nodes: readonly NodeLoad[], from: HostId): MoveOrde
 }
 
 /** The interval between the checks of automatic rebalancing. */
-export const LOOK_MS = 15_000
+export const REBALANCE_CHECK_MS = 15_000
 const CHECK_MS_MAX = 3_600_000
 
 /**
@@ -64,6 +64,6 @@ const CHECK_MS_MAX = 3_600_000
  * disconnected them, so the delay doubles whenever the excess has not halved.
  * @param before the node's excess connections at the previous check
  */
-export function nextLookMs(before: number, now: number, waitedMs: number): number {
-  return now > 0 && before > 0 && now > before / 2 ? Math.min(waitedMs * 2, CHECK_MS_MAX) : LOOK_MS
+export function nextCheckMs(before: number, now: number, waitedMs: number): number {
+  return now > 0 && before > 0 && now > before / 2 ? Math.min(waitedMs * 2, CHECK_MS_MAX) : REBALANCE_CHECK_MS
 }

@@ -4,17 +4,17 @@ import type { Health } from '../../base/health.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import type { MoveOrder, Mover } from '../../mqtt/index.ts'
-import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import { LOOK_MS, type Move, type NodeLoad, nextLookMs, planEmptying, planMoves } from './plan.ts'
+import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
+import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
+import { type Move, type NodeLoad, nextCheckMs, planDrainTargets, planMoves, REBALANCE_CHECK_MS } from './plan.ts'
 
 export interface RebalanceOptions {
-  control: Control
+  control: AdminRpc
   members(): readonly Member[]
   connections(): number
   health(): Health
   /** Null if this node serves no MQTT clients. */
-  mover: Mover | null
+  mover: Redirector | null
   /** This node's `mqtt.rebalance` configuration. */
   settings: RebalanceSettings
   clock: Clock
@@ -56,7 +56,7 @@ export interface RebalanceInfo {
 }
 
 /** The parameters of a rebalance. Null selects the value configured on the node that handles the request. */
-export interface RebalanceWish {
+export interface RebalanceParameters {
   spreadPercent: number | null
   perSecond: number | null
 }
@@ -75,7 +75,7 @@ export class Rebalance {
   #stopTimer: () => void = () => {}
   #stopped = false
   #excess = 0
-  #waitMs = LOOK_MS
+  #waitMs = REBALANCE_CHECK_MS
 
   constructor(options: RebalanceOptions) {
     this.#options = options
@@ -94,12 +94,12 @@ export class Rebalance {
   }
 
   /** Returns each node's connection count and planned excess, without moving anything. */
-  async info(parameters: RebalanceWish): Promise<RebalanceInfo> {
+  async info(parameters: RebalanceParameters): Promise<RebalanceInfo> {
     return (await this.#plan(parameters)).info
   }
 
   /** Orders the nodes with too many connections to move their excess. Does not wait for the moves to finish. */
-  async begin(parameters: RebalanceWish): Promise<RebalanceInfo> {
+  async begin(parameters: RebalanceParameters): Promise<RebalanceInfo> {
     const { info, moves } = await this.#plan(parameters)
     await Promise.all(
       moves.map(async (move) => {
@@ -127,11 +127,11 @@ export class Rebalance {
   }
 
   /** Returns the redirect targets for all clients of a node, or null if no other node accepts clients now. */
-  async placesFor(node: HostId): Promise<MoveOrder['to'] | null> {
-    return planEmptying((await this.#loads()).loads, node)
+  async placesFor(node: HostId): Promise<RedirectRequest['to'] | null> {
+    return planDrainTargets((await this.#loads()).loads, node)
   }
 
-  async #plan(parameters: RebalanceWish): Promise<{ info: RebalanceInfo; moves: Move[] }> {
+  async #plan(parameters: RebalanceParameters): Promise<{ info: RebalanceInfo; moves: Move[] }> {
     const { settings } = this.#options
     const spreadPercent = bounded('spreadPercent', parameters.spreadPercent ?? settings.spreadPercent, 0, PERCENT_MAX)
     const perSecond = bounded('perSecond', parameters.perSecond ?? settings.perSecond, 1, PER_SECOND_MAX)
@@ -168,7 +168,7 @@ export class Rebalance {
     if (self) return this.#localReport()
     if (state === 'dead') return silent(stopped ? 'it is stopped' : 'it is dead')
     try {
-      const report = await this.#options.control.ask(id, { ask: LOAD_REQUEST })
+      const report = await this.#options.control.request(id, { ask: LOAD_REQUEST })
       return isLoadReport(report) ? report : silent('it sent an invalid response')
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
@@ -183,7 +183,7 @@ export class Rebalance {
     const request = { ask: MOVE_REQUEST, order: { ...order, perSecond } }
     try {
       const self = this.#options.members().some(({ id, self }) => self && id === from)
-      const response = self ? this.#handleMove(request) : await this.#options.control.ask(from, request)
+      const response = self ? this.#handleMove(request) : await this.#options.control.request(from, request)
       return { moving: (response as Pick<LoadReport, 'moving'>).moving, error: null }
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
@@ -202,7 +202,7 @@ export class Rebalance {
     }
   }
 
-  #handleMove({ order }: Question): Pick<LoadReport, 'moving'> {
+  #handleMove({ order }: AdminRequest): Pick<LoadReport, 'moving'> {
     const { mover, log } = this.#options
     const given = parseOrder(order)
     if (mover === null)
@@ -230,7 +230,7 @@ export class Rebalance {
       const { moves } = await this.#plan({ spreadPercent: null, perSecond: null })
       const self = this.#options.members().find(({ self }) => self)!.id
       const own = moves.find(({ from }) => from === self)
-      this.#waitMs = nextLookMs(this.#excess, own?.count ?? 0, this.#waitMs)
+      this.#waitMs = nextCheckMs(this.#excess, own?.count ?? 0, this.#waitMs)
       this.#excess = own?.count ?? 0
       if (own !== undefined) await this.#order(own, settings.perSecond)
     } catch (error) {
@@ -258,10 +258,10 @@ function isLoadReport(response: object): response is LoadReport {
   )
 }
 
-function parseOrder(value: unknown): MoveOrder {
-  const { count, keep, perSecond, to } = (value ?? {}) as Partial<MoveOrder>
+function parseOrder(value: unknown): RedirectRequest {
+  const { count, keep, perSecond, to } = (value ?? {}) as Partial<RedirectRequest>
   const known = isCount(count) && isCount(keep) && isCount(perSecond) && perSecond > 0 && perSecond <= PER_SECOND_MAX
-  const places = Array.isArray(to) && to.length <= REFERENCES_MAX ? (to as MoveOrder['to']) : null
+  const places = Array.isArray(to) && to.length <= REFERENCES_MAX ? (to as RedirectRequest['to']) : null
   if (!known || places === null || !places.every((place) => isReference(place?.reference) && isCount(place.count))) {
     throw new BrokerError('INVALID_ARGUMENT', 'Cannot move connections: invalid request')
   }

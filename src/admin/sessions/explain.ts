@@ -2,29 +2,29 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId, InboxId, TenantId } from '../../base/ids.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedNode } from '../../dist/index.ts'
 import { groupInbox, type Inbox, inboxStart } from '../../inbox/index.ts'
-import type { HeardRange } from '../../kv/controller/store-reports.ts'
+import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
-import type { Control } from '../../rpc/admin-rpc.ts'
-import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
-import type { Names } from '../node-names.ts'
-import type { SessionAnswers } from './rpc-handlers.ts'
+import type { AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import type { NodeNames } from '../node-names.ts'
+import type { SessionRpcResponses } from './rpc-handlers.ts'
 
 export interface ExplainOptions {
-  control: Control
+  control: AdminRpc
   /** Broadcasts to the nodes with the `mqtt` role. */
-  everywhere: Everywhere
-  names: Names
+  everywhere: ClusterBroadcast
+  names: NodeNames
   /** Null if this node has no route table. Requests are then forwarded to a node that has one. */
   dist: Dist | null
   inbox: Inbox
   /** Returns the leaders' gossiped reports on the inbox ranges. */
-  heard(): readonly HeardRange[]
+  heard(): readonly ReportedRange[]
 }
 
 /** The context shared by all receivers of one explanation. */
 interface Context {
   tenant: TenantId
-  ranges: readonly HeardRange[]
+  ranges: readonly ReportedRange[]
 }
 
 /** The size and location of an inbox queue. */
@@ -60,7 +60,7 @@ export interface Explanation {
   receivers: Receiver[]
   /** The number of receivers omitted from the list. */
   more: number
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 /** Maximum receivers of each kind, and maximum filters per receiver. */
@@ -93,10 +93,10 @@ export class Explain {
 
   async #explainLocally(dist: Dist, tenant: TenantId, topic: string): Promise<Explanation> {
     const { names, everywhere } = this.#options
-    const complete = dist.isSure(tenant)
+    const complete = dist.hasMatchLease(tenant)
     const { nodes, inboxes, groups, plugins } = dist.match(tenant, topic)
     const ranges = this.#options.heard()
-    const silent: SilentNode[] = []
+    const silent: UnreachableNode[] = []
     let more = 0
     const truncated = <Item>(items: readonly Item[]) => {
       more += Math.max(0, items.length - RECEIVERS_MAX)
@@ -118,7 +118,7 @@ export class Explain {
   async #forward(tenant: TenantId, topic: string): Promise<Explanation> {
     const { everywhere } = this.#options
     for (const only of everywhere.alive()) {
-      const { answers } = await everywhere.ask<Explanation>(
+      const { answers } = await everywhere.request<Explanation>(
         { ask: 'explain', tenant, topic },
         { only, deadlineMs: FORWARD_TIMEOUT_MS },
       )
@@ -127,10 +127,10 @@ export class Explain {
     throw new BrokerError('UNAVAILABLE', 'Cannot explain the topic: no node with the role "mqtt" responds')
   }
 
-  async #clients(tenant: TenantId, { node, filters }: MatchedNode, silent: SilentNode[]): Promise<Receiver[]> {
+  async #clients(tenant: TenantId, { node, filters }: MatchedNode, silent: UnreachableNode[]): Promise<Receiver[]> {
     const { everywhere, names } = this.#options
     const request = { ask: 'subscribers', tenant, filters, limit: CLIENTS_MAX }
-    const found = await everywhere.ask<SessionAnswers['subscribers']>(request, { only: node as HostId })
+    const found = await everywhere.request<SessionRpcResponses['subscribers']>(request, { only: node as HostId })
     silent.push(...found.silent)
     const subscribers = found.answers[0]?.answer.subscribers
     return filters.map((filter, index) => {

@@ -1,33 +1,33 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { compareTexts } from '../../base/top-k.ts'
+import { compareUtf8 } from '../../base/top-k.ts'
 import type {
-  Elsewhere,
+  AdminSubscription,
   OpenPage,
   OpenSession,
   OpenSessions,
+  RedirectTarget,
   Subscribed,
-  SubscribeWish,
   TenantPage,
 } from '../../mqtt/index.ts'
-import type { Control, Question } from '../../rpc/admin-rpc.ts'
+import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
 
 /** Maximum sessions or subscriptions per page. */
 export const PAGE_MAX = 1_000
 
 /** Requests between nodes about their connected clients. */
-export type SessionQuestion =
+export type SessionRpcRequest =
   | { ask: 'tenants'; after: string; limit: number }
   | { ask: 'sessions'; tenant: TenantId; after: string; prefix: string; limit: number }
   | { ask: 'session'; tenant: TenantId; client: string }
-  | { ask: 'session-end'; tenant: TenantId; client: string; elsewhere: Elsewhere | null }
+  | { ask: 'session-end'; tenant: TenantId; client: string; elsewhere: RedirectTarget | null }
   | { ask: 'session-filters'; tenant: TenantId; client: string; after: string; limit: number }
-  | { ask: 'session-subscribe'; tenant: TenantId; client: string; wish: SubscribeWish }
+  | { ask: 'session-subscribe'; tenant: TenantId; client: string; wish: AdminSubscription }
   | { ask: 'subscribers'; tenant: TenantId; filters: string[]; limit: number }
   | { ask: 'session-unsubscribe'; tenant: TenantId; client: string; filter: string }
 
 /** The response to each request. A null value means that the client is not connected to that node. */
-export interface SessionAnswers {
+export interface SessionRpcResponses {
   tenants: TenantPage
   sessions: OpenPage
   session: { session: OpenSession | null }
@@ -45,15 +45,18 @@ export interface FilterPage {
 }
 
 /** Registers this node's handlers for session requests. `sessions` is null if the node serves no MQTT clients. */
-export function answerForSessions(control: Control, sessions: OpenSessions | null): void {
-  const on = <Ask extends SessionQuestion['ask']>(
+export function handleSessionRequests(control: AdminRpc, sessions: OpenSessions | null): void {
+  const on = <Ask extends SessionRpcRequest['ask']>(
     ask: Ask,
-    handler: (question: Extract<SessionQuestion, { ask: Ask }>, sessions: OpenSessions) => Reply<SessionAnswers[Ask]>,
+    handler: (
+      question: Extract<SessionRpcRequest, { ask: Ask }>,
+      sessions: OpenSessions,
+    ) => Reply<SessionRpcResponses[Ask]>,
   ) => {
     control.handle(ask, (question) => {
       if (sessions === null)
         throw new BrokerError('INVALID_ARGUMENT', 'Cannot query sessions: this node serves no MQTT clients')
-      return handler(validated(question) as Extract<SessionQuestion, { ask: Ask }>, sessions)
+      return handler(validated(question) as Extract<SessionRpcRequest, { ask: Ask }>, sessions)
     })
   }
   on('tenants', (page, open) => open.tenants(page))
@@ -81,14 +84,14 @@ type Reply<Answer> = Answer | Promise<Answer>
 
 /** Returns one page of subscriptions, sorted by filter. */
 export function pageOfFilters(subscriptions: readonly Subscribed[], after: string, limit: number): FilterPage {
-  const remaining = subscriptions.filter(({ filter }) => compareTexts(filter, after) > 0)
-  remaining.sort((a, b) => compareTexts(a.filter, b.filter))
+  const remaining = subscriptions.filter(({ filter }) => compareUtf8(filter, after) > 0)
+  remaining.sort((a, b) => compareUtf8(a.filter, b.filter))
   const page = remaining.slice(0, limit).map(({ filter, options }) => ({ filter, options }))
   return { subscriptions: page, next: remaining.length > limit ? page.at(-1)!.filter : null }
 }
 
 /** Validates the fields of another node's request that could cause harm: the strings and the page size. */
-function validated(question: Question): Question {
+function validated(question: AdminRequest): AdminRequest {
   const { tenant = '', client = '', after = '', prefix = '', filter = '', limit = 1 } = question
   const texts = [tenant, client, after, prefix, filter].every((text) => typeof text === 'string')
   const validLimit = Number.isInteger(limit) && (limit as number) >= 1 && (limit as number) <= PAGE_MAX

@@ -2,15 +2,15 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../inbox/index.ts'
-import type { Elsewhere, OpenPage } from '../../mqtt/index.ts'
-import type { Answers, AskOptions, Everywhere, SilentNode } from '../../rpc/broadcast.ts'
-import type { Names } from '../node-names.ts'
-import type { SessionAnswers, SessionQuestion } from './rpc-handlers.ts'
-import { addOpen, type Known, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
+import type { OpenPage, RedirectTarget } from '../../mqtt/index.ts'
+import type { BroadcastOptions, BroadcastResult, ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import type { NodeNames } from '../node-names.ts'
+import type { SessionRpcRequest, SessionRpcResponses } from './rpc-handlers.ts'
+import { addOpen, type CollectedSession, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
-export interface SessionsOptions {
-  everywhere: Everywhere
-  names: Names
+export interface SessionAdminOptions {
+  everywhere: ClusterBroadcast
+  names: NodeNames
   inbox: Inbox
   clock: Clock
 }
@@ -54,10 +54,10 @@ const WORK_MS_MAX = 12_000
 const HEAD_MS = 1_000
 
 /** Lists, disconnects and expires sessions across the whole cluster, from any node. */
-export class Sessions {
-  readonly #options: SessionsOptions
+export class SessionAdmin {
+  readonly #options: SessionAdminOptions
 
-  constructor(options: SessionsOptions) {
+  constructor(options: SessionAdminOptions) {
     this.#options = options
   }
 
@@ -81,11 +81,11 @@ export class Sessions {
   async one(tenant: TenantId, client: string): Promise<SessionInfo> {
     const { names, inbox } = this.#options
     const { answers, silent } = await this.ask({ ask: 'session', tenant, client })
-    const known: Known = { client, open: null, node: null, head: null }
+    const known: CollectedSession = { client, open: null, node: null, head: null }
     for (const { node, answer } of answers) if (answer.session !== null) addOpen(known, answer.session, node.name)
     if (known.open !== null) await this.#addHeads(tenant, [known])
     else known.head = await inbox.head(keyOf(tenant, client))
-    if (known.open === null && known.head === null) throw unknown(client, silent)
+    if (known.open === null && known.head === null) throw sessionNotFound(client, silent)
     return sessionOf(known, (id) => names.of(id), this.#options.clock)
   }
 
@@ -93,15 +93,15 @@ export class Sessions {
   async end(
     tenant: TenantId,
     client: string,
-    { remove, elsewhere }: { remove: boolean; elsewhere: Elsewhere | null },
+    { remove, elsewhere }: { remove: boolean; elsewhere: RedirectTarget | null },
   ): Promise<SessionEnd> {
     const { inbox } = this.#options
-    const { answer, silent } = await this.askItsNode({ ask: 'session-end', tenant, client, elsewhere })
+    const { answer, silent } = await this.callClientNode({ ask: 'session-end', tenant, client, elsewhere })
     const disconnected = answer?.ended === true
     const removed = remove && (await inbox.remove(keyOf(tenant, client)))
     if (disconnected || removed) return { client, disconnected, removed }
-    if (remove || (await inbox.head(keyOf(tenant, client))) === null) throw unknown(client, silent)
-    const message = `Client "${client}" is not connected${without(silent)}; use "remove" to delete its persistent session`
+    if (remove || (await inbox.head(keyOf(tenant, client))) === null) throw sessionNotFound(client, silent)
+    const message = `Client "${client}" is not connected${noResponseSuffix(silent)}; use "remove" to delete its persistent session`
     throw new BrokerError('CONFLICT', message)
   }
 
@@ -125,19 +125,19 @@ export class Sessions {
   }
 
   /** Sends a request to all nodes with the `mqtt` role. */
-  ask<Ask extends SessionQuestion['ask']>(
-    request: Extract<SessionQuestion, { ask: Ask }>,
-    options?: AskOptions,
-  ): Promise<Answers<SessionAnswers[Ask]>> {
-    return this.#options.everywhere.ask<SessionAnswers[Ask]>(request, options)
+  ask<Ask extends SessionRpcRequest['ask']>(
+    request: Extract<SessionRpcRequest, { ask: Ask }>,
+    options?: BroadcastOptions,
+  ): Promise<BroadcastResult<SessionRpcResponses[Ask]>> {
+    return this.#options.everywhere.request<SessionRpcResponses[Ask]>(request, options)
   }
 
   /**
    * Sends a request to the node that a client is connected to. `answer` is null if no responding node has the client.
    */
-  async askItsNode<Ask extends SessionQuestion['ask']>(
-    request: Extract<SessionQuestion, { ask: Ask }> & OfClient,
-  ): Promise<{ answer: SessionAnswers[Ask] | null; silent: SilentNode[] }> {
+  async callClientNode<Ask extends SessionRpcRequest['ask']>(
+    request: Extract<SessionRpcRequest, { ask: Ask }> & OfClient,
+  ): Promise<{ answer: SessionRpcResponses[Ask] | null; silent: UnreachableNode[] }> {
     const { tenant, client } = request
     const { answers: all, silent } = await this.ask({ ask: 'session', tenant, client })
     const since = ({ answer }: (typeof all)[number]) => answer.session?.connectedAtMs ?? 0
@@ -153,7 +153,7 @@ export class Sessions {
   async #open(
     tenant: TenantId,
     { node, after, prefix, limit }: SessionQuery,
-  ): Promise<{ open: { node: string; page: OpenPage }[]; silent: SilentNode[] }> {
+  ): Promise<{ open: { node: string; page: OpenPage }[]; silent: UnreachableNode[] }> {
     const only = node === null ? null : this.#options.names.find(node)
     const { answers, silent } = await this.ask({ ask: 'sessions', tenant, after, prefix, limit }, { only })
     return { open: answers.map((each) => ({ node: each.node.name, page: each.answer })), silent }
@@ -163,7 +163,7 @@ export class Sessions {
    * Adds the inbox state of connected persistent sessions. If a range has no quorum, only the queue sizes remain
    * unknown.
    */
-  async #addHeads(tenant: TenantId, known: readonly Known[]): Promise<void> {
+  async #addHeads(tenant: TenantId, known: readonly CollectedSession[]): Promise<void> {
     const stored = known.filter(({ open }) => open!.persistent)
     await Promise.all(
       stored.map(async (each) => {
@@ -177,11 +177,11 @@ export function keyOf(tenant: TenantId, client: string): InboxKey {
   return { tenant, inbox: client as InboxId }
 }
 
-export function unknown(client: string, silent: readonly SilentNode[]): BrokerError {
-  return new BrokerError('NOT_FOUND', `There is no session of client "${client}"${without(silent)}`)
+export function sessionNotFound(client: string, silent: readonly UnreachableNode[]): BrokerError {
+  return new BrokerError('NOT_FOUND', `There is no session of client "${client}"${noResponseSuffix(silent)}`)
 }
 
 /** Returns a suffix for a "not found" message that names the nodes that did not respond. */
-export function without(silent: readonly SilentNode[]): string {
+export function noResponseSuffix(silent: readonly UnreachableNode[]): string {
   return silent.length === 0 ? '' : ` (no response from ${silent.map(({ node }) => node).join(', ')})`
 }

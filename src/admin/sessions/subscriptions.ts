@@ -3,11 +3,11 @@ import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Inbox, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
-import type { Subscribed, SubscribeWish } from '../../mqtt/index.ts'
-import type { SilentNode } from '../../rpc/broadcast.ts'
-import type { AwaySubscriptions } from './offline-subscriptions.ts'
+import type { AdminSubscription, Subscribed } from '../../mqtt/index.ts'
+import type { UnreachableNode } from '../../rpc/broadcast.ts'
+import type { OfflineSubscriptions } from './offline-subscriptions.ts'
 import { pageOfFilters } from './rpc-handlers.ts'
-import { keyOf, type Sessions, unknown } from './sessions.ts'
+import { keyOf, type SessionAdmin, sessionNotFound } from './sessions.ts'
 
 export interface SubscriptionInfo {
   /** Includes the `$share/...` prefix of a shared subscription. */
@@ -25,9 +25,9 @@ export interface SubscriptionList {
 }
 
 export interface SubscriptionsOptions {
-  sessions: Sessions
+  sessions: SessionAdmin
   inbox: Inbox
-  stored: AwaySubscriptions
+  stored: OfflineSubscriptions
   clock: Clock
 }
 
@@ -63,7 +63,7 @@ export class SessionSubscriptions {
     const found = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
-        const { answer, silent } = await sessions.askItsNode({ ask: 'session-filters', tenant, client, ...page })
+        const { answer, silent } = await sessions.callClientNode({ ask: 'session-filters', tenant, client, ...page })
         return { result: answer?.page ?? null, silent }
       },
       async (head) => pageOfFilters(await inbox.subscriptions(head), page.after, page.limit),
@@ -72,12 +72,12 @@ export class SessionSubscriptions {
   }
 
   /** Subscribes as if the client had sent a SUBSCRIBE. Resolves with the granted subscription. */
-  async add(tenant: TenantId, client: string, wish: SubscribeWish): Promise<SubscriptionInfo> {
+  async add(tenant: TenantId, client: string, wish: AdminSubscription): Promise<SubscriptionInfo> {
     const { sessions, stored } = this.#options
     const reasonCode = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
-        const { answer, silent } = await sessions.askItsNode({ ask: 'session-subscribe', tenant, client, wish })
+        const { answer, silent } = await sessions.callClientNode({ ask: 'session-subscribe', tenant, client, wish })
         return { result: answer?.reasonCode ?? null, silent }
       },
       (head) => stored.subscribe(head, wish),
@@ -95,7 +95,7 @@ export class SessionSubscriptions {
     const existed = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
-        const { answer, silent } = await sessions.askItsNode({ ask: 'session-unsubscribe', tenant, client, filter })
+        const { answer, silent } = await sessions.callClientNode({ ask: 'session-unsubscribe', tenant, client, filter })
         return { result: answer?.existed ?? null, silent }
       },
       (head) => stored.unsubscribe(head, filter),
@@ -111,7 +111,7 @@ export class SessionSubscriptions {
   async #onlineOrOffline<Result>(
     tenant: TenantId,
     client: string,
-    online: () => Promise<{ result: Result | null; silent: SilentNode[] }>,
+    online: () => Promise<{ result: Result | null; silent: UnreachableNode[] }>,
     offline: (head: InboxHead) => Promise<Result>,
   ): Promise<Result> {
     const { inbox, clock } = this.#options
@@ -119,7 +119,7 @@ export class SessionSubscriptions {
       const { result, silent } = await online()
       if (result !== null) return result
       const head = await inbox.head(keyOf(tenant, client))
-      if (head === null) throw unknown(client, silent)
+      if (head === null) throw sessionNotFound(client, silent)
       try {
         if (head.connection === null) return await offline(head)
       } catch (error) {

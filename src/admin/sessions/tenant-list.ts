@@ -1,23 +1,23 @@
 import { BrokerError } from '../../base/errors.ts'
-import { FirstTexts, isBehind } from '../../base/top-k.ts'
-import type { TenantStored } from '../../inbox/index.ts'
+import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import type { InboxUsage } from '../../inbox/index.ts'
 import type { RetainStats } from '../../retain/index.ts'
-import type { Control } from '../../rpc/admin-rpc.ts'
-import type { Everywhere } from '../../rpc/broadcast.ts'
+import type { AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { PAGE_MAX } from './rpc-handlers.ts'
-import type { Sessions } from './sessions.ts'
+import type { SessionAdmin } from './sessions.ts'
 import { mergeTenants, type TenantList, type TenantParts } from './views.ts'
 
 const ASK = 'tenants-stored'
 
 export interface TenantListerOptions {
-  control: Pick<Control, 'handle'>
+  control: Pick<AdminRpc, 'handle'>
   /** Broadcasts to all nodes, since any of them may lead ranges. */
-  everywhere: Everywhere
-  sessions: Pick<Sessions, 'ask'>
+  everywhere: ClusterBroadcast
+  sessions: Pick<SessionAdmin, 'ask'>
   services: {
-    storedByTenant(): { sessions: ReadonlyMap<string, TenantStored>; retained: ReadonlyMap<string, RetainStats> }
+    storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   }
   settings: Pick<SettingsSource, 'named'>
 }
@@ -44,7 +44,7 @@ export class TenantLister {
     const { sessions, everywhere } = this.#options
     const [open, stored] = await Promise.all([
       sessions.ask({ ask: 'tenants', ...page }),
-      everywhere.ask<TenantParts>({ ask: ASK, ...page }),
+      everywhere.request<TenantParts>({ ask: ASK, ...page }),
     ])
     const pages = [...open.answers, ...stored.answers].map(({ answer }) => answer)
     const silent = new Map([...open.silent, ...stored.silent].map((each) => [each.node, each]))
@@ -55,8 +55,8 @@ export class TenantLister {
   #localTenants({ after, limit }: Page): TenantParts {
     const { sessions, retained } = this.#options.services.storedByTenant()
     const configured = this.#options.settings.named()
-    const first = new FirstTexts(limit)
-    const isNext = isBehind(after)
+    const first = new TopKStrings(limit)
+    const isNext = sortsAfter(after)
     for (const tenant of new Set([...sessions.keys(), ...retained.keys(), ...configured])) {
       if (isNext(tenant)) first.add(tenant)
     }

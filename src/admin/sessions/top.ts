@@ -1,8 +1,8 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Busy, BusyClient, BusyTenant, OpenSessions } from '../../mqtt/index.ts'
-import { byBytes, byMessages, bySlowness, most } from '../../mqtt/index.ts'
-import type { Control } from '../../rpc/admin-rpc.ts'
-import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
+import { byBytes, byMessages, bySlowness, topBy } from '../../mqtt/index.ts'
+import type { AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
 
 type OnNode<Item> = Item & { node: string }
 
@@ -13,17 +13,17 @@ export interface Top {
   slow: OnNode<BusyClient>[]
   /** Summed over all nodes. */
   tenants: BusyTenant[]
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 const SAMPLE_MS = 1_000
 
 /** Finds the busiest and slowest clients. All nodes sample their own clients at the same time. */
 export class TopClients {
-  readonly #everywhere: Everywhere
+  readonly #everywhere: ClusterBroadcast
 
   /** @param sessions null if this node serves no MQTT clients */
-  constructor(control: Control, everywhere: Everywhere, sessions: OpenSessions | null) {
+  constructor(control: AdminRpc, everywhere: ClusterBroadcast, sessions: OpenSessions | null) {
     this.#everywhere = everywhere
     control.handle('busiest', async ({ tenant, limit }) => {
       const query = { tenant: tenant as TenantId | null, limit: Number(limit), ms: SAMPLE_MS }
@@ -32,26 +32,26 @@ export class TopClients {
   }
 
   /** Samples the clients of one tenant, or of all if `tenant` is null. Takes one second. */
-  async look(tenant: TenantId | null, limit: number): Promise<Top> {
+  async sample(tenant: TenantId | null, limit: number): Promise<Top> {
     const request = { ask: 'busiest', tenant, limit }
-    const { answers, silent } = await this.#everywhere.ask<Busy>(request, { deadlineMs: SAMPLE_MS + 2_000 })
+    const { answers, silent } = await this.#everywhere.request<Busy>(request, { deadlineMs: SAMPLE_MS + 2_000 })
     const all = (pick: (busy: Busy) => BusyClient[]) =>
       answers.flatMap(({ node, answer }) => pick(answer).map((client) => ({ node: node.name, ...client })))
     const tenants = new Map<string, BusyTenant>()
     for (const { answer } of answers) for (const each of answer.tenants) addTo(tenants, each)
     return {
       seconds: SAMPLE_MS / 1_000,
-      clients: most(
+      clients: topBy(
         all(({ clients }) => clients),
         limit,
         byBytes,
       ),
-      slow: most(
+      slow: topBy(
         all(({ slow }) => slow),
         limit,
         bySlowness,
       ),
-      tenants: most([...tenants.values()], limit, byMessages),
+      tenants: topBy([...tenants.values()], limit, byMessages),
       silent,
     }
   }

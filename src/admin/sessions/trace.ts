@@ -3,7 +3,7 @@ import { topicMatches } from '../../base/topic.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/index.ts'
 
 /** Selects the events to trace. An event must match every field that is not null. */
-export interface TraceWish {
+export interface TraceFilter {
   client: string | null
   /** A topic filter that the event's topic must match. */
   topic: string | null
@@ -28,7 +28,7 @@ export class Trace implements EventPlugin {
   readonly name = 'trace'
   readonly types = null
   readonly #tenant: TenantId
-  readonly #filter: TraceWish
+  readonly #filter: TraceFilter
   readonly #clients: Set<string>
   #events: TracedEvent[] = []
   #bytes = 0
@@ -36,7 +36,7 @@ export class Trace implements EventPlugin {
   #sequence: number
 
   /** @param clients the clients already connected from the traced address */
-  constructor(tenant: TenantId, filter: TraceWish, { beganMs = 0, clients = [] as readonly string[] } = {}) {
+  constructor(tenant: TenantId, filter: TraceFilter, { beganMs = 0, clients = [] as readonly string[] } = {}) {
     this.#beganMs = beganMs
     this.#sequence = beganMs
     this.#tenant = tenant

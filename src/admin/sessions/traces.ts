@@ -1,18 +1,18 @@
 import { type Clock, type Random, randomName, toWallMs } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { whoHasMost } from '../../base/fair-eviction.ts'
+import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
-import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
-import { without } from './sessions.ts'
-import { CLIENTS_MAX, Trace, type TracedEvent, type TraceWish } from './trace.ts'
+import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import { noResponseSuffix } from './sessions.ts'
+import { CLIENTS_MAX, Trace, type TracedEvent, type TraceFilter } from './trace.ts'
 
 export interface TracesOptions {
-  control: Control
-  everywhere: Everywhere
+  control: AdminRpc
+  everywhere: ClusterBroadcast
   /** Null if this node serves no MQTT clients. */
   sessions: OpenSessions | null
   events: EventBus
@@ -20,7 +20,7 @@ export interface TracesOptions {
   random: Random
 }
 
-export interface TraceInfo extends TraceWish {
+export interface TraceInfo extends TraceFilter {
   id: string
   /** When the trace stops recording, in ISO 8601. */
   until: string
@@ -29,17 +29,17 @@ export interface TraceInfo extends TraceWish {
 export interface TraceList {
   /** Sorted by end time. */
   traces: TraceInfo[]
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
-export interface ShownEvent extends Omit<TracedEvent, 'timeMs' | 'sequence'> {
+export interface TraceEventOutput extends Omit<TracedEvent, 'timeMs' | 'sequence'> {
   /** ISO 8601. */
   time: string
   node: string
 }
 
 export interface TracePage extends TraceInfo {
-  events: ShownEvent[]
+  events: TraceEventOutput[]
   /** Events that were evicted before they were read. */
   lost: number
   /**
@@ -47,13 +47,13 @@ export interface TracePage extends TraceInfo {
    */
   next: string | null
   /** Nodes whose events are missing. */
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 export interface TraceEnd {
   id: string
   /** Nodes that did not respond. The trace may keep running there until it expires. */
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 interface Running {
@@ -97,17 +97,21 @@ export class Traces {
   }
 
   /** Starts a trace on all nodes that respond. */
-  async begin(tenant: TenantId, filter: TraceWish, seconds: number): Promise<TraceInfo & { silent: SilentNode[] }> {
+  async begin(
+    tenant: TenantId,
+    filter: TraceFilter,
+    seconds: number,
+  ): Promise<TraceInfo & { silent: UnreachableNode[] }> {
     const { clock, random, everywhere } = this.#options
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
     const info: TraceInfo = { id: randomName(random, ID_LETTERS), until, ...filter }
-    const { answers, silent } = await everywhere.ask({ ask: 'trace-begin', tenant, info })
+    const { answers, silent } = await everywhere.request({ ask: 'trace-begin', tenant, info })
     if (answers.length > 0) return { ...this.#withWallClock(info), silent }
     throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
   }
 
   async list(tenant: TenantId): Promise<TraceList> {
-    const { answers, silent } = await this.#options.everywhere.ask<{ traces: TraceInfo[] }>({
+    const { answers, silent } = await this.#options.everywhere.request<{ traces: TraceInfo[] }>({
       ask: 'trace-list',
       tenant,
     })
@@ -120,20 +124,28 @@ export class Traces {
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
     const { everywhere, clock } = this.#options
     const read = readCursor(after)
-    const { answers, silent } = await everywhere.ask<NodeEvents>({ ask: 'trace-read', tenant, id, after: read, limit })
+    const { answers, silent } = await everywhere.request<NodeEvents>({
+      ask: 'trace-read',
+      tenant,
+      id,
+      after: read,
+      limit,
+    })
     const info = answers.find(({ answer }) => answer.info !== null)?.answer.info
     if (info === undefined || info === null) throw noTrace(id, silent)
     const isOver = Date.parse(info.until) <= clock.now()
     // Start the trace on nodes that joined later or were unreachable when it began.
     const late = answers.filter(({ answer }) => answer.info === null)
     if (!isOver) {
-      await Promise.all(late.map(({ node }) => everywhere.ask({ ask: 'trace-begin', tenant, info }, { only: node.id })))
+      await Promise.all(
+        late.map(({ node }) => everywhere.request({ ask: 'trace-begin', tenant, info }, { only: node.id })),
+      )
     }
     const merged = answers.flatMap(({ node, answer }) => answer.events.map((event) => ({ node, event })))
     merged.sort((a, b) => a.event.timeMs - b.event.timeMs)
     const page = merged.slice(0, limit)
     for (const { node, event } of page) read[node.id] = Math.max(read[node.id] ?? 0, event.sequence)
-    const events = page.map(({ node, event: { timeMs, sequence: _, ...event } }): ShownEvent => {
+    const events = page.map(({ node, event: { timeMs, sequence: _, ...event } }): TraceEventOutput => {
       return { time: new Date(toWallMs(clock, timeMs)).toISOString(), node: node.name, ...event }
     })
     const contributing = answers.filter(({ node }) => page.some((each) => each.node === node))
@@ -144,7 +156,7 @@ export class Traces {
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
     const request = { ask: 'trace-end', tenant, id }
-    const { answers, silent } = await this.#options.everywhere.ask<{ ended: boolean }>(request)
+    const { answers, silent } = await this.#options.everywhere.request<{ ended: boolean }>(request)
     if (answers.some(({ answer }) => answer.ended)) return { id, silent }
     throw noTrace(id, silent)
   }
@@ -156,7 +168,7 @@ export class Traces {
 
   // --- Request handlers on each node
 
-  #begin({ tenant, info }: Question): { began: boolean } {
+  #begin({ tenant, info }: AdminRequest): { began: boolean } {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info as TraceInfo
     if (this.#running.has(id)) return { began: false }
@@ -187,13 +199,13 @@ export class Traces {
    */
   #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)
-    const most = whoHasMost(owners, owner)
+    const most = chooseOwnerToEvict(owners, owner)
     if (most === null) return false
     const [first] = this.#listed(most).sort((a, b) => (a.until < b.until ? -1 : 1))
     return this.#end(most, first!.id)
   }
 
-  #readLocal({ tenant, id, after, limit }: Question): NodeEvents {
+  #readLocal({ tenant, id, after, limit }: AdminRequest): NodeEvents {
     const running = this.#running.get(String(id))
     if (running === undefined || running.tenant !== tenant) return { info: null, events: [], lost: 0 }
     const self = this.#options.everywhere.self
@@ -230,7 +242,7 @@ function readCursor(text: string): Cursor {
   throw new BrokerError('INVALID_ARGUMENT', '"after" must be the `next` cursor of a previous response')
 }
 
-function noTrace(id: string, silent: readonly SilentNode[]): BrokerError {
-  const text = `There is no trace "${id}"${without(silent)}: it was deleted or has expired`
+function noTrace(id: string, silent: readonly UnreachableNode[]): BrokerError {
+  const text = `There is no trace "${id}"${noResponseSuffix(silent)}: it was deleted or has expired`
   return new BrokerError('NOT_FOUND', text)
 }

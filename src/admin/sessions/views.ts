@@ -1,9 +1,9 @@
 /** Pure functions that merge the responses of nodes and inbox ranges into the session and tenant lists of the API. */
 import { type Clock, toWallMs } from '../../base/clock.ts'
-import { compareTexts } from '../../base/top-k.ts'
+import { compareUtf8 } from '../../base/top-k.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../mqtt/index.ts'
-import type { SilentNode } from '../../rpc/broadcast.ts'
+import type { UnreachableNode } from '../../rpc/broadcast.ts'
 
 export interface SessionInfo {
   client: string
@@ -44,11 +44,11 @@ export interface SessionList {
   /** The `after` value for the next page, or null on the last page. */
   next: string | null
   /** Nodes that did not respond. Their clients may be missing. */
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 /** The live and persisted state of one client. */
-export interface Known {
+export interface CollectedSession {
   client: string
   /** The connection, as reported by its node. */
   open: OpenSession | null
@@ -69,9 +69,9 @@ export interface Pages {
  * no client is skipped or shown with partial data. The cursor is a client id, so clients that connect or disconnect
  * between pages do not cause others to be repeated or skipped.
  */
-export function mergePages({ open, stored }: Pages, limit: number): { known: Known[]; next: string | null } {
-  const known = new Map<string, Known>()
-  const of = (client: string): Known => {
+export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
+  const known = new Map<string, CollectedSession>()
+  const of = (client: string): CollectedSession => {
     let found = known.get(client)
     if (found === undefined) known.set(client, (found = { client, open: null, node: null, head: null }))
     return found
@@ -81,8 +81,8 @@ export function mergePages({ open, stored }: Pages, limit: number): { known: Kno
     for (const session of page.sessions) addOpen(of(session.client), session, node)
   }
   for (const head of stored?.heads ?? []) of(head.inbox).head = head
-  const all = [...known.values()].sort((a, b) => compareTexts(a.client, b.client))
-  const whole = until === null ? all : all.filter(({ client }) => compareTexts(client, until) <= 0)
+  const all = [...known.values()].sort((a, b) => compareUtf8(a.client, b.client))
+  const whole = until === null ? all : all.filter(({ client }) => compareUtf8(client, until) <= 0)
   if (whole.length <= limit) return { known: whole, next: until }
   return { known: whole.slice(0, limit), next: whole[limit - 1]!.client }
 }
@@ -109,7 +109,7 @@ export interface TenantList {
   tenants: TenantInfo[]
   /** The `after` value for the next page, or null on the last page. */
   next: string | null
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
 /** Merges and sums the tenant pages of all nodes, with the same paging rule as {@link mergePages}. */
@@ -123,22 +123,22 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
   }
   const until = earliest(pages.map((page) => page.until))
   const tenants = [...sums.values()]
-    .filter(({ tenant }) => until === null || compareTexts(tenant, until) <= 0)
-    .sort((a, b) => compareTexts(a.tenant, b.tenant))
+    .filter(({ tenant }) => until === null || compareUtf8(tenant, until) <= 0)
+    .sort((a, b) => compareUtf8(a.tenant, b.tenant))
   if (tenants.length <= limit) return { tenants, next: until }
   return { tenants: tenants.slice(0, limit), next: tenants[limit - 1]!.tenant }
 }
 
 /** Returns the smallest page end, or null if every page is complete. */
 function earliest(ends: readonly (string | null)[]): string | null {
-  return ends.filter((end) => end !== null).sort(compareTexts)[0] ?? null
+  return ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null
 }
 
 /**
  * Records a client's connection. Two nodes may both report a client that is moving between them; the newer connection
  * wins.
  */
-export function addOpen(known: Known, session: OpenSession, node: string): void {
+export function addOpen(known: CollectedSession, session: OpenSession, node: string): void {
   if (known.open !== null && known.open.connectedAtMs >= session.connectedAtMs) return
   known.open = session
   known.node = node
@@ -148,7 +148,7 @@ const PROTOCOLS = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
 /** @param nameOf returns the name of a node id */
 export function sessionOf(
-  { client, open, node, head }: Known,
+  { client, open, node, head }: CollectedSession,
   nameOf: (id: string) => string,
   clock: Pick<Clock, 'toWallMs'> = {},
 ): SessionInfo {

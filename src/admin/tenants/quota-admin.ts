@@ -2,8 +2,8 @@ import { isTenantName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Retain } from '../../retain/index.ts'
-import type { Control } from '../../rpc/admin-rpc.ts'
-import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
+import type { AdminRpc } from '../../rpc/admin-rpc.ts'
+import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
 import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'
 
 /** A tenant's cluster-wide use of one resource: the current total, or the rate over the last second. */
@@ -21,11 +21,11 @@ export interface QuotaList {
   tenant: TenantId
   quotas: QuotaInfo[]
   /** Nodes that did not respond. Their usage is missing. */
-  silent: SilentNode[]
+  silent: UnreachableNode[]
 }
 
-export interface QuotaDeskOptions {
-  everywhere: Everywhere
+export interface QuotaAdminOptions {
+  everywhere: ClusterBroadcast
   settings: Pick<SettingsSource, 'of'>
   retain: Pick<Retain, 'usage'>
 }
@@ -33,7 +33,7 @@ export interface QuotaDeskOptions {
 type Usage = Record<Resource, number>
 
 /** Registers the handler that reports a tenant's usage on this node. */
-export function answerForQuotas(control: Pick<Control, 'handle'>, quotas: Pick<Quotas, 'usage'>): void {
+export function handleQuotaRequests(control: Pick<AdminRpc, 'handle'>, quotas: Pick<Quotas, 'usage'>): void {
   control.handle('quotas', ({ tenant }) => {
     if (typeof tenant === 'string' && isTenantName(tenant)) return quotas.usage(tenant as TenantId)
     throw new BrokerError('INVALID_ARGUMENT', 'Cannot report quota usage: the request has no valid tenant name')
@@ -41,17 +41,17 @@ export function answerForQuotas(control: Pick<Control, 'handle'>, quotas: Pick<Q
 }
 
 /** Reports a tenant's cluster-wide quota usage. */
-export class QuotaDesk {
-  readonly #options: QuotaDeskOptions
+export class QuotaAdmin {
+  readonly #options: QuotaAdminOptions
 
-  constructor(options: QuotaDeskOptions) {
+  constructor(options: QuotaAdminOptions) {
     this.#options = options
   }
 
   async list(tenant: TenantId): Promise<QuotaList> {
     const { everywhere, settings, retain } = this.#options
     const [{ answers, silent }, retained] = await Promise.all([
-      everywhere.ask<Usage>({ ask: 'quotas', tenant }),
+      everywhere.request<Usage>({ ask: 'quotas', tenant }),
       retain.usage(tenant).catch(unknownUsage),
     ])
     const limits = settings.of(tenant)

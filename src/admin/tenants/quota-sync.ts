@@ -1,5 +1,5 @@
 import type { HostId, TenantId } from '../../base/ids.ts'
-import type { StoredTenants } from '../../inbox/index.ts'
+import type { InboxUsageByTenant } from '../../inbox/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { QuotaReport, Quotas } from '../../tenant/index.ts'
@@ -22,7 +22,7 @@ const TENANTS_MAX = 250
 export interface QuotaExchangeOptions {
   quotas: Quotas
   peers: Peers
-  stored: StoredTenants
+  stored: InboxUsageByTenant
   /** Returns the inbox ranges that this node leads. */
   led: () => readonly RangeDescriptor[]
   /** Returns the other nodes that currently have the `mqtt` role. */
@@ -33,17 +33,17 @@ export interface QuotaExchangeOptions {
 export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchangeOptions): void {
   peers.handleMessages(QUOTAS, {
     received: (from, bytes) => {
-      const message = decodeLetter(bytes)
-      if (message !== null) quotas.heard(from, message.report, message.whole)
+      const message = decodeUsageMessage(bytes)
+      if (message !== null) quotas.receiveReport(from, message.report, message.whole)
     },
   })
   const tell = (report: QuotaReport, whole: boolean) => {
-    const messages = encodeLetters(report, whole)
+    const messages = encodeUsageMessages(report, whole)
     // A failed send needs no retry, because the next report follows in 250 ms.
     for (const node of others()) for (const message of messages) peers.send(node as HostId, QUOTAS, message)
   }
   quotas.connect(
-    { tell },
+    { send: tell },
     {
       changes: () => stored.changes(led().map(({ id }) => id)),
       of: (tenant: TenantId) => {
@@ -66,7 +66,7 @@ interface UsageMessage {
 }
 
 /** Splits a report into one or more messages. Those after the first are incremental. */
-export function encodeLetters(report: QuotaReport, whole: boolean): Uint8Array[] {
+export function encodeUsageMessages(report: QuotaReport, whole: boolean): Uint8Array[] {
   const tenants = Object.entries(report)
   const messages: Uint8Array[] = []
   for (let from = 0; from === 0 || from < tenants.length; from += TENANTS_MAX) {
@@ -78,7 +78,7 @@ export function encodeLetters(report: QuotaReport, whole: boolean): Uint8Array[]
 }
 
 /** Returns null if the message is malformed. */
-export function decodeLetter(bytes: Uint8Array): UsageMessage | null {
+export function decodeUsageMessage(bytes: Uint8Array): UsageMessage | null {
   try {
     const { whole, report } = JSON.parse(Buffer.from(bytes).toString()) as UsageMessage
     const isValid = Object.values(report).every((lines) => Object.values(lines).every(Number.isFinite))

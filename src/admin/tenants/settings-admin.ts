@@ -15,7 +15,7 @@ import {
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
 
-export interface SettingsDeskOptions {
+export interface SettingsAdminOptions {
   meta: MetaRanges
   /** Returns this node's copy of the meta range, which may lag. */
   state(): MetaState
@@ -65,10 +65,10 @@ const TENANTS_MAX = 50_000
 const TRIES_MAX = 5
 
 /** Lists and changes tenant settings for the whole cluster. */
-export class SettingsDesk {
-  readonly #options: SettingsDeskOptions
+export class SettingsAdmin {
+  readonly #options: SettingsAdminOptions
 
-  constructor(options: SettingsDeskOptions) {
+  constructor(options: SettingsAdminOptions) {
     this.#options = options
   }
 

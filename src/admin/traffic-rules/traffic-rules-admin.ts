@@ -5,13 +5,13 @@ import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import type { MetaCommand } from '../../kv/meta/index.ts'
 import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
-import type { Names } from '../node-names.ts'
+import type { NodeNames } from '../node-names.ts'
 import { encodeRule, TRAFFIC_SECTION } from './records.ts'
 
-export interface TrafficDeskOptions {
+export interface TrafficRulesAdminOptions {
   meta: MetaRanges
   directory: ServiceDirectory
-  names: Names
+  names: NodeNames
   log: Logger
 }
 
@@ -29,10 +29,10 @@ const ANY_KEY = new Uint8Array(1)
 const RULES_MAX = 1_000
 
 /** Lists, sets and deletes the cluster's traffic rules. */
-export class TrafficDesk {
-  readonly #options: TrafficDeskOptions
+export class TrafficRulesAdmin {
+  readonly #options: TrafficRulesAdminOptions
 
-  constructor(options: TrafficDeskOptions) {
+  constructor(options: TrafficRulesAdminOptions) {
     this.#options = options
   }
 

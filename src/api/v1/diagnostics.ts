@@ -1,7 +1,7 @@
 import type { Explain } from '../../admin/sessions/explain.ts'
 import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
 import type { TopClients } from '../../admin/sessions/top.ts'
-import type { TraceWish } from '../../admin/sessions/trace.ts'
+import type { TraceFilter } from '../../admin/sessions/trace.ts'
 import { TRACE_SECONDS_MAX, type Traces } from '../../admin/sessions/traces.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -26,14 +26,19 @@ const TRACE: Schema = {
     seconds: { type: 'integer', minimum: 1, maximum: TRACE_SECONDS_MAX, default: TRACE_SECONDS },
   },
 }
-interface TraceBody extends TraceWish {
+interface TraceBody extends TraceFilter {
   seconds: number
 }
 
 const TOP = { limit: { type: 'integer', minimum: 1, maximum: TOP_MAX, default: TOP_DEFAULT } } as const
 
 /** Routes for diagnostics: explain, traces and top. */
-export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopClients; clock: Clock }): ApiRoute[] {
+export function diagnosticRoutes(parts: {
+  explain: Explain
+  traces: Traces
+  top: TopClients
+  clock: Clock
+}): ApiRoute[] {
   const { explain, traces, top, clock } = parts
   const path = '/tenants/:tenant/traces'
   const one = `${path}/:id`
@@ -80,12 +85,12 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
     {
       ...{ method: 'GET', path: '/tenants/:tenant/top', role: 'read', tag: 'sessions', query: TOP },
       summary: "Sample a tenant's clients for one second and list the busiest and the slowest.",
-      answer: ({ params, query }) => top.look(tenantOf(params), limitOf(query)),
+      answer: ({ params, query }) => top.sample(tenantOf(params), limitOf(query)),
     },
     {
       ...{ method: 'GET', path: '/top', role: 'read', tag: 'sessions', query: TOP },
       summary: 'Sample all clients for one second and list the busiest, the slowest, and the busiest tenants.',
-      answer: ({ query }) => top.look(null, limitOf(query)),
+      answer: ({ query }) => top.sample(null, limitOf(query)),
     },
   ]
 }
@@ -126,7 +131,7 @@ async function streamTrace(
   }
 }
 
-function traceOf(body: unknown): [TraceWish, number] {
+function traceOf(body: unknown): [TraceFilter, number] {
   const { client = null, topic = null, address = null, seconds = TRACE_SECONDS } = (body ?? {}) as Partial<TraceBody>
   if (client === null && topic === null && address === null)
     throw invalid('client', 'set, unless "topic" or "address" is')

@@ -1,4 +1,4 @@
-import type { Gates } from '../../admin/ranges/feature-gates.ts'
+import type { FeatureGateAdmin } from '../../admin/ranges/feature-gates.ts'
 import type { ApiRoute, Schema } from '../index.ts'
 
 const held: Schema = { type: 'boolean', description: 'If true, no gate opens even when all nodes support its feature.' }
@@ -15,7 +15,7 @@ const gate: Schema = {
   },
 }
 
-export function gateRoutes(gates: Gates): ApiRoute[] {
+export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
   const result: Schema = { type: 'object', properties: { held } }
   const hold = { path: '/gates/hold', role: 'admin', tag: 'cluster', result } as const
   return [

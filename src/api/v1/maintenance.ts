@@ -31,7 +31,7 @@ const DRAIN: Schema = {
 }
 
 /** Routes for node maintenance: log levels and draining. */
-export function upkeepRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
+export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
   const log = { path: '/log-level', tag: 'cluster', result: LEVELS } as const
   const node = { path: '/drain/:node', tag: 'cluster', result: DRAIN } as const
   return [

@@ -1,5 +1,5 @@
-import { type GivenMessage, MESSAGE } from '../../admin/messages/dto.ts'
-import type { Publisher } from '../../admin/messages/publisher.ts'
+import { MESSAGE, type MessageInput } from '../../admin/messages/dto.ts'
+import type { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 import type { LiveMessages } from './subscribe-sse.ts'
@@ -22,7 +22,7 @@ const OUTCOME = {
 
 /** Routes for publishing messages and for subscribing over server-sent events. */
 export function publishRoutes(
-  publisher: Pick<Publisher, 'publish' | 'publishAll'>,
+  publisher: Pick<ApiPublisher, 'publish' | 'publishAll'>,
   live: LiveMessages,
   bodyBytesMax: number,
 ): ApiRoute[] {
@@ -33,7 +33,7 @@ export function publishRoutes(
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
       result: { type: 'object', properties: PUBLISHED },
-      answer: (request) => publisher.publish(tenantOf(request), request.body as GivenMessage),
+      answer: (request) => publisher.publish(tenantOf(request), request.body as MessageInput),
     },
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish/batch', bodyBytesMax },
@@ -52,7 +52,7 @@ export function publishRoutes(
         },
       },
       answer: async (request) => {
-        const { messages } = request.body as { messages: GivenMessage[] }
+        const { messages } = request.body as { messages: MessageInput[] }
         const outcomes = await publisher.publishAll(tenantOf(request), messages)
         return { failed: outcomes.filter(({ error }) => error !== undefined).length, outcomes }
       },

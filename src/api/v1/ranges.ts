@@ -1,9 +1,9 @@
-import type { Names } from '../../admin/node-names.ts'
-import type { Steering } from '../../admin/ranges/balancer-admin.ts'
-import type { Departure } from '../../admin/ranges/decommission.ts'
-import type { Gates } from '../../admin/ranges/feature-gates.ts'
-import type { Act, ByHand } from '../../admin/ranges/range-admin.ts'
-import { type Gather, PAGE_MAX } from '../../admin/ranges/range-collector.ts'
+import type { NodeNames } from '../../admin/node-names.ts'
+import type { BalancerAdmin } from '../../admin/ranges/balancer-admin.ts'
+import type { Decommissioner } from '../../admin/ranges/decommission.ts'
+import type { FeatureGateAdmin } from '../../admin/ranges/feature-gates.ts'
+import type { RangeAdmin, RangeOperation } from '../../admin/ranges/range-admin.ts'
+import { PAGE_MAX, type RangeCollector } from '../../admin/ranges/range-collector.ts'
 import type { StoreInfo } from '../../admin/ranges/stores.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
@@ -11,13 +11,13 @@ import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 import { gateRoutes } from './feature-gates.ts'
 
 /** The admin services behind the range routes. */
-export interface Desk {
-  gather: Gather
-  steering: Steering
-  byHand: ByHand
-  departure: Departure
-  gates: Gates
-  names: Names
+export interface RangeAdminServices {
+  collector: RangeCollector
+  balancerAdmin: BalancerAdmin
+  rangeAdmin: RangeAdmin
+  decommissioner: Decommissioner
+  gates: FeatureGateAdmin
+  names: NodeNames
   /** Returns the stores of all nodes, from this node's view of the cluster. */
   stores(): StoreInfo[]
 }
@@ -46,7 +46,15 @@ const storeSchema: Schema = {
 }
 
 /** Routes for ranges, stores, decommissioning, balancers and feature gates. */
-export function rangeRoutes({ gather, steering, byHand, departure, gates, names, stores }: Desk): ApiRoute[] {
+export function rangeRoutes({
+  collector: gather,
+  balancerAdmin: steering,
+  rangeAdmin: byHand,
+  decommissioner: departure,
+  gates,
+  names,
+  stores,
+}: RangeAdminServices): ApiRoute[] {
   const ranges = { tag: 'ranges', role: 'read' } as const
   const nodes = { tag: 'cluster', path: '/decommission/:node' } as const
   const balancers = { tag: 'balancers', role: 'admin' } as const
@@ -137,7 +145,7 @@ function pageQuery({ service, after, limit }: ApiRequest['query']) {
   return { service: service ?? null, id: null, after: after ?? '', limit: most }
 }
 
-function setRule(steering: Steering, { params, body }: ApiRequest) {
+function setRule(steering: BalancerAdmin, { params, body }: ApiRequest) {
   const { value } = (body ?? {}) as { value?: unknown }
   if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean') {
     throw new BrokerError(
@@ -149,7 +157,7 @@ function setRule(steering: Steering, { params, body }: ApiRequest) {
 }
 
 /** Parses a range operation from the request. Nodes may be given by name or id. */
-function parseOperation(type: string, body: unknown, names: Names): Act {
+function parseOperation(type: string, body: unknown, names: NodeNames): RangeOperation {
   const { at, to, from } = (body ?? {}) as Record<string, unknown>
   const node = (name: string, value: unknown) => {
     if (typeof value === 'string') return names.find(value)

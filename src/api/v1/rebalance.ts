@@ -1,4 +1,4 @@
-import type { Rebalance, RebalanceWish } from '../../admin/rebalance/rebalance.ts'
+import type { Rebalance, RebalanceParameters } from '../../admin/rebalance/rebalance.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 
@@ -38,7 +38,7 @@ function numbersIn({ spreadPercent, perSecond }: ApiRequest['query']): object {
   return { spreadPercent: number(spreadPercent), perSecond: number(perSecond) }
 }
 
-function parseParameters(given: unknown): RebalanceWish {
+function parseParameters(given: unknown): RebalanceParameters {
   const { spreadPercent, perSecond } = (given ?? {}) as Record<string, unknown>
   const number = (name: string, value: unknown) => {
     if (value === undefined || value === null) return null

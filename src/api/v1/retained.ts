@@ -1,5 +1,5 @@
-import { type GivenMessage, MESSAGE } from '../../admin/messages/dto.ts'
-import { PAGE_MESSAGES_MAX, type Retained, type RetainedQuery } from '../../admin/messages/retained.ts'
+import { MESSAGE, type MessageInput } from '../../admin/messages/dto.ts'
+import { PAGE_MESSAGES_MAX, type RetainedAdmin, type RetainedQuery } from '../../admin/messages/retained.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 import { isTrue, tenantOf } from './messages.ts'
@@ -18,7 +18,7 @@ const NEXT = {
 const CLEARED = { type: 'integer', description: 'Number of messages deleted.' } as const
 
 /** Routes for retained messages. Changes need only the role `publish`, since publishing can make the same changes. */
-export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRoute[] {
+export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): ApiRoute[] {
   const place = { tag: 'messages', role: 'publish' } as const
   const all = { ...place, path: '/tenants/:tenant/retained' } as const
   const one = { ...place, path: '/tenants/:tenant/retained/message' } as const
@@ -67,7 +67,7 @@ export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRou
       summary: 'Set a retained message without delivering it to current subscribers. An empty payload deletes it.',
       body: MESSAGE,
       result: { type: 'object', properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } } },
-      answer: (request) => retained.set(tenantOf(request), request.body as GivenMessage),
+      answer: (request) => retained.set(tenantOf(request), request.body as MessageInput),
     },
     {
       ...{ ...one, method: 'DELETE', summary: 'Delete the retained message of a topic.' },

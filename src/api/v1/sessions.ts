@@ -1,11 +1,11 @@
 import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
-import type { SessionQuery, Sessions } from '../../admin/sessions/sessions.ts'
+import type { SessionAdmin, SessionQuery } from '../../admin/sessions/sessions.ts'
 import type { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import type { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
-import type { Elsewhere, SubscribeWish } from '../../mqtt/index.ts'
+import type { AdminSubscription, RedirectTarget } from '../../mqtt/index.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 import {
   ENDED,
@@ -68,7 +68,7 @@ const EXPIRE: Schema = {
 }
 
 /** Routes for sessions and their subscriptions. */
-export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscriptions): ApiRoute[] {
+export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubscriptions): ApiRoute[] {
   const path = '/tenants/:tenant/sessions'
   const one = `${path}/:client`
   const filters = `${one}/subscriptions`
@@ -140,15 +140,15 @@ export function pageOf({ after = '', limit = String(PAGE_DEFAULT) }: ApiRequest[
   return { after, limit: Number(limit) }
 }
 
-function parseRedirect({ reference, permanent }: ApiRequest['query']): Elsewhere | null {
+function parseRedirect({ reference, permanent }: ApiRequest['query']): RedirectTarget | null {
   if (reference !== undefined) return { reference, permanent: permanent === 'true' }
   if (permanent === 'true') throw invalid('permanent', 'given with "reference"')
   return null
 }
 
-function parseSubscribe(body: unknown): SubscribeWish {
+function parseSubscribe(body: unknown): AdminSubscription {
   const defaults = { qos: 0, noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
-  const wish = { ...defaults, ...(body as Partial<SubscribeWish>) }
+  const wish = { ...defaults, ...(body as Partial<AdminSubscription>) }
   return { ...wish, filter: filterOf(wish.filter) }
 }
 

@@ -4,7 +4,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../base/topic.ts'
-import { type LocalTable, Watcher } from '../../mqtt/index.ts'
+import { InternalSubscriber, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import type { EventSink } from '../index.ts'
 
@@ -108,7 +108,7 @@ export class LiveMessages {
 
 /** One stream's subscriber in the local subscription table, with its rate limit. */
 class Reader {
-  readonly watcher = new Watcher((message) => this.#onMessage(message))
+  readonly watcher = new InternalSubscriber((message) => this.#onMessage(message))
   gone = false
   /**
    * Timestamp of the latest live message per topic, kept while retained messages are sent so that no older one follows
@@ -169,7 +169,7 @@ function checkFilters(filters: readonly string[]): void {
   }
 }
 
-function subscribe(table: LocalTable, tenant: TenantId, filter: string, watcher: Watcher): Promise<void> {
+function subscribe(table: LocalTable, tenant: TenantId, filter: string, watcher: InternalSubscriber): Promise<void> {
   return new Promise((resolve, reject) => {
     table.subscribe(tenant, filter, watcher, OPTIONS, (error) => (error === null ? resolve() : reject(error)))
   })

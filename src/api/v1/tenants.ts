@@ -1,5 +1,5 @@
-import type { QuotaDesk } from '../../admin/tenants/quota-admin.ts'
-import type { SettingsDesk } from '../../admin/tenants/settings-admin.ts'
+import type { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
+import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
@@ -71,7 +71,7 @@ const QUOTAS: Schema = {
 }
 
 /** Routes for the settings of one tenant and for the defaults of all tenants. */
-export function settingsRoutes(admin: SettingsDesk): ApiRoute[] {
+export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
   const read = { method: 'GET', role: 'read', tag: 'settings', result: LIST } as const
   // Settings are the limits that the operator grants a tenant, so a tenant's own token must not change them.
   const remove = { method: 'DELETE', role: 'admin', overTenant: true, tag: 'settings', result: LIST } as const
@@ -116,7 +116,7 @@ export function settingsRoutes(admin: SettingsDesk): ApiRoute[] {
   ]
 }
 
-export function quotaRoute(admin: QuotaDesk): ApiRoute {
+export function quotaRoute(admin: QuotaAdmin): ApiRoute {
   return {
     ...{ method: 'GET', path: '/tenants/:tenant/quotas', role: 'read', tag: 'settings', result: QUOTAS },
     summary: "Show a tenant's cluster-wide usage and limit for each quota.",

@@ -1,4 +1,4 @@
-import type { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.ts'
+import type { TrafficRulesAdmin } from '../../admin/traffic-rules/traffic-rules-admin.ts'
 import type { TrafficRule } from '../../rpc/index.ts'
 import type { ApiRoute, Schema } from '../index.ts'
 
@@ -35,7 +35,7 @@ const RULE: Schema = {
 }
 
 /** Routes for traffic rules. */
-export function trafficRoutes(admin: TrafficDesk): ApiRoute[] {
+export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
   const one = { path: '/traffic/:prefix', role: 'admin', tag: 'traffic' } as const
   return [
     {

@@ -2,8 +2,8 @@ import { isUtf8 } from 'node:buffer'
 import { createHmac, randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
-import { type HttpAnswer, HttpClient, type HttpEnvironment, isRedirect } from '../../base/io/http-client.ts'
-import { UselessAnswer } from '../../base/io/invalid-response.ts'
+import { HttpClient, type HttpClientResponse, type HttpEnvironment, isRedirect } from '../../base/io/http-client.ts'
+import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { QoS } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type {
@@ -18,7 +18,7 @@ import type {
 import { type GuardOptions, PluginGuard, RequestDeclined } from '../../plugin/guard.ts'
 import { ExpiringMap } from '../expiring-map.ts'
 import type { AuthHttpOptions } from './options.ts'
-import { readAnswer, readCheck } from './response.ts'
+import { readCheck, readConnectResponse } from './response.ts'
 
 const RESPONSE_BYTES_MAX = 256 * 1024
 const UNAVAILABLE: AuthResult = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
@@ -87,7 +87,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     const key = whenDown === 'remember' ? this.#keyOf(request) : ''
     const asker = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username }
     const caller = ['connect', request.username || request.clientId, request.address]
-    return this.#guard.ask<AuthResult>(
+    return this.#guard.call<AuthResult>(
       'connect',
       asker,
       async () => {
@@ -95,14 +95,14 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const checks =
           this.#checks === null ? null : (who: ClientIdentity) => this.#permissionsOf(who, request.clientId)
         const now = this.#clock.now()
-        const result = readAnswer(answer, request, now, checks)
+        const result = readConnectResponse(answer, request, now, checks)
         if (key !== '')
           this.#connectResults.set(key, result, this.#clock.monotonic() + keptMs(result, rememberSeconds, now))
         return result
       },
       () => true,
       (_failure, error) => {
-        const remembers = key !== '' && !(error instanceof UselessAnswer)
+        const remembers = key !== '' && !(error instanceof InvalidPluginResponse)
         return (remembers ? this.#connectResults.get(key, this.#clock.monotonic()) : undefined) ?? UNAVAILABLE
       },
     )
@@ -119,7 +119,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
    * Calls the webhook, unless it has told this caller to retry later. `Retry-After` binds only the caller who got it,
    * so that one rate-limited user does not lock out the others.
    */
-  async #call(client: HttpClient, body: string, caller: readonly string[]): Promise<HttpAnswer> {
+  async #call(client: HttpClient, body: string, caller: readonly string[]): Promise<HttpClientResponse> {
     const keyOf = () => createHmac('sha256', this.#key).update(JSON.stringify(caller)).digest('base64')
     const postponed = this.#postponed.size === 0 ? undefined : this.#postponed.get(keyOf(), this.#clock.monotonic())
     if (postponed !== undefined)
@@ -161,7 +161,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     const now = this.#clock.monotonic()
     const known = this.#checked.get(text, now)
     if (known !== undefined && now < known.freshUntilMs) return known.allowed
-    return this.#checkGuard.ask<PublishDecision>(
+    return this.#checkGuard.call<PublishDecision>(
       'check',
       question,
       async () => {
@@ -177,7 +177,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
       },
       () => true,
       (_failure, error) => {
-        const remembers = whenDown === 'remember' && !(error instanceof UselessAnswer)
+        const remembers = whenDown === 'remember' && !(error instanceof InvalidPluginResponse)
         return remembers ? (known?.allowed ?? null) : null
       },
     )

@@ -1,6 +1,6 @@
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
-import { describeStatus, type HttpAnswer, isRedirect } from '../../base/io/http-client.ts'
-import { UselessAnswer } from '../../base/io/invalid-response.ts'
+import { describeStatus, type HttpClientResponse, isRedirect } from '../../base/io/http-client.ts'
+import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { AuthRequest, AuthResult, Identity, Permissions } from '../../plugin/contract.ts'
 import { RequestDeclined } from '../../plugin/guard.ts'
 import { isReasonCode } from '../guard.ts'
@@ -30,8 +30,8 @@ const KEYS: ReadonlySet<string> = new Set<keyof ConnectResponse>([
  *
  * @param checks creates the permissions if the response has none; null if the response must have them
  */
-export function readAnswer(
-  { status, outcome, body }: HttpAnswer,
+export function readConnectResponse(
+  { status, outcome, body }: HttpClientResponse,
   request: AuthRequest,
   nowMs: number,
   checks: ((identity: Omit<Identity, 'permissions'>) => Permissions) | null,
@@ -43,56 +43,62 @@ export function readAnswer(
   if (answer.result === 'refused') {
     const { reasonCode = 0x87, reason = 'not authorized' } = answer
     if (!isReasonCode(reasonCode))
-      throw new UselessAnswer('"reasonCode" in the response must be an MQTT 5 reason code of 128 or more')
+      throw new InvalidPluginResponse('"reasonCode" in the response must be an MQTT 5 reason code of 128 or more')
     return { result: 'refused', reasonCode, reason }
   }
-  if (answer.result !== 'accepted') throw new UselessAnswer('the response must have "result": "accepted" or "refused"')
+  if (answer.result !== 'accepted')
+    throw new InvalidPluginResponse('the response must have "result": "accepted" or "refused"')
   const { tenant = DEFAULT_TENANT, user = request.username ?? '', attributes = {}, expiresInSeconds } = answer
-  if (!isTenantName(tenant)) throw new UselessAnswer('"tenant" in the response is not a valid tenant name')
+  if (!isTenantName(tenant)) throw new InvalidPluginResponse('"tenant" in the response is not a valid tenant name')
   if (typeof attributes !== 'object' || attributes === null) {
-    throw new UselessAnswer('"attributes" in the response is not an object')
+    throw new InvalidPluginResponse('"attributes" in the response is not an object')
   }
   if (expiresInSeconds !== undefined && !Number.isSafeInteger(Math.round(expiresInSeconds))) {
-    throw new UselessAnswer('"expiresInSeconds" in the response is not a number')
+    throw new InvalidPluginResponse('"expiresInSeconds" in the response is not a number')
   }
   const expiresAtMs = expiresInSeconds === undefined ? null : nowMs + expiresInSeconds * 1000
   const who = { tenant: tenant as TenantId, user, attributes, expiresAtMs }
   if (answer.permissions === undefined) {
     if (checks === null)
-      throw new UselessAnswer('the response must have "permissions" (rules or "all"), because no checkUrl is set')
+      throw new InvalidPluginResponse(
+        'the response must have "permissions" (rules or "all"), because no checkUrl is set',
+      )
     return { result: 'accepted', identity: { ...who, permissions: checks(who) } }
   }
   const permissions = readGrant(answer.permissions, { tenant, user, clientId: request.clientId })
-  if (typeof permissions === 'string') throw new UselessAnswer(`the permissions in the response ${permissions}`)
+  if (typeof permissions === 'string') throw new InvalidPluginResponse(`the permissions in the response ${permissions}`)
   return { result: 'accepted', identity: { ...who, permissions } }
 }
 
 /**
  * Parses the response to an authorization request: `{ "allowed": boolean }`, or status 403. Throws on anything else.
  */
-export function readCheck({ status, outcome, body }: HttpAnswer): boolean {
+export function readCheck({ status, outcome, body }: HttpClientResponse): boolean {
   if (status === 403) return false
   if (outcome !== 'ok') throw otherStatus(status, outcome)
   const { allowed } = objectOf(body)
   if (typeof allowed !== 'boolean')
-    throw new UselessAnswer('the response from checkUrl must have "allowed": true or false')
+    throw new InvalidPluginResponse('the response from checkUrl must have "allowed": true or false')
   return allowed
 }
 
 /** Only 502, 503 and 504 say that the service is down. Any other status may be about this one request. */
-function otherStatus(status: number, outcome: HttpAnswer['outcome']): Error {
+function otherStatus(status: number, outcome: HttpClientResponse['outcome']): Error {
   const message = `the webhook returned ${describeStatus(status)}`
   if (status >= 502 && status <= 504) return new Error(message)
-  return outcome === 'rejected' || isRedirect(status) ? new UselessAnswer(message) : new RequestDeclined(message)
+  return outcome === 'rejected' || isRedirect(status)
+    ? new InvalidPluginResponse(message)
+    : new RequestDeclined(message)
 }
 
 function parse(body: string): ConnectResponse {
   const answer = objectOf(body)
   const unknown = Object.keys(answer).find((key) => !KEYS.has(key))
-  if (unknown !== undefined) throw new UselessAnswer(`the response has an unknown key ${JSON.stringify(unknown)}`)
+  if (unknown !== undefined)
+    throw new InvalidPluginResponse(`the response has an unknown key ${JSON.stringify(unknown)}`)
   for (const key of ['tenant', 'user', 'reason']) {
     if (answer[key] !== undefined && typeof answer[key] !== 'string')
-      throw new UselessAnswer(`"${key}" in the response is not a string`)
+      throw new InvalidPluginResponse(`"${key}" in the response is not a string`)
   }
   return answer as unknown as ConnectResponse
 }
@@ -103,8 +109,8 @@ function objectOf(body: string): Record<string, unknown> {
     value = JSON.parse(body)
   } catch {
     // The body is left out of the error, because it may contain a secret.
-    throw new UselessAnswer('the response is not valid JSON')
+    throw new InvalidPluginResponse('the response is not valid JSON')
   }
-  if (typeof value !== 'object' || value === null) throw new UselessAnswer('the response is not a JSON object')
+  if (typeof value !== 'object' || value === null) throw new InvalidPluginResponse('the response is not a JSON object')
   return value as Record<string, unknown>
 }

@@ -3,7 +3,7 @@ import { decodeProtectedHeader, errors, type JWTHeaderParameters, type JWTPayloa
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/io/http-client.ts'
-import { UselessAnswer } from '../../base/io/invalid-response.ts'
+import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type {
@@ -15,7 +15,7 @@ import type {
 } from '../../plugin/contract.ts'
 import { readIdentity } from './claims.ts'
 import { RemoteKeys } from './jwks.ts'
-import { Signers, signedBy } from './key-revocation.ts'
+import { SigningKeys, signedBy } from './key-revocation.ts'
 import { FileKeys, type Key, type KeySource, secretKey } from './keys.ts'
 import type { JwtOptions } from './options.ts'
 
@@ -46,7 +46,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   readonly name = 'jwt'
   readonly #options: JwtOptions
   readonly #context: JwtContext
-  readonly #signers: Signers
+  readonly #signers: SigningKeys
   readonly #keys: KeySource
   readonly #client: HttpClient | null
   #accepted = 0
@@ -57,7 +57,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     const { clock, logger, folder } = context
     this.#options = options
     this.#context = context
-    this.#signers = new Signers(clock, logger)
+    this.#signers = new SigningKeys(clock, logger)
     this.#client =
       options.jwks === null
         ? null
@@ -67,7 +67,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
             url: options.jwks,
             connectionsMax: 1,
             deadlineMs: FETCH_MS_MAX,
-            answerBytesMax: KEY_SET_BYTES_MAX,
+            responseBytesMax: KEY_SET_BYTES_MAX,
           })
     if (this.#client !== null) this.#keys = this.#remote(this.#client)
     else if (options.keyFile !== null)
@@ -168,7 +168,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
       if (error instanceof BrokerError) throw error
       // An unusable key affects only the tokens that name it, so it must not open the circuit breaker.
-      throw new UselessAnswer((error as Error).message, { cause: error })
+      throw new InvalidPluginResponse((error as Error).message, { cause: error })
     }
   }
 

@@ -1,16 +1,16 @@
 import type { JSONWebKeySet, JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { UselessAnswer } from '../../base/io/invalid-response.ts'
+import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
-import { GONE_MS, type Signers } from './key-revocation.ts'
+import { KEY_REVOCATION_MS, type SigningKeys } from './key-revocation.ts'
 import { type Key, KeySet, type KeySource } from './keys.ts'
 
 export interface RemoteKeysOptions {
   clock: Clock
   logger: Logger
   /** Notified of every key set that is fetched. */
-  signers: Signers
+  signers: SigningKeys
   /** Fetches the key set as text. */
   fetch: () => Promise<string>
   /** Age at which the set is fetched again in the background. */
@@ -74,7 +74,7 @@ export class RemoteKeys implements KeySource {
     const fetched = await this.#keys.keysFor(header)
     // The key may be a new one that could not be fetched. This error does not open the circuit breaker for other clients.
     if (fetched.length === 0 && this.#lastFetchFailed) {
-      throw new UselessAnswer('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
+      throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
     }
     return fetched
   }
@@ -86,7 +86,7 @@ export class RemoteKeys implements KeySource {
   #fetchLater(): void {
     if (this.#stopped) return
     const { clock, refreshMs, signers } = this.#options
-    const delayMs = signers.areMissing ? Math.min(refreshMs, GONE_MS) : refreshMs
+    const delayMs = signers.areMissing ? Math.min(refreshMs, KEY_REVOCATION_MS) : refreshMs
     this.#cancel = clock.after(delayMs, () => void this.#fetch().then(() => this.#fetchLater()))
   }
 
@@ -109,7 +109,7 @@ export class RemoteKeys implements KeySource {
       this.#keys = new KeySet(JSON.parse(await this.#options.fetch()) as JSONWebKeySet, true)
       this.#fetchedMs = clock.monotonic()
       this.#lastFetchFailed = false
-      this.#options.signers.look(this.#keys.keys)
+      this.#options.signers.update(this.#keys.keys)
     } catch (error) {
       this.failuresTotal++
       this.#lastFetchFailed = true

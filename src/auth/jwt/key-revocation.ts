@@ -5,30 +5,30 @@ import type { Logger } from '../../base/logging.ts'
 import type { Permissions } from '../../plugin/contract.ts'
 
 /** A key that signed the token of a client on this node. */
-export interface Signer {
+export interface SigningKey {
   /** When the key was first found missing from the key set; null while it is present. */
   missingSinceMs: number | null
   /** True once the key is revoked. Its tokens are then permanently invalid. */
-  isGone: boolean
+  isRevoked: boolean
 }
 
 /**
  * How long a key must be missing before it is revoked. A JWKS endpoint may briefly return a wrong set, and a file may
  * be half written.
  */
-export const GONE_MS = 60_000
+export const KEY_REVOCATION_MS = 60_000
 
 /**
  * Tracks the keys that signed the tokens of connected clients. Issuers remove a leaked key from their key set. Once a
- * key has been missing for {@link GONE_MS}, it is revoked and its clients are disconnected. A failed fetch does not
+ * key has been missing for {@link KEY_REVOCATION_MS}, it is revoked and its clients are disconnected. A failed fetch does not
  * count as missing.
  */
-export class Signers {
+export class SigningKeys {
   /** Incremented when a key is revoked. */
   generation = 0
   readonly #clock: Clock
   readonly #logger: Logger
-  readonly #signers = new Map<string, Signer>()
+  readonly #signers = new Map<string, SigningKey>()
 
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock
@@ -41,22 +41,22 @@ export class Signers {
     return false
   }
 
-  of(key: CryptoKey): Signer {
+  of(key: CryptoKey): SigningKey {
     const id = idOf(KeyObject.from(key))
     let signer = this.#signers.get(id)
-    if (signer === undefined) this.#signers.set(id, (signer = { missingSinceMs: null, isGone: false }))
+    if (signer === undefined) this.#signers.set(id, (signer = { missingSinceMs: null, isRevoked: false }))
     return signer
   }
 
   /** Compares the tracked keys with a freshly loaded key set, and revokes those that have been missing for too long. */
-  look(keys: readonly JsonWebKey[]): void {
+  update(keys: readonly JsonWebKey[]): void {
     if (this.#signers.size === 0) return
     const now = this.#clock.monotonic()
     const there = new Set(keys.map(readId))
     for (const [id, signer] of this.#signers) {
       signer.missingSinceMs = there.has(id) ? null : (signer.missingSinceMs ?? now)
-      if (signer.missingSinceMs === null || now - signer.missingSinceMs < GONE_MS) continue
-      signer.isGone = true
+      if (signer.missingSinceMs === null || now - signer.missingSinceMs < KEY_REVOCATION_MS) continue
+      signer.isRevoked = true
       this.#signers.delete(id)
       this.generation++
       this.#logger.warn({}, 'JWT signing key was removed: disconnecting the clients that used it')
@@ -65,12 +65,12 @@ export class Signers {
 }
 
 /** Wraps permissions so that they are revoked together with the token's signing key. */
-export function signedBy(signer: Signer, permissions: Permissions): Permissions {
+export function signedBy(signer: SigningKey, permissions: Permissions): Permissions {
   return {
     ...permissions,
     atHand: true,
     get revoked() {
-      return signer.isGone
+      return signer.isRevoked
     },
   }
 }

@@ -7,7 +7,7 @@ import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import { warnAboutFileMounts } from '../file-mount.ts'
 import { FileWatch, fingerprint } from '../file-watch.ts'
-import type { Signers } from './key-revocation.ts'
+import type { SigningKeys } from './key-revocation.ts'
 
 export type Key = CryptoKey | Uint8Array
 
@@ -82,12 +82,12 @@ export class FileKeys implements KeySource {
   readonly #path: string
   readonly #clock: Clock
   readonly #logger: Logger
-  readonly #signers: Signers
+  readonly #signers: SigningKeys
   #keys: KeySet | null = null
   #watch: FileWatch | null = null
   #lastRead = ''
 
-  constructor(path: string, { clock, logger, signers }: { clock: Clock; logger: Logger; signers: Signers }) {
+  constructor(path: string, { clock, logger, signers }: { clock: Clock; logger: Logger; signers: SigningKeys }) {
     this.#path = path
     this.#signers = signers
     this.#clock = clock
@@ -121,7 +121,7 @@ export class FileKeys implements KeySource {
 
   async #readAgain(): Promise<void> {
     if ((await fingerprint(this.#path)) !== this.#lastRead) await this.#readChanged()
-    this.#signers.look(this.#keys!.keys)
+    this.#signers.update(this.#keys!.keys)
   }
 
   async #readChanged(): Promise<void> {

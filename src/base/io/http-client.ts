@@ -12,7 +12,7 @@ import { checkServerIdentity } from 'node:tls'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
 import { hostOf, portOf, proxyFor, TunnelAgent, type Variables } from './http-proxy.ts'
-import { UselessAnswer } from './invalid-response.ts'
+import { InvalidPluginResponse } from './invalid-response.ts'
 
 /** What all HTTP clients of a node have in common. */
 export interface HttpEnvironment {
@@ -33,12 +33,12 @@ export interface HttpClientOptions {
   deadlineMs: number
   /** Maximum concurrent calls. Each uses one connection, which is kept alive for later calls. */
   connectionsMax: number
-  answerBytesMax: number
+  responseBytesMax: number
   /** Truncate a response that is too long instead of failing. For callers that only need the status. */
-  cutsAnswers?: true
+  truncatesResponses?: true
 }
 
-export interface HttpAnswer {
+export interface HttpClientResponse {
   status: number
   /**
    * `ok` is 2xx. `rejected` is a 4xx that the same request would get again. `retry` is any other status: 408, 429, 5xx, and
@@ -90,9 +90,9 @@ export class HttpClient {
 
   /**
    * Sends a GET, or a POST if there is a body, and resolves with the server's response whatever its status. Rejects with
-   * UNAVAILABLE or TIMEOUT if there is none, and with {@link UselessAnswer} if a successful one is too long.
+   * UNAVAILABLE or TIMEOUT if there is none, and with {@link InvalidPluginResponse} if a successful one is too long.
    */
-  call(body: string | Buffer | null): Promise<HttpAnswer> {
+  call(body: string | Buffer | null): Promise<HttpClientResponse> {
     const { clock, deadlineMs } = this.#options
     return new Promise((resolve, reject) => {
       let request: ClientRequest | undefined
@@ -148,8 +148,8 @@ export class HttpClient {
     return send({ ...options, method: 'POST', headers })
   }
 
-  async #read(response: IncomingMessage): Promise<HttpAnswer> {
-    const { clock, answerBytesMax, cutsAnswers } = this.#options
+  async #read(response: IncomingMessage): Promise<HttpClientResponse> {
+    const { clock, responseBytesMax: answerBytesMax, truncatesResponses: cutsAnswers } = this.#options
     const status = response.statusCode!
     if (status === 407) throw this.#error('UNAVAILABLE', 'the proxy refused with status 407')
     const outcome = outcomeOf(status)
@@ -160,7 +160,7 @@ export class HttpClient {
       bytes += chunk.length
       if (bytes <= answerBytesMax) continue
       if (cutsAnswers || outcome !== 'ok') break
-      throw new UselessAnswer(`Cannot call ${this.#name}: the response is longer than ${answerBytesMax} bytes`)
+      throw new InvalidPluginResponse(`Cannot call ${this.#name}: the response is longer than ${answerBytesMax} bytes`)
     }
     const body = isRedirect(status) ? '' : Buffer.concat(chunks, Math.min(bytes, answerBytesMax)).toString()
     return {
@@ -187,7 +187,7 @@ export function describeStatus(status: number): string {
     : `status ${status}`
 }
 
-function outcomeOf(status: number): HttpAnswer['outcome'] {
+function outcomeOf(status: number): HttpClientResponse['outcome'] {
   if (status >= 200 && status < 300) return 'ok'
   return status >= 400 && status < 500 && status !== 408 && status !== 429 ? 'rejected' : 'retry'
 }
@@ -272,7 +272,7 @@ function readHeaders(lines: readonly string[]): Record<string, string> {
 }
 
 function isClassified(error: Error): boolean {
-  return error instanceof BrokerError || error instanceof UselessAnswer
+  return error instanceof BrokerError || error instanceof InvalidPluginResponse
 }
 
 /** Returns the system error code, such as ECONNREFUSED, or else the message. */

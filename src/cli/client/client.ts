@@ -35,7 +35,7 @@ type Response = Connack | Ack | Suback | Ping
  * Receives each message before it is acknowledged; a QoS 2 message is passed only once. Return false to stop: later
  * messages are not acknowledged, so the broker keeps them.
  */
-export type Take = (message: Publish) => boolean
+export type OnPublish = (message: Publish) => boolean
 
 interface PendingRequest {
   resolve(response: Response): void
@@ -50,7 +50,7 @@ export class MqttClient {
   /** Resolves when the connection closes: with null after {@link end}, otherwise with the error. */
   readonly ended: Promise<CommandError | null>
   readonly #socket: Duplex
-  readonly #onMessage: Take
+  readonly #onMessage: OnPublish
   readonly #reader = new FrameReader(PACKET_BYTES_MAX)
   readonly #pending = new Map<number, PendingRequest>()
   /** Packet ids of received QoS 2 messages that await PUBREL. */
@@ -65,7 +65,7 @@ export class MqttClient {
   #wake: () => void = () => {}
 
   /** Takes an open socket. Call {@link connect} next. */
-  constructor(socket: Duplex, take: Take) {
+  constructor(socket: Duplex, take: OnPublish) {
     this.#socket = socket
     this.#onMessage = take
     this.ended = new Promise((resolve) => {
@@ -85,7 +85,7 @@ export class MqttClient {
       this.#socket.destroy()
       const { reasonString, serverReference } = properties
       const elsewhere = serverReference === undefined ? '' : `; server reference: ${serverReference}`
-      throw failure(`The broker refused the connection: ${describe(reasonCode, reasonString)}${elsewhere}`)
+      throw failure(`The broker refused the connection: ${describeReasonCode(reasonCode, reasonString)}${elsewhere}`)
     }
     this.#inFlightMax = properties.receiveMaximum ?? PACKET_IDS
     this.#keepAlive(properties.serverKeepAlive ?? packet.keepAliveSeconds)
@@ -200,7 +200,9 @@ export class MqttClient {
         this.#received.delete(packet.packetId)
         return this.#write({ ...packet, type: 'pubcomp', reasonCode: REASON.SUCCESS, properties: {} })
       case 'disconnect':
-        return this.#fail(`Disconnected by the broker: ${describe(packet.reasonCode, packet.properties.reasonString)}`)
+        return this.#fail(
+          `Disconnected by the broker: ${describeReasonCode(packet.reasonCode, packet.properties.reasonString)}`,
+        )
       default: // Unexpected packets are ignored.
     }
   }
@@ -245,7 +247,7 @@ export class MqttClient {
 /**
  * Formats a reason code with its name from the specification, followed by the broker's Reason String if there is one.
  */
-export function describe(reasonCode: number, reasonString?: string): string {
+export function describeReasonCode(reasonCode: number, reasonString?: string): string {
   const name = `${reasonName(reasonCode)} (0x${reasonCode.toString(16).padStart(2, '0')})`
   return reasonString === undefined ? name : `${name}: ${reasonString}`
 }

@@ -4,13 +4,13 @@ import { isValidTopicName } from '../../base/topic.ts'
 import { readSecretFile } from '../../config/references.ts'
 import type { Connect, Will } from '../../mqtt/codec/index.ts'
 import type { ListenerInfo } from '../../node/contract.ts'
-import { askTarget } from '../api-client.ts'
+import { apiRequestTo } from '../api-client.ts'
 import { findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { promptHidden } from '../prompt.ts'
 import type { NodeFlags } from '../target.ts'
 import { openSocket, parseAddress, type TlsFlags } from './address.ts'
-import { MqttClient, type Take } from './client.ts'
+import { MqttClient, type OnPublish } from './client.ts'
 
 const KEEP_ALIVE_SECONDS = 60
 
@@ -33,7 +33,7 @@ export interface ClientFlags extends NodeFlags, TlsFlags {
 }
 
 /** @param take receives the messages; by default they are acknowledged and discarded */
-export async function connectClient(flags: ClientFlags, take: Take = () => true): Promise<MqttClient> {
+export async function connectClient(flags: ClientFlags, take: OnPublish = () => true): Promise<MqttClient> {
   if (flags.session !== undefined && flags.id === undefined) {
     throw new CommandError(EXIT.usage, '--session requires --id, because a session is identified by its client id')
   }
@@ -57,7 +57,7 @@ export async function unlessLost<Result>(client: MqttClient, work: Promise<Resul
 async function localAddress(flags: ClientFlags): Promise<string> {
   const target = await findTarget(flags)
   const request = { to: 'list the listeners', path: '/status' }
-  const address = await askTarget<{ listeners: ListenerInfo[] }>(target, request).then(
+  const address = await apiRequestTo<{ listeners: ListenerInfo[] }>(target, request).then(
     ({ listeners }) => addressOf(listeners),
     (error) => {
       // Listing the listeners may require an API token, which an MQTT client should not need.

@@ -1,5 +1,5 @@
 import type { BalancerList, RuleInfo } from '../../admin/ranges/balancer-admin.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
 
@@ -15,7 +15,7 @@ export async function rules(flags: ShowFlags): Promise<number> {
 }
 
 export async function setRule(name: string, value: string, flags: ShowFlags): Promise<number> {
-  const rule = await askNode<RuleInfo>(flags, {
+  const rule = await apiRequest<RuleInfo>(flags, {
     ...{ to: 'set a rule', method: 'PUT', path: `/balancers/rules/${encodeURIComponent(name)}` },
     body: { value },
   })
@@ -23,14 +23,14 @@ export async function setRule(name: string, value: string, flags: ShowFlags): Pr
 }
 
 export async function unsetRule(name: string, flags: ShowFlags): Promise<number> {
-  const rule = await askNode<RuleInfo>(flags, {
+  const rule = await apiRequest<RuleInfo>(flags, {
     ...{ to: 'unset a rule', method: 'DELETE', path: `/balancers/rules/${encodeURIComponent(name)}` },
   })
   return show(flags, rule, formatRule)
 }
 
 function fetchList(flags: ShowFlags): Promise<BalancerList> {
-  return askNode<BalancerList>(flags, { to: 'list the balancers', path: '/balancers' })
+  return apiRequest<BalancerList>(flags, { to: 'list the balancers', path: '/balancers' })
 }
 
 export function formatBalancers({ balancers: all, plan }: BalancerList): string {

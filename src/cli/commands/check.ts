@@ -3,7 +3,7 @@ import { escapeJson, escapeLines } from '../../base/escape.ts'
 import { silentLogger } from '../../base/logging.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import type { StoreReport, VerifiedRange } from '../../kv/store/offline/verify.ts'
-import { type DataFolder, FORMAT, openUsedFolder } from '../../node/data-dir/data-dir.ts'
+import { type DataDirectory, FORMAT, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
 import { version } from '../../node/version.ts'
 import { EXIT } from '../exit.ts'
 import { loadFlags } from '../load-config.ts'
@@ -41,7 +41,7 @@ interface Findings {
  * replays its write-ahead log, which changes files but no record.
  */
 export async function check(path: string, flags: { json?: boolean }): Promise<number> {
-  const folder = openUsedFolder(path)
+  const folder = openExistingDataDirectory(path)
   try {
     const found = await readAll(folder)
     process.stdout.write(flags.json ? escapeJson(formatJson(folder, found)) : escapeLines(formatText(folder, found)))
@@ -51,7 +51,7 @@ export async function check(path: string, flags: { json?: boolean }): Promise<nu
   }
 }
 
-async function readAll(folder: DataFolder): Promise<Findings> {
+async function readAll(folder: DataDirectory): Promise<Findings> {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
   // A node with `store.engine: memory` has no store directory.
@@ -97,7 +97,7 @@ async function readStore(engine: Engine, found: Findings): Promise<void> {
   found.ranges = verifyNode(engine, report)
 }
 
-function formatJson({ path, hostId }: DataFolder, { ranges, tenants, ...rest }: Findings): string {
+function formatJson({ path, hostId }: DataDirectory, { ranges, tenants, ...rest }: Findings): string {
   const shown = {
     ...{ path, hostId, format: FORMAT, ok: rest.damaged === 0 },
     ranges: ranges.map(({ descriptor: { service, id, epoch, start, end }, applied }) => ({
@@ -110,7 +110,7 @@ function formatJson({ path, hostId }: DataFolder, { ranges, tenants, ...rest }: 
   return `${JSON.stringify(shown, null, 2)}\n`
 }
 
-function formatText({ path, hostId }: DataFolder, found: Findings): string {
+function formatText({ path, hostId }: DataDirectory, found: Findings): string {
   const lines = [`${path}: format ${FORMAT}, host ${hostId}, ${found.records} records`]
   for (const { descriptor, applied } of found.ranges) {
     const { id, epoch, start, end } = descriptor

@@ -4,7 +4,7 @@ import { collect, examples, integerFrom, WATCH, withNode } from '../common-optio
 import { balancers, rules, setRule, unsetRule } from './balancers.ts'
 import { decommission } from './decommission.ts'
 import { addGates } from './feature-gates.ts'
-import { addUpkeep } from './maintenance.ts'
+import { addMaintenanceCommands } from './maintenance.ts'
 import { actOnRange, explainRange, ranges } from './ranges.ts'
 import { rebalance } from './rebalance.ts'
 import { recover } from './recover.ts'
@@ -13,13 +13,13 @@ import { stores } from './stores.ts'
 type Finish = (exitCode: number) => void
 
 /** Adds the commands that manage ranges, stores, balancers and cluster membership. */
-export function addOperating(program: Command, finish: Finish): void {
+export function addClusterCommands(program: Command, finish: Finish): void {
   addRanges(program, finish)
   addStores(program, finish)
   addBalancers(program, finish)
   addDecommission(program, finish)
   addRebalance(program, finish)
-  addUpkeep(program, finish)
+  addMaintenanceCommands(program, finish)
   addGates(program, finish)
   addRecover(program, finish)
 }

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type DepartureInfo, refusalOf } from '../../admin/ranges/decommission.ts'
-import { askNode } from '../api-client.ts'
+import { type DecommissionInfo, refusalOf } from '../../admin/ranges/decommission.ts'
+import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
 
@@ -14,8 +14,12 @@ const WRITE_MS_MAX = 30_000
 /** Starts a decommission and waits until the node has left the cluster. With `--cancel`, cancels it instead. */
 export async function decommission(node: string, flags: Flags): Promise<number> {
   const request = { to: 'decommission a node', path: `/decommission/${encodeURIComponent(node)}`, msMax: WRITE_MS_MAX }
-  if (flags.cancel) return print(flags, await askNode(flags, { ...request, method: 'DELETE' }))
-  let info: DepartureInfo = await askNode(flags, { ...request, method: 'POST', body: { yes: flags.yes === true } })
+  if (flags.cancel) return print(flags, await apiRequest(flags, { ...request, method: 'DELETE' }))
+  let info: DecommissionInfo = await apiRequest(flags, {
+    ...request,
+    method: 'POST',
+    body: { yes: flags.yes === true },
+  })
   let blockedPolls = 0
   for (let printed = ''; ; ) {
     const now = flags.json ? JSON.stringify(info) : formatProgress(info)
@@ -38,9 +42,9 @@ export async function decommission(node: string, flags: Flags): Promise<number> 
 }
 
 /** Returns null if the node that serves the API request has stopped. */
-async function poll(flags: Flags, path: string): Promise<DepartureInfo | null> {
+async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null> {
   try {
-    return await askNode<DepartureInfo>(flags, { to: 'decommission a node', path })
+    return await apiRequest<DecommissionInfo>(flags, { to: 'decommission a node', path })
   } catch (error) {
     if (error instanceof CommandError && error.exitCode === EXIT.notRunning) return null
     throw error
@@ -48,7 +52,7 @@ async function poll(flags: Flags, path: string): Promise<DepartureInfo | null> {
 }
 
 /** Handles the loss of the API node, which is expected if it is the node being decommissioned. */
-function onApiNodeStopped({ node, plan }: DepartureInfo): number {
+function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
   if ((plan?.replicas ?? 0) > 0)
     throw new CommandError(EXIT.notRunning, `The API node stopped while ${node} was being decommissioned`)
   process.stdout.write(
@@ -57,12 +61,12 @@ function onApiNodeStopped({ node, plan }: DepartureInfo): number {
   return EXIT.ok
 }
 
-function print(flags: Flags, info: DepartureInfo): number {
+function print(flags: Flags, info: DecommissionInfo): number {
   process.stdout.write(`${flags.json ? JSON.stringify(info) : formatProgress(info)}\n`)
   return EXIT.ok
 }
 
-function formatProgress({ node, state, plan }: DepartureInfo): string {
+function formatProgress({ node, state, plan }: DecommissionInfo): string {
   if (state === 'gone') return `${node} is decommissioned: its data directory can be deleted`
   if (state === 'member') return `${node} remains a member of the cluster`
   const { replicas, leaders, remaining, refused } = plan!

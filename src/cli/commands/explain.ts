@@ -1,15 +1,15 @@
 import type { Explanation, Receiver } from '../../admin/sessions/explain.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
-import { formatSilent } from '../session-tables.ts'
+import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatBytes, formatLine, formatTable } from '../table.ts'
 import { type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.ts'
 
 /** Prints the subscriptions that match a topic. */
 export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const path = `${tenantPath(flags.tenant)}/explain?${new URLSearchParams({ topic })}`
-  const query = () => askNode<Explanation>(flags, { to: 'explain a topic', path })
+  const query = () => apiRequest<Explanation>(flags, { to: 'explain a topic', path })
   const { complete } = await watch(flags, { query, format: withTenantTitle(flags, formatExplanation) })
   return complete ? EXIT.ok : EXIT.notReady
 }
@@ -24,7 +24,7 @@ export function formatExplanation({ topic, node, complete, receivers, more, sile
       ? ''
       : `Node ${node} has no match lease: this list may be incomplete, and its QoS 1 and 2 publishes are waiting.\n`,
   ]
-  return `${lines.join('')}${formatSilent(silent)}`
+  return `${lines.join('')}${formatUnreachableNodes(silent)}`
 }
 
 function rowOf(receiver: Receiver): string[] {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { GateList } from '../../admin/ranges/feature-gates.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { examples, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
@@ -23,12 +23,16 @@ export function addGates(program: Command, finish: (exitCode: number) => void): 
 }
 
 async function list(flags: ShowFlags): Promise<number> {
-  return show(flags, await askNode<GateList>(flags, { to: 'list the gates', path: '/gates' }), formatGates)
+  return show(flags, await apiRequest<GateList>(flags, { to: 'list the gates', path: '/gates' }), formatGates)
 }
 
 async function hold(held: boolean, flags: ShowFlags): Promise<number> {
   const to = held ? 'hold the gates' : 'release the gates'
-  const response = await askNode<{ held: boolean }>(flags, { to, method: held ? 'PUT' : 'DELETE', path: '/gates/hold' })
+  const response = await apiRequest<{ held: boolean }>(flags, {
+    to,
+    method: held ? 'PUT' : 'DELETE',
+    path: '/gates/hold',
+  })
   return show(flags, response, formatHold)
 }
 

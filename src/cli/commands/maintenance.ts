@@ -3,7 +3,7 @@ import { Argument, type Command } from 'commander'
 import type { DrainInfo } from '../../admin/maintenance/drain.ts'
 import type { LogLevelList } from '../../admin/maintenance/log-levels.ts'
 import { LOG_LEVELS } from '../../base/logging.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
@@ -16,7 +16,7 @@ const POLL_MS = 1_000
 const AS_CONFIGURED = 'configured'
 
 /** Adds the maintenance commands `drain` and `log-level`. */
-export function addUpkeep(program: Command, finish: (exitCode: number) => void): void {
+export function addMaintenanceCommands(program: Command, finish: (exitCode: number) => void): void {
   withNode(program.command('drain'))
     .description('Move leaders and clients off a node before maintenance, and wait for completion.')
     .argument('[node]', 'node name or id (default: the node that receives the request)')
@@ -41,19 +41,19 @@ export function addUpkeep(program: Command, finish: (exitCode: number) => void):
 }
 
 async function drain(given: string | undefined, flags: DrainFlags): Promise<number> {
-  const node = given ?? (await askNode<{ hostId: string }>(flags, { to: 'get the node id', path: '/status' })).hostId
+  const node = given ?? (await apiRequest<{ hostId: string }>(flags, { to: 'get the node id', path: '/status' })).hostId
   const request = { to: 'drain a node', path: `/drain/${encodeURIComponent(node)}` }
   const print = (info: DrainInfo) => process.stdout.write(`${flags.json ? JSON.stringify(info) : formatDrain(info)}\n`)
   if (flags.cancel) {
-    print(await askNode(flags, { ...request, method: 'DELETE' }))
+    print(await apiRequest(flags, { ...request, method: 'DELETE' }))
     return EXIT.ok
   }
   const body = flags.rate === undefined ? {} : { perSecond: flags.rate }
-  let info = await askNode<DrainInfo>(flags, { ...request, method: 'POST', body })
+  let info = await apiRequest<DrainInfo>(flags, { ...request, method: 'POST', body })
   print(info)
   while (info.draining && info.connections + info.leaders > 0) {
     await delay(POLL_MS)
-    info = await askNode<DrainInfo>(flags, request)
+    info = await apiRequest<DrainInfo>(flags, request)
     print(info)
   }
   return info.draining ? EXIT.ok : EXIT.failed
@@ -73,7 +73,10 @@ async function logLevel(level: string | undefined, flags: LevelFlags): Promise<n
   const request = { to: 'access the log level', path: '/log-level' }
   const node = flags.node === undefined ? {} : { node: flags.node }
   const body = { level: level === AS_CONFIGURED ? null : level, ...node }
-  const list = await askNode<LogLevelList>(flags, level === undefined ? request : { ...request, method: 'PUT', body })
+  const list = await apiRequest<LogLevelList>(
+    flags,
+    level === undefined ? request : { ...request, method: 'PUT', body },
+  )
   show(flags, list, formatLevels)
   return list.silent.length === 0 ? EXIT.ok : EXIT.failed
 }

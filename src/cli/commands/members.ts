@@ -1,7 +1,7 @@
 import type { Member, MemberList } from '../../cluster/member-list.ts'
-import { ID_LETTERS, membersNamed } from '../../cluster/resolve-member.ts'
+import { ID_PREFIX_LENGTH, resolveMembers } from '../../cluster/resolve-member.ts'
 import { shownState } from '../../cluster/underlay/core/member.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatAge, formatLine, formatTable } from '../table.ts'
@@ -10,7 +10,7 @@ import { formatDetails, type NodeStatus } from './stop-status.ts'
 /** Prints the cluster members as the target node sees them. */
 export async function members(flags: WatchFlags): Promise<number> {
   const { cluster } = await watch<MemberList>(flags, {
-    query: () => askNode(flags, { to: 'list the members', path: '/members' }),
+    query: () => apiRequest(flags, { to: 'list the members', path: '/members' }),
     format: (list) => formatMembers(list, Date.now()),
   })
   return cluster.id === null ? EXIT.notReady : EXIT.ok
@@ -23,12 +23,12 @@ interface MemberStatus extends Member {
 
 /** Prints one member and its status. @param node name or id */
 export async function showMember(node: string, flags: ShowFlags): Promise<number> {
-  const { members: all } = await askNode<MemberList>(flags, { to: 'list the members', path: '/members' })
-  const named = membersNamed(all, node)
+  const { members: all } = await apiRequest<MemberList>(flags, { to: 'list the members', path: '/members' })
+  const named = resolveMembers(all, node)
   if (named.length > 1)
     throw new CommandError(EXIT.failed, `${named.length} nodes are named "${node}": use the node id`)
   const path = `/members/${encodeURIComponent(named[0]?.id ?? node)}`
-  const member = await askNode<MemberStatus>(flags, { to: 'show a member', path })
+  const member = await apiRequest<MemberStatus>(flags, { to: 'show a member', path })
   show(flags, member, (found) => formatMember(found, Date.now()))
   return member.status.health.ready ? EXIT.ok : EXIT.notReady
 }
@@ -62,7 +62,7 @@ function row(member: Member, nowMs: number): string[] {
   const { name, id, since, address, rpc, version, zone, roles, incarnation, self } = member
   const age = formatAge(nowMs - Date.parse(since))
   return [
-    ...[`${name}${self ? '*' : ''}`, id.slice(0, ID_LETTERS), shownState(member), age, address, rpc ?? '-'],
+    ...[`${name}${self ? '*' : ''}`, id.slice(0, ID_PREFIX_LENGTH), shownState(member), age, address, rpc ?? '-'],
     ...[version, zone ?? '-', roles.join(','), String(incarnation)],
   ]
 }

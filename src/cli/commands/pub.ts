@@ -4,10 +4,10 @@ import { buffer } from 'node:stream/consumers'
 import { showProperties } from '../../admin/messages/dto.ts'
 import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
-import { describe, type MqttClient } from '../client/client.ts'
+import { describeReasonCode, type MqttClient } from '../client/client.ts'
 import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../client/connect.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { type ApiPlace, apiPlaceOf, publishOverApi } from '../pubsub-http.ts'
+import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 
 export interface PubFlags extends ClientFlags {
   topic: string
@@ -33,14 +33,14 @@ export async function pub(flags: PubFlags): Promise<number> {
   checkTopic(flags.topic)
   const payloads = payloadsOf(flags)
   const properties = propertiesOf(flags)
-  const place = await apiPlaceOf(flags)
+  const place = await tenantEndpointOf(flags)
   const options = { ...flags, properties }
   const reasons = await (place === null ? asClient(payloads, options) : throughApi(place, payloads, options))
   const refused = [...reasons.keys()].filter((reason) => reason >= 0x80)
   if (flags.json) process.stdout.write(`${JSON.stringify(summaryOf(flags, reasons))}\n`)
   else if (refused.length === 0) process.stdout.write(`${formatSummary(flags, reasons)}\n`)
   if (refused.length === 0) return EXIT.ok
-  const why = refused.map((reason) => describe(reason)).join(', ')
+  const why = refused.map((reason) => describeReasonCode(reason)).join(', ')
   throw new CommandError(EXIT.failed, `The broker rejected messages for "${flags.topic}": ${why}`)
 }
 
@@ -58,7 +58,7 @@ async function asClient(payloads: Payloads, options: PublishOptions): Promise<Re
 }
 
 /** Publishes the messages one at a time, to preserve their order. */
-async function throughApi(place: ApiPlace, payloads: Payloads, options: PublishOptions): Promise<Reasons> {
+async function throughApi(place: TenantEndpoint, payloads: Payloads, options: PublishOptions): Promise<Reasons> {
   const { topic, qos, retain = false, expiry, id, properties } = options
   const common = {
     ...{ topic, qos, retain, ...showProperties(properties) },

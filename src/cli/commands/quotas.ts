@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { QuotaInfo, QuotaList } from '../../admin/tenants/quota-admin.ts'
 import { formatInteger } from '../../base/option-value.ts'
 import { SETTINGS } from '../../tenant/index.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { examples, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
@@ -26,7 +26,7 @@ export function addQuotas(program: Command, finish: (exitCode: number) => void):
 
 async function quotas(tenant: string, flags: WatchFlags & { all?: boolean }): Promise<number> {
   const query = async () => {
-    const list = await askNode<QuotaList>(flags, { to: 'show quotas', path: `${tenantPath(tenant)}/quotas` })
+    const list = await apiRequest<QuotaList>(flags, { to: 'show quotas', path: `${tenantPath(tenant)}/quotas` })
     if (flags.all) return list
     return { ...list, quotas: list.quotas.filter(({ used, limit }) => used !== 0 || limit !== null) }
   }

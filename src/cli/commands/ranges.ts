@@ -1,7 +1,7 @@
-import type { Done } from '../../admin/ranges/range-admin.ts'
-import type { Explained } from '../../admin/ranges/range-collector.ts'
-import type { AskedNode, RangeInfo, RangeList, ReplicaInfo } from '../../admin/ranges/views.ts'
-import { askNode } from '../api-client.ts'
+import type { RangeOperationResult } from '../../admin/ranges/range-admin.ts'
+import type { RangeExplanation } from '../../admin/ranges/range-collector.ts'
+import type { QueriedNode, RangeInfo, RangeList, ReplicaInfo } from '../../admin/ranges/views.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
@@ -22,7 +22,7 @@ export async function ranges(flags: WatchFlags & { service?: string }): Promise<
 /** Prints the state of one range with an explanation. */
 export async function explainRange(id: string, flags: ShowFlags): Promise<number> {
   const path = `/ranges/${encodeURIComponent(id)}`
-  const explained = await askNode<Explained>(flags, { to: 'explain a range', path })
+  const explained = await apiRequest<RangeExplanation>(flags, { to: 'explain a range', path })
   show(flags, explained, formatExplained)
   return explained.range.leader === null ? EXIT.notReady : EXIT.ok
 }
@@ -35,18 +35,24 @@ export async function actOnRange(
   flags: ShowFlags,
 ): Promise<number> {
   const path = `/ranges/${encodeURIComponent(id)}/${act}`
-  const done: Done = await askNode(flags, { to: `${act} a range`, path, method: 'POST', body, msMax: ACTION_MS_MAX })
+  const done: RangeOperationResult = await apiRequest(flags, {
+    to: `${act} a range`,
+    path,
+    method: 'POST',
+    body,
+    msMax: ACTION_MS_MAX,
+  })
   return show(flags, done, ({ message }) => `${message}\n`)
 }
 
 async function fetchAll(flags: ConfigFlags, service: string | null): Promise<Omit<RangeList, 'next'>> {
   const found: RangeInfo[] = []
-  let nodes: AskedNode[] = []
+  let nodes: QueriedNode[] = []
   let after: string | null = ''
   while (after !== null) {
     const query = new URLSearchParams({ after, ...(service === null ? {} : { service }) })
     const request = { to: 'list the ranges', path: `/ranges?${query}` }
-    const page: RangeList = await askNode(flags, request)
+    const page: RangeList = await apiRequest(flags, request)
     found.push(...page.ranges)
     nodes = page.nodes
     after = page.next
@@ -63,7 +69,7 @@ export function formatRanges({ nodes, ranges: found }: Omit<RangeList, 'next'>):
   return `${title}${silent}${formatTable([[...HEADER, ...HEADER_END], ...rows], NUMERIC_COLUMNS)}`
 }
 
-function formatUnreachable(nodes: readonly AskedNode[]): string {
+function formatUnreachable(nodes: readonly QueriedNode[]): string {
   const lines = nodes.filter(({ error }) => error !== null)
   return lines.map(({ name, error }) => `node ${name} did not respond: ${error}\n`).join('')
 }
@@ -86,7 +92,7 @@ function row(range: RangeInfo, replica: ReplicaInfo): string[] {
   ]
 }
 
-export function formatExplained({ range, nodes, sentences }: Explained): string {
+export function formatExplained({ range, nodes, sentences }: RangeExplanation): string {
   const { id, service, epoch, term, leader } = range
   const where = leader === null ? 'no leader' : `leader ${leader.node}`
   const lines = [

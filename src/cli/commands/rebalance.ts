@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { RebalanceInfo, RebalanceNode } from '../../admin/rebalance/rebalance.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
 import { formatTable } from '../table.ts'
@@ -14,17 +14,17 @@ const TO = 'rebalance connections'
 export async function rebalance(flags: Flags): Promise<number> {
   const { spread: spreadPercent, rate: perSecond } = flags
   const given = Object.entries({ spreadPercent, perSecond }).filter(([, value]) => value !== undefined)
-  if (flags.cancel) return print(flags, await askNode(flags, { to: TO, path: '/rebalance', method: 'DELETE' }))
+  if (flags.cancel) return print(flags, await apiRequest(flags, { to: TO, path: '/rebalance', method: 'DELETE' }))
   if (flags.dryRun) {
     const query = given.map(([name, value]) => `${name}=${value}`).join('&')
-    return print(flags, await askNode(flags, { to: TO, path: `/rebalance?${query}` }))
+    return print(flags, await apiRequest(flags, { to: TO, path: `/rebalance?${query}` }))
   }
   const body = Object.fromEntries(given)
-  const begun = await askNode<RebalanceInfo>(flags, { to: TO, path: '/rebalance', method: 'POST', body })
+  const begun = await apiRequest<RebalanceInfo>(flags, { to: TO, path: '/rebalance', method: 'POST', body })
   print(flags, begun)
   for (let info = begun; info.nodes.some(({ moving }) => moving.left > 0); ) {
     await delay(POLL_MS)
-    info = await askNode<RebalanceInfo>(flags, { to: TO, path: '/rebalance' })
+    info = await apiRequest<RebalanceInfo>(flags, { to: TO, path: '/rebalance' })
     process.stdout.write(flags.json ? `${JSON.stringify(info)}\n` : `${progress(info)}\n`)
   }
   return EXIT.ok

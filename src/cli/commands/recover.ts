@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { silentLogger } from '../../base/logging.ts'
 import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
 import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
-import { type DataFolder, openUsedFolder } from '../../node/data-dir/data-dir.ts'
+import { type DataDirectory, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
 import { version } from '../../node/version.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { loadFlags } from '../load-config.ts'
@@ -34,7 +34,7 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
   if (wanted.length === 0 && flags.all !== true) {
     throw new CommandError(EXIT.usage, 'No ranges selected: use --range ID or --all')
   }
-  const folder = openUsedFolder(path)
+  const folder = openExistingDataDirectory(path)
   try {
     const { ranges, done } = await recoverFolder(folder, flags.all === true ? null : wanted, flags)
     const recovered: Recovered = { path: folder.path, hostId: folder.hostId, ranges, done }
@@ -46,7 +46,7 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
 }
 
 /** @param wanted range ids, or null for all ranges */
-async function recoverFolder(folder: DataFolder, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
+async function recoverFolder(folder: DataDirectory, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
   if (!existsSync(storePath(folder.path))) {
@@ -88,7 +88,7 @@ async function recoverFolder(folder: DataFolder, wanted: readonly string[] | nul
 }
 
 /** Returns the names, by id, of the other replicas' nodes that accept connections. */
-async function runningNodes(folder: DataFolder, ranges: readonly Recovery[]): Promise<Map<string, string>> {
+async function runningNodes(folder: DataDirectory, ranges: readonly Recovery[]): Promise<Map<string, string>> {
   const holders = new Set(ranges.flatMap(({ others }) => others))
   const nodes = readAddresses(folder.path).filter(({ id }) => holders.has(id))
   const listening = await Promise.all(nodes.map(isListening))

@@ -1,12 +1,12 @@
-import type { ShownMessage } from '../../admin/messages/dto.ts'
-import { askNode } from '../api-client.ts'
+import type { MessageOutput } from '../../admin/messages/dto.ts'
+import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatAge, formatBytes, formatJson, formatLine, formatPayload, formatTable } from '../table.ts'
 import { type TenantFlags, tenantPath } from '../tenant-option.ts'
 
 interface Page {
-  messages: ShownMessage[]
+  messages: MessageOutput[]
   next: string | null
 }
 
@@ -14,13 +14,13 @@ const CLEAR_MS_MAX = 60_000
 
 /** Lists retained messages, sorted by topic. */
 export async function listRetained(filter: string, flags: TenantFlags & { limit: number }): Promise<number> {
-  const found: ShownMessage[] = []
+  const found: MessageOutput[] = []
   let after: string | null = ''
   while (after !== null && found.length < flags.limit) {
     const limit = String(Math.min(500, flags.limit - found.length))
     const query = new URLSearchParams({ filter, after, limit })
     const request = { to: 'list retained messages', path: `${tenantPath(flags.tenant)}/retained?${query}` }
-    const page: Page = await askNode(flags, request)
+    const page: Page = await apiRequest(flags, request)
     found.push(...page.messages)
     after = page.next
   }
@@ -31,7 +31,7 @@ export async function listRetained(filter: string, flags: TenantFlags & { limit:
 /** Prints the raw payload of one retained message. */
 export async function getRetained(topic: string, flags: TenantFlags): Promise<number> {
   const path = `${tenantPath(flags.tenant)}/retained/message?${new URLSearchParams({ topic })}`
-  const message: ShownMessage = await askNode(flags, { to: 'show a retained message', path })
+  const message: MessageOutput = await apiRequest(flags, { to: 'show a retained message', path })
   if (flags.json) process.stdout.write(formatJson(message, 2))
   else process.stdout.write(Buffer.concat([formatPayload(payloadOf(message)), Buffer.from('\n')]))
   return EXIT.ok
@@ -50,7 +50,7 @@ export async function setRetained(
     method: 'PUT',
     body,
   } as const
-  const { result } = await askNode<{ result: string }>(flags, request)
+  const { result } = await apiRequest<{ result: string }>(flags, request)
   return show(flags, { result }, () => formatLine(`${result} ${topic}`))
 }
 
@@ -66,7 +66,7 @@ async function clearMatching(filter: string, flags: TenantFlags): Promise<number
   while (after !== null) {
     const path = `${tenantPath(flags.tenant)}/retained?${new URLSearchParams({ filter, after, limit: '500' })}`
     const request = { to: 'clear retained messages', path, method: 'DELETE', msMax: CLEAR_MS_MAX } as const
-    const page: { cleared: number; next: string | null } = await askNode(flags, request)
+    const page: { cleared: number; next: string | null } = await apiRequest(flags, request)
     cleared += page.cleared
     after = page.next
   }
@@ -83,15 +83,15 @@ async function expire(flags: TenantFlags & { olderThan?: number }): Promise<numb
   }
   const path = `${tenantPath(flags.tenant)}/retained/expire`
   const request = { to: 'clear old retained messages', path, method: 'POST', msMax: CLEAR_MS_MAX } as const
-  const { cleared } = await askNode<{ cleared: number }>(flags, { ...request, body: { olderThanSeconds } })
+  const { cleared } = await apiRequest<{ cleared: number }>(flags, { ...request, body: { olderThanSeconds } })
   return cleared
 }
 
-export function payloadOf({ payload = '', payloadBase64 }: ShownMessage): Buffer {
+export function payloadOf({ payload = '', payloadBase64 }: MessageOutput): Buffer {
   return payloadBase64 === undefined ? Buffer.from(payload) : Buffer.from(payloadBase64, 'base64')
 }
 
-export function formatRetained(messages: readonly ShownMessage[], more: boolean, nowMs: number): string {
+export function formatRetained(messages: readonly MessageOutput[], more: boolean, nowMs: number): string {
   if (messages.length === 0) return 'No retained messages found.\n'
   const rows = messages.map(({ topic, bytes, qos, time, expirySeconds }) => [
     topic,

@@ -1,6 +1,6 @@
 import type { MemberList } from '../../cluster/member-list.ts'
 import type { ServiceInstance } from '../../rpc/index.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
@@ -13,8 +13,8 @@ interface ServiceList {
 /** Prints the nodes on which each service runs. */
 export async function services(flags: WatchFlags): Promise<number> {
   const query = async () => {
-    const { members } = await askNode<MemberList>(flags, { to: 'list the members', path: '/members' })
-    const found = await askNode<ServiceList>(flags, { to: 'list services', path: '/services' })
+    const { members } = await apiRequest<MemberList>(flags, { to: 'list the members', path: '/members' })
+    const found = await apiRequest<ServiceList>(flags, { to: 'list services', path: '/services' })
     const nameOf = (node: string) => members.find(({ id }) => id === node)?.name ?? node
     return Object.values(found.services)
       .flat()

@@ -1,12 +1,12 @@
 import type { Expired, SessionEnd } from '../../admin/sessions/sessions.ts'
 import type { SessionInfo, SessionList } from '../../admin/sessions/views.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 import { clientPath, type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.ts'
-import { askSubscriptions } from './subscriptions.ts'
+import { fetchSubscriptions } from './subscriptions.ts'
 
 interface ListFlags extends TenantFlags, WatchFlags {
   online?: boolean
@@ -39,7 +39,7 @@ async function fetchSessions(flags: ListFlags): Promise<SessionList> {
     const most = String(Math.min(PAGE, limit - sessions.length))
     const query = new URLSearchParams([...chosen, ['after', next], ['limit', most]])
     const path = `${tenantPath(flags.tenant)}/sessions?${query}`
-    const page: SessionList = await askNode(flags, { to: 'list sessions', path })
+    const page: SessionList = await apiRequest(flags, { to: 'list sessions', path })
     sessions.push(...page.sessions)
     for (const each of page.silent) silent.set(each.node, each)
     next = page.next
@@ -50,8 +50,8 @@ async function fetchSessions(flags: ListFlags): Promise<SessionList> {
 /** Prints one session with its subscriptions. */
 export async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const query = async () => {
-    const session = await askNode<SessionInfo>(flags, { to: 'show a session', path: clientPath(client, flags) })
-    return { session, ...(await askSubscriptions(client, flags)) }
+    const session = await apiRequest<SessionInfo>(flags, { to: 'show a session', path: clientPath(client, flags) })
+    return { session, ...(await fetchSubscriptions(client, flags)) }
   }
   const format = ({ session, subscriptions }: Awaited<ReturnType<typeof query>>) => {
     return `${formatSession(session, Date.now())}\n${formatSubscriptions({ subscriptions })}`
@@ -69,7 +69,7 @@ export async function endSession(
   const given = Object.entries({ remove, reference, permanent }).filter(([, value]) => value !== undefined)
   const query = new URLSearchParams(given.map(([name, value]): [string, string] => [name, String(value)]))
   const path = `${clientPath(client, flags)}?${query}`
-  const end = await askNode<SessionEnd>(flags, { to: 'end a session', path, method: 'DELETE' })
+  const end = await apiRequest<SessionEnd>(flags, { to: 'end a session', path, method: 'DELETE' })
   const done = [end.disconnected ? 'disconnected' : '', end.removed ? 'removed its session' : ''].filter(Boolean)
   return show(flags, end, () => formatLine(`${client}: ${done.join(', ')}`))
 }
@@ -81,7 +81,7 @@ export async function expireSessions(flags: TenantFlags & { idle: number }): Pro
     const path = `${tenantPath(flags.tenant)}/sessions/expire`
     const body = { idleSeconds: flags.idle, after }
     const request = { to: 'expire sessions', path, method: 'POST', body, msMax: EXPIRE_MS_MAX } as const
-    const response: Expired = await askNode(flags, request)
+    const response: Expired = await apiRequest(flags, request)
     expired += response.expired
     after = response.next
   }

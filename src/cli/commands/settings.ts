@@ -3,7 +3,7 @@ import type { SettingInfo, SettingList } from '../../admin/tenants/settings-admi
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import { nearest } from '../../config/keys.ts'
 import { SETTINGS } from '../../tenant/index.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
@@ -61,7 +61,7 @@ async function settings(
   tenant: string | null,
   flags: ShowFlags & { changed?: boolean; explain?: boolean },
 ): Promise<number> {
-  const list = await askNode<SettingList>(flags, { to: 'list settings', path: pathOf(tenant) })
+  const list = await apiRequest<SettingList>(flags, { to: 'list settings', path: pathOf(tenant) })
   printWarnings(list.warnings ?? [])
   const shown = flags.changed ? list.settings.filter((setting) => setting.value !== setting.default) : list.settings
   return show(flags, { ...list, settings: shown }, flags.explain ? explainSettings : formatSettings)
@@ -79,7 +79,7 @@ async function change(
   }
   const body = { settings: read(changes), ...(flags.ifVersion === undefined ? {} : { version: flags.ifVersion }) }
   const request = { to: 'change settings', method: 'PUT', path: pathOf(tenant), body } as const
-  const list = await askNode<SettingList>(flags, request).catch((error) => {
+  const list = await apiRequest<SettingList>(flags, request).catch((error) => {
     throw withSuggestions(error, Object.keys(body.settings))
   })
   printWarnings(list.warnings ?? [])

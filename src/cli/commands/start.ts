@@ -2,14 +2,14 @@ import { join } from 'node:path'
 import type { Logger } from '../../base/logging.ts'
 import type { Config, LoadedConfig } from '../../config/index.ts'
 import type { RunningNode } from '../../node/contract.ts'
-import { LOG_FILE, openDataFolder } from '../../node/data-dir/data-dir.ts'
-import type { FolderLock } from '../../node/data-dir/lock.ts'
+import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
+import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { version } from '../../node/version.ts'
-import { tellParent } from '../daemon.ts'
+import { notifyParent } from '../daemon.ts'
 import { EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
-import { boundLogFile } from '../log-file.ts'
+import { startLogRotation } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
 
 const READY_POLL_MS = 100
@@ -18,7 +18,7 @@ const READY_POLL_MS = 100
 export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
   const loaded = loadFlags(flags)
-  const folder = openDataFolder(loaded.config.node.data)
+  const folder = openDataDirectory(loaded.config.node.data)
   // After a crash or an overdue stop the storage engine still writes, so the lock stays until the kernel releases it.
   process.once('exit', folder.lock.removePidFile)
   try {
@@ -33,7 +33,7 @@ export async function start(flags: ConfigFlags): Promise<number> {
 
 async function runNode(
   { config, warnings }: LoadedConfig,
-  folder: ReturnType<typeof openDataFolder>,
+  folder: ReturnType<typeof openDataDirectory>,
   startedMs: number,
 ): Promise<number> {
   const { createLogger } = await import('../../telemetry/logging.ts')
@@ -41,7 +41,7 @@ async function runNode(
   // Standard output is the log, and a failed log write must not stop the node. See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
   // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
-  if (process.send !== undefined) boundLogFile(join(folder.path, LOG_FILE))
+  if (process.send !== undefined) startLogRotation(join(folder.path, LOG_FILE))
   watchCrashes(log)
   const stopRequested = watchSignals(log)
   warnAboutEnvironment(config, folder.lock, log)
@@ -54,7 +54,7 @@ async function runNode(
     folder.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {
       announce(node, config, { log, path: folder.path, startedMs })
-      await tellParent({ type: 'ready', pid: process.pid })
+      await notifyParent({ type: 'ready', pid: process.pid })
     }
     await Promise.race([stopRequested, node.left])
   }
@@ -65,7 +65,7 @@ async function runNode(
 function refuse(error: Error): void {
   const failure = describeFailure(error)
   printFailure(failure.message)
-  void tellParent({ type: 'failed', ...failure }).then(() => process.exit(failure.exitCode))
+  void notifyParent({ type: 'failed', ...failure }).then(() => process.exit(failure.exitCode))
 }
 
 /** Stops the node, which may still be starting, but waits no longer than configured. */
@@ -160,7 +160,7 @@ function announceReady(node: RunningNode, config: Config, { log, startedMs }: St
   }, READY_POLL_MS).unref()
 }
 
-function warnAboutEnvironment(config: Config, lock: FolderLock, log: Logger): void {
+function warnAboutEnvironment(config: Config, lock: DirectoryLock, log: Logger): void {
   if (!lock.heldByKernel) {
     log.warn({}, 'File locks are not available here: nothing stops another container from using this data directory')
   }

@@ -1,5 +1,5 @@
 import type { StoreInfo, StoreList } from '../../admin/ranges/stores.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatBytes, formatTable } from '../table.ts'
@@ -8,7 +8,7 @@ const NUMERIC_COLUMNS = ['FREE', 'SIZE', 'REPLICAS', 'LEADS']
 
 /** Prints the size, free space and replica counts of each node's store. */
 export async function stores(flags: WatchFlags): Promise<number> {
-  const query = () => askNode<StoreList>(flags, { to: 'list the stores', path: '/stores' })
+  const query = () => apiRequest<StoreList>(flags, { to: 'list the stores', path: '/stores' })
   await watch(flags, { query, format: formatStores })
   return EXIT.ok
 }

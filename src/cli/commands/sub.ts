@@ -3,10 +3,10 @@ import { escapeText } from '../../base/escape.ts'
 import type { QoS } from '../../base/message.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Publish, Subscription } from '../../mqtt/codec/index.ts'
-import { describe, type MqttClient } from '../client/client.ts'
+import { describeReasonCode, type MqttClient } from '../client/client.ts'
 import { type ClientFlags, connectClient, unlessLost } from '../client/connect.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { type ApiPlace, apiPlaceOf, readOverApi } from '../pubsub-http.ts'
+import { readOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 import { formatJson, formatPayload } from '../table.ts'
 import { payloadOf } from './retained.ts'
 
@@ -27,7 +27,7 @@ export interface SubFlags extends ClientFlags {
 export async function sub(flags: SubFlags): Promise<number> {
   const subscriptions = flags.topic.map((filter) => subscriptionOf(filter, flags))
   const { count = Number.POSITIVE_INFINITY } = flags
-  const place = await apiPlaceOf(flags)
+  const place = await tenantEndpointOf(flags)
   const printed = await (place === null ? asClient(subscriptions, flags) : throughApi(place, flags))
   if (printed >= count || count === Number.POSITIVE_INFINITY) return EXIT.ok
   throw new CommandError(EXIT.failed, `Received only ${printed} of ${count} messages`)
@@ -58,7 +58,7 @@ async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise
 }
 
 /** Subscribes over the HTTP API. Resolves with the number of messages printed. */
-async function throughApi(place: ApiPlace, flags: SubFlags): Promise<number> {
+async function throughApi(place: TenantEndpoint, flags: SubFlags): Promise<number> {
   const { topic: filters, retained, count = Number.POSITIVE_INFINITY, json } = flags
   const over = new AbortController()
   const cancel = onStop(flags, () => over.abort())
@@ -93,7 +93,7 @@ async function subscribe(client: MqttClient, subscriptions: Subscription[]): Pro
   const { filter } = subscriptions[refused]!
   throw new CommandError(
     EXIT.failed,
-    `The broker rejected the subscription to "${filter}": ${describe(reasons[refused]!)}`,
+    `The broker rejected the subscription to "${filter}": ${describeReasonCode(reasons[refused]!)}`,
   )
 }
 

@@ -1,5 +1,5 @@
 import type { SubscriptionInfo, SubscriptionList } from '../../admin/sessions/subscriptions.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { formatSubscriptions } from '../session-tables.ts'
@@ -10,12 +10,12 @@ const PAGE = '1000'
 
 /** Prints the subscriptions of a client. */
 export async function listSubscriptions(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
-  await watch(flags, { query: () => askSubscriptions(client, flags), format: formatSubscriptions })
+  await watch(flags, { query: () => fetchSubscriptions(client, flags), format: formatSubscriptions })
   return EXIT.ok
 }
 
 /** Fetches all pages of a client's subscriptions. */
-export async function askSubscriptions(
+export async function fetchSubscriptions(
   client: string,
   flags: TenantFlags,
 ): Promise<{ subscriptions: SubscriptionInfo[] }> {
@@ -23,7 +23,7 @@ export async function askSubscriptions(
   for (let after: string | null = ''; after !== null; ) {
     const query = new URLSearchParams({ after, limit: PAGE })
     const path = `${clientPath(client, flags)}/subscriptions?${query}`
-    const page: SubscriptionList = await askNode(flags, { to: 'list subscriptions', path })
+    const page: SubscriptionList = await apiRequest(flags, { to: 'list subscriptions', path })
     subscriptions.push(...page.subscriptions)
     after = page.next
   }
@@ -37,12 +37,12 @@ export async function addSubscription(
 ): Promise<number> {
   const body = { filter, qos: flags.qos, retainHandling: flags.retained ? 0 : 2 }
   const path = `${clientPath(client, flags)}/subscriptions`
-  const granted = await askNode<SubscriptionInfo>(flags, { to: 'subscribe a client', path, method: 'POST', body })
+  const granted = await apiRequest<SubscriptionInfo>(flags, { to: 'subscribe a client', path, method: 'POST', body })
   return show(flags, granted, ({ qos }) => formatLine(`${client} is subscribed to ${filter} with QoS ${qos}`))
 }
 
 export async function removeSubscription(client: string, filter: string, flags: TenantFlags): Promise<number> {
   const path = `${clientPath(client, flags)}/subscriptions?${new URLSearchParams({ filter })}`
-  const removed = await askNode(flags, { to: 'unsubscribe a client', path, method: 'DELETE' })
+  const removed = await apiRequest(flags, { to: 'unsubscribe a client', path, method: 'DELETE' })
   return show(flags, removed, () => formatLine(`${client} is unsubscribed from ${filter}`))
 }

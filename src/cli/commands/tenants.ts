@@ -1,15 +1,18 @@
 import type { TenantList } from '../../admin/sessions/views.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
-import { formatSilent } from '../session-tables.ts'
+import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatLine, formatTable } from '../table.ts'
 
 /** Prints the tenants that have connections, stored data or custom settings. */
 export async function tenants(flags: WatchFlags & { after?: string; limit: number }): Promise<number> {
   const { after = '', limit } = flags
   const path = `/tenants?${new URLSearchParams({ after, limit: String(limit) })}`
-  await watch(flags, { query: () => askNode<TenantList>(flags, { to: 'list tenants', path }), format: formatTenants })
+  await watch(flags, {
+    query: () => apiRequest<TenantList>(flags, { to: 'list tenants', path }),
+    format: formatTenants,
+  })
   return EXIT.ok
 }
 
@@ -20,5 +23,5 @@ export function formatTenants({ tenants: found, next, silent }: TenantList): str
   const counts = ['CONNECTIONS', 'STORED SESSIONS', 'RETAINED']
   const table = formatTable([['TENANT', ...counts, 'SETTINGS'], ...rows], new Set(counts))
   const more = next === null ? '' : formatLine(`More tenants exist: use --after ${next} or raise --limit`)
-  return `${rows.length === 0 ? 'There are no tenants.\n' : table}${more}${formatSilent(silent)}`
+  return `${rows.length === 0 ? 'There are no tenants.\n' : table}${more}${formatUnreachableNodes(silent)}`
 }

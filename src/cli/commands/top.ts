@@ -1,8 +1,8 @@
 import type { Top } from '../../admin/sessions/top.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
-import { formatSilent } from '../session-tables.ts'
+import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatBytes, formatTable } from '../table.ts'
 import { tenantPath } from '../tenant-option.ts'
 
@@ -10,7 +10,7 @@ import { tenantPath } from '../tenant-option.ts'
 export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
   const { tenant, limit } = flags
   const path = `${tenant === undefined ? '' : tenantPath(tenant)}/top?limit=${limit}`
-  const query = () => askNode<Top>(flags, { to: 'list the busiest clients', path })
+  const query = () => apiRequest<Top>(flags, { to: 'list the busiest clients', path })
   // No delay between refreshes: each request already samples for one second.
   await watch(flags, { query, format: formatTop, everyMs: 0 })
   return EXIT.ok
@@ -19,7 +19,7 @@ export async function top(flags: WatchFlags & { tenant?: string; limit: number }
 export function formatTop({ clients, slow, tenants, silent }: Top): string {
   const tables = [tableOfTenants(tenants), tableOfClients('BUSY CLIENT', clients), tableOfClients('SLOW CLIENT', slow)]
   const shown = tables.filter(Boolean)
-  return `${shown.length === 0 ? 'No active clients.\n' : shown.join('\n')}${formatSilent(silent)}`
+  return `${shown.length === 0 ? 'No active clients.\n' : shown.join('\n')}${formatUnreachableNodes(silent)}`
 }
 
 function tableOfTenants(tenants: Top['tenants']): string {

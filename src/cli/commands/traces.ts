@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { ShownEvent, TraceEnd, TraceInfo, TraceList, TracePage } from '../../admin/sessions/traces.ts'
-import { askNode } from '../api-client.ts'
+import type { TraceEnd, TraceEventOutput, TraceInfo, TraceList, TracePage } from '../../admin/sessions/traces.ts'
+import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
-import { formatSilent } from '../session-tables.ts'
+import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatAge, formatJson, formatLine, formatTable } from '../table.ts'
 import { type TenantFlags, tenantPath } from '../tenant-option.ts'
 
@@ -24,7 +24,7 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
   if (Object.keys(selector).length === 0)
     throw new CommandError(EXIT.usage, 'Nothing to trace: give CLIENT, --topic or --address')
   const request = { to: 'start a trace', path: pathOf(flags), method: 'POST', body: { ...selector, seconds } } as const
-  const { id } = await askNode<TraceInfo>(flags, request)
+  const { id } = await apiRequest<TraceInfo>(flags, request)
   await readTrace(id, flags)
   return endTrace(id, flags)
 }
@@ -34,7 +34,7 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
  *
  * @param fetchPage fetches one page of events
  */
-export async function readTrace(id: string, flags: TenantFlags, fetchPage = askNode<TracePage>): Promise<number> {
+export async function readTrace(id: string, flags: TenantFlags, fetchPage = apiRequest<TracePage>): Promise<number> {
   let interrupted = false
   const interrupt = () => {
     interrupted = true
@@ -49,7 +49,7 @@ export async function readTrace(id: string, flags: TenantFlags, fetchPage = askN
     const page = await fetchPage(flags, { to: 'read a trace', path })
     for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
     if (page.lost > 0) process.stderr.write(`${page.lost} events were dropped: the trace buffer was full\n`)
-    process.stderr.write(formatSilent(page.silent.filter(({ node }) => !missing.has(node))))
+    process.stderr.write(formatUnreachableNodes(page.silent.filter(({ node }) => !missing.has(node))))
     for (const { node } of page.silent) missing.add(node)
     after = page.next
     if (page.events.length === 0 && after !== null) await delay(POLL_MS)
@@ -60,13 +60,13 @@ export async function readTrace(id: string, flags: TenantFlags, fetchPage = askN
 
 export async function endTrace(id: string, flags: TenantFlags): Promise<number> {
   const path = `${pathOf(flags)}/${encodeURIComponent(id)}`
-  const { silent } = await askNode<TraceEnd>(flags, { to: 'end a trace', path, method: 'DELETE' })
-  process.stderr.write(formatSilent(silent))
+  const { silent } = await apiRequest<TraceEnd>(flags, { to: 'end a trace', path, method: 'DELETE' })
+  process.stderr.write(formatUnreachableNodes(silent))
   return EXIT.ok
 }
 
 export async function listTraces(flags: TenantFlags): Promise<number> {
-  const list = await askNode<TraceList>(flags, { to: 'list traces', path: pathOf(flags) })
+  const list = await apiRequest<TraceList>(flags, { to: 'list traces', path: pathOf(flags) })
   return show(flags, list, (found) => formatTraces(found, Date.now()))
 }
 
@@ -81,10 +81,10 @@ export function formatTraces({ traces, silent }: TraceList, nowMs: number): stri
     return [id, client ?? '-', topic ?? '-', address ?? '-', leftMs > 0 ? `in ${formatAge(leftMs)}` : 'finished']
   })
   const table = formatTable([['TRACE', 'CLIENT', 'TOPIC', 'ADDRESS', 'ENDS'], ...rows])
-  return `${rows.length === 0 ? 'There are no traces.\n' : table}${formatSilent(silent)}`
+  return `${rows.length === 0 ? 'There are no traces.\n' : table}${formatUnreachableNodes(silent)}`
 }
 
-export function formatEvent({ time, node, type, clientId, reasonCode, detail }: ShownEvent): string {
+export function formatEvent({ time, node, type, clientId, reasonCode, detail }: TraceEventOutput): string {
   const more = Object.entries(detail).filter(([, value]) => value !== '')
   const words = more.map(([name, value]) => `${name}=${typeof value === 'string' ? JSON.stringify(value) : value}`)
   const code = reasonCode === 0 ? '' : ` 0x${reasonCode.toString(16).padStart(2, '0')}`

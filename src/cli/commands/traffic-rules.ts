@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import type { TrafficList, TrafficRuleInfo } from '../../admin/traffic-rules/traffic-rules-admin.ts'
-import { askNode } from '../api-client.ts'
+import { apiRequest } from '../api-client.ts'
 import { examples, WATCH, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
@@ -44,7 +44,7 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
 }
 
 async function traffic(flags: WatchFlags): Promise<number> {
-  const query = () => askNode<TrafficList>(flags, { to: 'list traffic rules', path: '/traffic' })
+  const query = () => apiRequest<TrafficList>(flags, { to: 'list traffic rules', path: '/traffic' })
   await watch(flags, { query, format: formatTraffic })
   return EXIT.ok
 }
@@ -54,13 +54,13 @@ async function setTraffic(
   { tag, otherwise, ...flags }: ShowFlags & { tag: string; otherwise: string },
 ): Promise<number> {
   const request = { to: 'set a traffic rule', method: 'PUT', path: pathOf(prefix), body: { tag, otherwise } } as const
-  const rule = await askNode<TrafficRuleInfo>(flags, request)
+  const rule = await apiRequest<TrafficRuleInfo>(flags, request)
   return show(flags, rule, (set) => formatTraffic({ rules: [set] }))
 }
 
 async function removeTraffic(prefix: string, flags: ShowFlags): Promise<number> {
   const request = { to: 'remove a traffic rule', method: 'DELETE', path: pathOf(prefix) } as const
-  return show(flags, await askNode<object>(flags, request), () => '')
+  return show(flags, await apiRequest<object>(flags, request), () => '')
 }
 
 function pathOf(prefix: string): string {

@@ -62,7 +62,7 @@ export class AgentGroup implements Agent {
   }
 
   /** Applies a membership event of this agent and notifies the watchers. */
-  told(event: MemberEvent): void {
+  applyEvent(event: MemberEvent): void {
     const { host } = event
     const others = this.#members.filter((member) => member.host !== host)
     if (event.type === 'member-left') {

@@ -7,7 +7,7 @@ type HostInput = Extract<Input, { type: 'host-up' | 'host-down' }>
  * Translates an underlay notice into an overlay input, or returns null if it is irrelevant. Suspect members count as
  * up.
  */
-export function hostInput(notice: UnderlayNotice): HostInput | null {
+export function toMembershipInput(notice: UnderlayNotice): HostInput | null {
   switch (notice.type) {
     case 'joined':
     case 'alive':

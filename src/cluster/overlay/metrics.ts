@@ -44,7 +44,7 @@ export function collectOverlay(core: OverlayCore, metadataMalformed: number, sin
   const reasons: [string, number][] = [
     ['malformed', counters.malformed],
     ['malformed_metadata', metadataMalformed],
-    ['stranger', counters.strangers],
+    ['stranger', counters.fromNonMembers],
     ['unknown_message', counters.unknownMessages],
     ['unknown_life', counters.foreignDeltas],
     ['known_already', counters.staleDeltas],

@@ -13,7 +13,7 @@ import {
   type Refusal,
   type Write,
 } from './core/index.ts'
-import { hostInput } from './membership-events.ts'
+import { toMembershipInput } from './membership-events.ts'
 import { decodeMetadata } from './metadata.ts'
 import { collectOverlay } from './metrics.ts'
 import { PrefixWatchers } from './watchers.ts'
@@ -81,7 +81,7 @@ export class Overlay implements MetricSource {
       if (state === 'alive' || state === 'suspect') this.#step({ type: 'host-up', host: id, life: other })
     }
     this.#unwatch = underlay.on((notice) => {
-      const input = hostInput(notice)
+      const input = toMembershipInput(notice)
       if (input !== null) this.#step(input)
     })
     underlay.onPayload((from, payload) => this.#step({ type: 'payload', from, payload }))
@@ -167,15 +167,15 @@ export class Overlay implements MetricSource {
       case 'member-joined':
       case 'member-changed':
       case 'member-left':
-        return this.#agents.get(event.agent)?.told(event)
+        return this.#agents.get(event.agent)?.applyEvent(event)
       case 'key-set':
-        return this.#keyWatchers.tell({ type: 'set', host: event.host, key: event.key, value: event.value })
+        return this.#keyWatchers.notify({ type: 'set', host: event.host, key: event.key, value: event.value })
       case 'key-deleted':
-        return this.#keyWatchers.tell({ type: 'deleted', host: event.host, key: event.key })
+        return this.#keyWatchers.notify({ type: 'deleted', host: event.host, key: event.key })
       case 'hint-set':
-        return this.#hintWatchers.tell({ type: 'set', key: event.key, value: event.value, by: event.by })
+        return this.#hintWatchers.notify({ type: 'set', key: event.key, value: event.value, by: event.by })
       case 'hint-deleted':
-        return this.#hintWatchers.tell({ type: 'deleted', key: event.key })
+        return this.#hintWatchers.notify({ type: 'deleted', key: event.key })
     }
   }
 

@@ -8,7 +8,7 @@ export class PrefixWatchers<Event extends { key: string }> {
     return () => this.#watchers.delete(entry)
   }
 
-  tell(event: Event): void {
+  notify(event: Event): void {
     for (const { prefix, watcher } of this.#watchers) if (event.key.startsWith(prefix)) watcher(event)
   }
 }

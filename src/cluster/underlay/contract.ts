@@ -39,7 +39,7 @@ export interface UnderlayPort {
   doubt(host: HostId): void
 }
 
-export interface UnderlayHostOptions {
+export interface UnderlayDriverOptions {
   /** `cluster.name`: at most 64 printable ASCII characters. */
   clusterName: string
   /**
@@ -72,7 +72,7 @@ export interface UnderlayHostOptions {
   /** Path of the file in the data directory that holds the persistent membership state. */
   statePath: string
   metadata: Metadata
-  /** True if the node holds user data at start. See {@link UnderlayHostOptions.dissolve} and setUserData(). */
+  /** True if the node holds user data at start. See {@link UnderlayDriverOptions.dissolve} and setUserData(). */
   userData: boolean
   /**
    * Wipes the single-node cluster that this node founded, so that it can join an older one. Resolves with false if

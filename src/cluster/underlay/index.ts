@@ -1,4 +1,4 @@
-export type { UnderlayHostOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
+export type { UnderlayDriverOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
 export {
   type Address,
   type ClusterId,
@@ -12,4 +12,4 @@ export {
   PAYLOAD_DATAGRAM_BYTES,
   shownState,
 } from './core/index.ts'
-export { UnderlayHost } from './underlay-driver.ts'
+export { UnderlayDriver } from './underlay-driver.ts'

@@ -3,7 +3,7 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { UnderlayHostOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
+import type { UnderlayDriverOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
 import {
   type Address,
   type ClusterId,
@@ -20,14 +20,14 @@ import {
   type SwimOptions,
   Underlay,
 } from './core/index.ts'
-import { Whereabouts } from './shell/address-resolver.ts'
+import { AddressResolver } from './shell/address-resolver.ts'
 import { type Endpoint, isLoopback } from './shell/addresses.ts'
 import { checkExposure, checkOptions, checkSecrets, checkState } from './shell/check-options.ts'
 import { ShellCounters } from './shell/counters.ts'
 import { listenIp, resolveName } from './shell/dns.ts'
 import { findDuplicate } from './shell/duplicate-check.ts'
-import { Narrator } from './shell/event-log.ts'
-import { Envelope, SEAL_BYTES } from './shell/keyring.ts'
+import { MembershipLog } from './shell/event-log.ts'
+import { Keyring, SEAL_BYTES } from './shell/keyring.ts'
 import { LagMeter } from './shell/lag-meter.ts'
 import { collectUnderlay } from './shell/metrics.ts'
 import { bindSockets, type Sockets } from './shell/sockets.ts'
@@ -41,7 +41,7 @@ const DEPARTURE_GRACE_MS = 500
 interface Running {
   core: Underlay
   transport: Transport
-  resolver: Whereabouts
+  resolver: AddressResolver
   lag: LagMeter
 }
 
@@ -51,11 +51,11 @@ interface Running {
  * It feeds in datagrams, TCP frames, seed addresses and ticks, and performs the effects in this order: persist a
  * changed cluster id, send packets, notify listeners.
  */
-export class UnderlayHost implements UnderlayPort, MetricSource {
-  readonly #options: UnderlayHostOptions
+export class UnderlayDriver implements UnderlayPort, MetricSource {
+  readonly #options: UnderlayDriverOptions
   readonly #swim: SwimOptions
   readonly #counters = new ShellCounters()
-  readonly #membershipLog: Narrator
+  readonly #membershipLog: MembershipLog
   readonly #state: StateFile
   readonly #listeners = new Set<(notice: UnderlayNotice) => void>()
   #receiver: ((from: HostId, payload: Uint8Array) => void) | null = null
@@ -70,11 +70,11 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
   #refusalsSeen = { foreignName: 0, otherVersion: 0 }
   #departed: () => void = () => {}
 
-  constructor(options: UnderlayHostOptions) {
+  constructor(options: UnderlayDriverOptions) {
     this.#options = options
     // Leave space for the encryption overhead.
     this.#swim = { ...LAN, ...options.swim, packetBytesMax: DATAGRAM_BYTES_MAX - SEAL_BYTES }
-    this.#membershipLog = new Narrator(options.log, options.clock, options.clusterName, options.seeds)
+    this.#membershipLog = new MembershipLog(options.log, options.clock, options.clusterName, options.seeds)
     this.#state = new StateFile(options.statePath)
   }
 
@@ -89,7 +89,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     const ip = await listenIp(this.#options.host, this.#options.resolve ?? resolveName)
     checkExposure(ip, this.#options)
     const saved = checkState(this.#state.read(), this.#options)
-    const envelope = await Envelope.derive(this.#options.secrets)
+    const envelope = await Keyring.derive(this.#options.secrets)
     await this.#refuseDuplicate(saved, seeds, ip, envelope)
     const incarnation = saved.incarnation + 1
     this.#save({ ...saved, incarnation }, true)
@@ -97,7 +97,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
     const sockets = await bindSockets(ip, this.#options.port)
     try {
-      const resolver = new Whereabouts(this.#options, seeds, sockets)
+      const resolver = new AddressResolver(this.#options, seeds, sockets)
       const address = await resolver.first()
       const core = this.#makeCore(address, metadata)
       const transport = this.#makeTransport(sockets, envelope)
@@ -204,7 +204,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     const before = running.transport.envelope
     if (secrets.length > 0 !== before.encrypts)
       throw new BrokerError('CONFIG_INVALID', 'cluster.secret cannot be set or removed while the node runs')
-    running.transport.envelope = await Envelope.derive(secrets, before)
+    running.transport.envelope = await Keyring.derive(secrets, before)
   }
 
   collect(sink: MetricSink): void {
@@ -212,11 +212,11 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
   }
 
   /** Throws if this data directory is a copy of one that a running member uses. */
-  async #refuseDuplicate(saved: SavedState, seeds: readonly Endpoint[], ip: string, envelope: Envelope): Promise<void> {
+  async #refuseDuplicate(saved: SavedState, seeds: readonly Endpoint[], ip: string, envelope: Keyring): Promise<void> {
     if (saved.cluster === null || saved.peers.length + seeds.length === 0) return
     const { clusterName, hostId, clock, random, port } = this.#options
     const sockets = await bindSockets(ip, port)
-    const resolver = new Whereabouts(this.#options, seeds, sockets)
+    const resolver = new AddressResolver(this.#options, seeds, sockets)
     // A name server may be slow, so the seeds are only looked up if no peer is known.
     const [ownAddress, contacts] = await Promise.all([
       resolver.first(),
@@ -254,7 +254,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     )
   }
 
-  #makeTransport(sockets: Sockets, envelope: Envelope): Transport {
+  #makeTransport(sockets: Sockets, envelope: Keyring): Transport {
     return new Transport({
       ...{ clock: this.#options.clock, counters: this.#counters, sockets, envelope },
       handlers: {
@@ -411,7 +411,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
   }
 
   #notify(notice: UnderlayNotice): void {
-    this.#membershipLog.tell(notice)
+    this.#membershipLog.logNotice(notice)
     for (const listener of this.#listeners) listener(notice)
     if (notice.type === 'departed') this.#departed()
     else if (notice.type === 'dissolve') void this.#dissolve()

@@ -114,7 +114,7 @@ export class MatchCache {
    * size. An entry is charged at most a quarter of the cache, so that a topic with a million subscribers still stays
    * cached.
    */
-  weigh(entry: CachedTopic, bytes: number): void {
+  addCost(entry: CachedTopic, bytes: number): void {
     const counted = Math.min(bytes, Math.floor(this.#bytesMax / 4) - entry.bytes)
     if (!entry.alive || counted <= 0) return
     entry.bytes += counted

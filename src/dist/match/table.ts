@@ -1,6 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import { compareBytes, within } from '../../kv/engine/bytes.ts'
-import { tiles } from '../../kv/lease/index.ts'
+import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
 import type { DistStats, Receiver, Route, RouteChange, TopicEntry } from '../contract.ts'
 import { FIRST_KEY, keyAfter, LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
@@ -81,15 +81,15 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#cache.invalidate(tenant, filter)
   }
 
-  weigh(entry: TopicEntry, bytes: number): void {
-    this.#cache.weigh(entry as CachedTopic, bytes)
+  addCacheCost(entry: TopicEntry, bytes: number): void {
+    this.#cache.addCost(entry as CachedTopic, bytes)
   }
 
   /** True when the table contains exactly the stored routes: all ranges are open and loaded on this node. */
   ready(): boolean {
     if (this.#loading.length > 0 || this.#mayHaveStaleRoutes) return false
     const spans = Array.from(this.#ranges.values(), ({ descriptor: { start, end } }) => ({ start, end, held: true }))
-    return tiles(spans, FIRST_KEY, LAST_KEY)
+    return leasesCover(spans, FIRST_KEY, LAST_KEY)
   }
 
   /** Whether all routes of the range have been loaded into the trie. */
@@ -110,13 +110,13 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /** Yields to the event loop. */
-  rested(): Promise<void> {
+  yieldToEventLoop(): Promise<void> {
     return new Promise((resolve) => this.#options.defer(resolve))
   }
 
   /**
    * Returns up to `limit` routes of a node that are older than `incarnation`, scanning from route id `from`. `next` is
-   * 0 when the scan is complete. The table may have millions of routes, so await {@link rested} between calls.
+   * 0 when the scan is complete. The table may have millions of routes, so await {@link yieldToEventLoop} between calls.
    */
   olderRoutes(node: string, incarnation: number, from: number, limit: number): { routes: Route[]; next: number } {
     const { routes } = this.#trie

@@ -17,13 +17,13 @@ export interface RouteQuery {
   limit: number
 }
 
-export interface RouteAnswer {
+export interface RouteQueryResult {
   routes: Route[]
   /** The key to continue from, which may be in the next range. Null after the tenant's last key. */
   next: Uint8Array | null
 }
 
-export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuery, RouteAnswer, RouteChange>
+export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuery, RouteQueryResult, RouteChange>
 
 /** A response ends with the route that takes it past this size. */
 const ANSWER_BYTES_MAX = 256 * 1024
@@ -75,7 +75,7 @@ function decide(command: RouteCommand, stored: Uint8Array | undefined): RouteOut
   return 'applied'
 }
 
-function query(request: RouteQuery, reader: Reader, context: QueryContext): RouteAnswer {
+function query(request: RouteQuery, reader: Reader, context: QueryContext): RouteQueryResult {
   const last = tenantEnd(request.tenant)
   const from = laterStart(request.from ?? undefined, tenantStart(request.tenant))
   const start = laterStart(from, context.boundary.start)

@@ -4,7 +4,7 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
 import { EVENTS } from '../catalogue.ts'
 import { EventFilter } from './filter.ts'
-import { RateBound, SinkCounts } from './metrics.ts'
+import { SinkCounts, SinkRateLimiter } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /** Logs every matching event, up to `perSecondMax`. In contrast, `EventLog` logs only a few of each type per period. */
@@ -14,7 +14,7 @@ export class LogSink implements EventPlugin, MetricSource {
   readonly #clock: Clock
   readonly #logger: Logger
   readonly #filter: EventFilter
-  readonly #rate: RateBound
+  readonly #rate: SinkRateLimiter
   readonly #counts = new SinkCounts()
 
   constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger) {
@@ -22,7 +22,7 @@ export class LogSink implements EventPlugin, MetricSource {
     this.#clock = clock
     this.#logger = logger
     this.#filter = new EventFilter(options)
-    this.#rate = new RateBound(options.perSecondMax)
+    this.#rate = new SinkRateLimiter(options.perSecondMax)
     this.types = this.#filter.types
   }
 

@@ -13,7 +13,7 @@ export class SinkCounts {
 }
 
 /** A token bucket that allows a burst of one second. The caller passes the time. */
-export class RateBound {
+export class SinkRateLimiter {
   readonly #perSecondMax: number
   #left: number
   #atMs = 0

@@ -4,7 +4,7 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { BrokerAccess, BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
 import { EventFilter } from './filter.ts'
-import { RateBound, SinkCounts } from './metrics.ts'
+import { SinkCounts, SinkRateLimiter } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /**
@@ -19,7 +19,7 @@ export class TopicSink implements EventPlugin, MetricSource {
   readonly #options: SinkOptions
   readonly #clock: Clock
   readonly #filter: EventFilter
-  readonly #rate: RateBound
+  readonly #rate: SinkRateLimiter
   readonly #counts = new SinkCounts()
   #broker: BrokerAccess | null = null
   #publishing = false
@@ -29,7 +29,7 @@ export class TopicSink implements EventPlugin, MetricSource {
     this.#options = options
     this.#clock = clock
     this.#filter = new EventFilter(options)
-    this.#rate = new RateBound(options.perSecondMax)
+    this.#rate = new SinkRateLimiter(options.perSecondMax)
     this.types = this.#filter.types
   }
 
@@ -57,7 +57,7 @@ export class TopicSink implements EventPlugin, MetricSource {
   }
 
   /** True if this sink publishes to this topic in this tenant. */
-  speaksAt(tenant: TenantId, topic: string): boolean {
+  publishesTo(tenant: TenantId, topic: string): boolean {
     const publishesThere =
       this.#options.tenant === null ? this.#filter.concerns(tenant) : this.#options.tenant === tenant
     return publishesThere && topicMatches(`${this.#options.topic}/#`, topic)

@@ -55,8 +55,8 @@ export class WebhookSink implements EventPlugin, MetricSource {
       headers: options.headers,
       deadlineMs: DEADLINE_MS,
       connectionsMax: 1,
-      answerBytesMax: RESPONSE_BYTES_MAX,
-      cutsAnswers: true,
+      responseBytesMax: RESPONSE_BYTES_MAX,
+      truncatesResponses: true,
     })
   }
 

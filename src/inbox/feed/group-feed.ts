@@ -1,16 +1,16 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Message } from '../../base/message.ts'
 import { remainingExpirySeconds } from '../../base/message.ts'
-import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from '../contract.ts'
+import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { conflict } from '../errors.ts'
 import { HeldQos0 } from '../held-qos0.ts'
 import type { Command, Response } from '../store/command.ts'
 import { forMember } from '../store/group-entries.ts'
 import { passingEntry } from '../store/queue-entry-codec.ts'
 import { isTransientMember, parseStart } from '../store/schema.ts'
-import type { MemberGate } from './packet-id-barrier.ts'
+import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
-import type { FeedHost } from './scheduler.ts'
+import type { FeedScheduler } from './scheduler.ts'
 
 /** Smaller batches of acknowledgements wait for the timer, unless they make up a large part of the client's credit. */
 const TRIM_MIN = 64
@@ -21,11 +21,11 @@ const EARLY_MAX = 1_024
 const HOLD_MS_MAX = 2_000
 
 export interface GroupMemberOptions {
-  owner: Owner
+  owner: SessionHandle
   options: FeedOptions
   sink: FeedSink
   /** Shared by all group feeds of the owner's connection. */
-  gate: MemberGate<GroupFeed>
+  gate: PacketIdBarrier<GroupFeed>
 }
 
 /** A QoS 2 entry and the packet id chosen for it. */
@@ -40,14 +40,14 @@ interface Binding {
  * ids.
  */
 export class GroupFeed implements Feed, WatchingFeed {
-  readonly member: Owner
+  readonly member: SessionHandle
   readonly key: Uint8Array
   readonly name: string
   remote = false
-  readonly #scheduler: FeedHost
+  readonly #scheduler: FeedScheduler
   readonly #options: FeedOptions
   readonly #sink: FeedSink
-  readonly #barrier: MemberGate<GroupFeed>
+  readonly #barrier: PacketIdBarrier<GroupFeed>
   /** `silent`: the client has stopped acknowledging, and other members get its share until it resumes. */
   #state: 'opening' | 'open' | 'silent' | 'closed' = 'opening'
   /** In delivery order. Only the part before the first unbound entry may be pushed. */
@@ -86,7 +86,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #retrying: Binding[] = []
 
-  constructor(scheduler: FeedHost, group: { key: Uint8Array; name: string }, member: GroupMemberOptions) {
+  constructor(scheduler: FeedScheduler, group: { key: Uint8Array; name: string }, member: GroupMemberOptions) {
     this.#scheduler = scheduler
     this.key = group.key
     this.name = group.name
@@ -124,7 +124,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    * Registers the member and fetches its assigned entries. Called at the start, and whenever updates may have been
    * missed.
    */
-  heard(): void {
+  resync(): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
     const { incarnation, attachment = 0 } = this.member
     const command: Command = {
@@ -133,7 +133,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     }
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (this.#state === 'closed') return
-      if (error !== null) return this.#scheduler.retry(this, () => this.heard(), error)
+      if (error !== null) return this.#scheduler.retry(this, () => this.resync(), error)
       if (typeof response === 'object' && response?.type === 'opened') this.#opened(response.owed)
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
@@ -294,7 +294,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#hasAcknowledged = true
     if (this.#state !== 'silent') return
     this.#state = 'opening'
-    this.heard()
+    this.resync()
   }
 
   #notifyOpen(): void {

@@ -1,4 +1,4 @@
-import type { FeedSink, Owner } from '../contract.ts'
+import type { FeedSink, SessionHandle } from '../contract.ts'
 
 interface MemberFeed {
   lost(reason: Parameters<FeedSink['lost']>[0]): void
@@ -8,13 +8,13 @@ interface MemberFeed {
  * Delays packet id allocation for a connection's group feeds until all of them are open. Each feed may resume
  * deliveries whose ids were allocated earlier, and those ids must not be reused.
  */
-export class MemberGate<Feed extends MemberFeed> {
-  readonly owner: Owner
+export class PacketIdBarrier<Feed extends MemberFeed> {
+  readonly owner: SessionHandle
   readonly feeds = new Set<Feed>()
   readonly #opening = new Set<Feed>()
   #waiting: (() => void)[] = []
 
-  constructor(owner: Owner) {
+  constructor(owner: SessionHandle) {
     this.owner = owner
   }
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import { ByTenant } from '../../base/fair-queue.ts'
+import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /** Entries requested per round, which take a few milliseconds to read and send. */
 const ROUND_ENTRIES = 128
@@ -25,7 +25,7 @@ export interface PageRead {
 }
 
 interface Source {
-  readonly waiting: ByTenant<PageRead>
+  readonly waiting: TenantFairQueue<PageRead>
   owed: number
 }
 
@@ -35,7 +35,7 @@ interface Source {
  * After an outage, thousands of sessions read their queues at the same time. If each read a page in every event loop
  * turn, publishers would wait a second for their acknowledgements until the sessions had caught up (bench: `long`).
  */
-export class PageRounds {
+export class QueueReadScheduler {
   readonly #clock: Pick<Clock, 'after'>
   /** Nodes with waiting or outstanding reads, in round-robin order. */
   readonly #sources = new Map<string, Source>()
@@ -49,7 +49,7 @@ export class PageRounds {
   /** Queues a read. It starts immediately if the current round has capacity. */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)
-    if (source === undefined) this.#sources.set(read.source, (source = { waiting: new ByTenant(), owed: 0 }))
+    if (source === undefined) this.#sources.set(read.source, (source = { waiting: new TenantFairQueue(), owed: 0 }))
     source.waiting.push(read)
     this.#fill()
   }

@@ -3,26 +3,26 @@ import type { Logger } from '../../base/logging.ts'
 import type { RangeClient } from '../../kv/client/client.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
-import type { Answer, Command, Query, Response } from '../store/command.ts'
-import { PageRounds } from './read-scheduler.ts'
-import type { FeedWatches, WatchingFeed } from './remote/watch-client.ts'
+import type { Command, InboxQueryResult, Query, Response } from '../store/command.ts'
+import { QueueReadScheduler } from './read-scheduler.ts'
+import type { FeedWatchClient, WatchingFeed } from './remote/watch-client.ts'
 
-export type InboxRanges = RangeClient<Command, Response, Query, Answer>
+export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult>
 
 /** A component that delays writes in order to batch them. */
-export interface Lazy {
+export interface DelayedWriter {
   /** Proposes the delayed writes. */
   tick(): void
 }
 
 /** The part of a session feed or group feed that the scheduler drives. */
-export interface RunningFeed extends Lazy {
+export interface RunningFeed extends DelayedWriter {
   readonly name: string
   /** Pushes the entries that are ready and within the client's credit. */
   run(): void
 }
 
-export interface FeedHostOptions {
+export interface FeedSchedulerOptions {
   ranges: InboxRanges
   clock: Clock
   defer: (callback: () => void) => void
@@ -44,7 +44,7 @@ export interface FeedHostOptions {
   /** Whether a local replica contains the inbox. */
   covers: (key: Uint8Array) => boolean
   /** Supplies updates to feeds without a local replica. Null on a standalone node. */
-  watches: FeedWatches | null
+  watches: FeedWatchClient | null
 }
 
 /** Time in ms for which acknowledgements are collected into one trim. */
@@ -55,20 +55,20 @@ const RETRY_MS = 500
 const AHEAD_BYTES = 32 * 1024 * 1024
 
 /** Schedules all feeds of the node with one deferred callback and one timer, however many feeds there are. */
-export class FeedHost {
+export class FeedScheduler {
   readonly ranges: InboxRanges
-  readonly pages: PageRounds
-  readonly #options: FeedHostOptions
+  readonly pages: QueueReadScheduler
+  readonly #options: FeedSchedulerOptions
   #woken = new Set<RunningFeed>()
-  #ticking = new Set<Lazy>()
+  #ticking = new Set<DelayedWriter>()
   #runScheduled = false
   #stopTick: (() => void) | null = null
   #aheadBytes = 0
 
-  constructor(options: FeedHostOptions) {
+  constructor(options: FeedSchedulerOptions) {
     this.#options = options
     this.ranges = options.ranges
-    this.pages = new PageRounds(options.clock)
+    this.pages = new QueueReadScheduler(options.clock)
   }
 
   get node(): string {
@@ -93,7 +93,7 @@ export class FeedHost {
     const { watches, covers } = this.#options
     if (watches !== null && !covers(feed.key)) return watches.add(feed)
     watches?.remove(feed)
-    feed.heard()
+    feed.resync()
   }
 
   /** Allows the remote leader to push the feed's entries up to this sequence. */
@@ -117,7 +117,7 @@ export class FeedHost {
     if (this.#woken.size === 0) return
     const { lease, clock } = this.#options
     const nowMs = clock.monotonic()
-    if (nowMs >= lease.untilMs) lease.look(nowMs)
+    if (nowMs >= lease.untilMs) lease.check(nowMs)
     const woken = this.#woken
     this.#woken = new Set()
     for (const feed of woken) feed.run()
@@ -128,7 +128,7 @@ export class FeedHost {
     this.#woken.add(feed)
   }
 
-  tickLater(lazy: Lazy): void {
+  tickLater(lazy: DelayedWriter): void {
     this.#ticking.add(lazy)
     this.#stopTick ??= this.#options.clock.after(TRIM_MS, () => {
       this.#stopTick = null

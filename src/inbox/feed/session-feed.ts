@@ -7,17 +7,17 @@
  */
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
-import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from '../contract.ts'
+import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { conflict } from '../errors.ts'
 import { HeldQos0 } from '../held-qos0.ts'
-import type { Answer, Response, TrimCommand } from '../store/command.ts'
+import type { InboxQueryResult, Response, TrimCommand } from '../store/command.ts'
 import { decodeEntry, packetIdOf, passingEntry, RELEASED_VALUE, SEQUENCES_MAX } from '../store/queue-entry-codec.ts'
 import { lookaheadOf } from '../store/session.ts'
-import type { News } from './remote/codec.ts'
+import type { FeedUpdate } from './remote/codec.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
-import type { FeedHost } from './scheduler.ts'
+import type { FeedScheduler } from './scheduler.ts'
 
-export type Grown = Extract<News, { type: 'grown' }>
+export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 
 /** Limits of one read from the stored queue. */
 const PAGE_ENTRIES = 256
@@ -27,13 +27,13 @@ const AHEAD_ENTRIES = 1_024
 /** How many entries a remote leader may push beyond those already sent to the client. */
 const PUSHED_ENTRIES = 512
 
-export class QueueFeed implements Feed, WatchingFeed {
-  readonly owner: Owner
+export class SessionFeed implements Feed, WatchingFeed {
+  readonly owner: SessionHandle
   readonly key: Uint8Array
   readonly name: string
   readonly watchedAs = ''
   remote = false
-  readonly #scheduler: FeedHost
+  readonly #scheduler: FeedScheduler
   readonly #options: FeedOptions
   readonly #sink: FeedSink
   #state: 'opening' | 'open' | 'closed' = 'opening'
@@ -66,7 +66,14 @@ export class QueueFeed implements Feed, WatchingFeed {
   /** Null while no QoS 0 message waits for an entry. */
   #held: HeldQos0 | null = null
 
-  constructor(scheduler: FeedHost, key: Uint8Array, name: string, owner: Owner, options: FeedOptions, sink: FeedSink) {
+  constructor(
+    scheduler: FeedScheduler,
+    key: Uint8Array,
+    name: string,
+    owner: SessionHandle,
+    options: FeedOptions,
+    sink: FeedSink,
+  ) {
     this.#scheduler = scheduler
     this.key = key
     this.name = name
@@ -97,13 +104,13 @@ export class QueueFeed implements Feed, WatchingFeed {
    * Queries the queue state. Called at the start, and whenever updates may have been missed. With `here`, the query
    * goes to the local replica, which may not have applied the attach yet.
    */
-  heard(here = !this.remote): void {
+  resync(here = !this.remote): void {
     if (this.#state === 'closed') return
     this.#allowed = 0
     const { incarnation, connection } = this.owner
     this.#scheduler.ranges.query(this.key, { type: 'open', key: this.key, incarnation, connection }, { here }).then(
-      (answer) => (answer === 'conflict' && here ? this.heard(false) : this.#opened(answer)),
-      (error: unknown) => this.#scheduler.retry(this, () => this.heard(), error),
+      (answer) => (answer === 'conflict' && here ? this.resync(false) : this.#opened(answer)),
+      (error: unknown) => this.#scheduler.retry(this, () => this.resync(), error),
     )
   }
 
@@ -214,7 +221,7 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#scheduler.allow(this, upTo)
   }
 
-  #opened(answer: Answer): void {
+  #opened(answer: InboxQueryResult): void {
     if (this.#state === 'closed') return
     if (answer === null || typeof answer === 'string' || !('type' in answer) || answer.type !== 'feed') {
       return this.lost('taken-over')
@@ -331,7 +338,7 @@ export class QueueFeed implements Feed, WatchingFeed {
     return Math.min(query.limit, query.to - query.from + 1)
   }
 
-  #gotPage(answer: Answer): void {
+  #gotPage(answer: InboxQueryResult): void {
     this.#reading = false
     if (this.#state !== 'open' || answer === null || typeof answer === 'string') return
     if (!('type' in answer) || answer.type !== 'entries') return

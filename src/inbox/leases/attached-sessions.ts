@@ -4,7 +4,7 @@ import type { DetachCommand, Response } from '../store/command.ts'
 import { nameOf } from '../store/schema.ts'
 
 /** A connection of this node that owns a session. */
-export interface OwnerHere {
+export interface AttachedSession {
   /** The session's key prefix. */
   key: Uint8Array
   /** The node's incarnation at the time of the attach. */
@@ -28,20 +28,20 @@ const DETACHES_MAX = 256
  * Tracks this node's connections that own sessions, and the detaches that could not be committed yet. Those are retried
  * until they succeed or the node is fenced.
  */
-export class Owners {
-  readonly #here = new Map<string, OwnerHere>()
+export class AttachedSessions {
+  readonly #here = new Map<string, AttachedSession>()
   /** Pending detaches by session name, oldest first. */
   readonly #pendingDetaches = new Map<string, PendingDetach[]>()
   #sending = 0
   /** Number of attaches and detaches in flight. The ownership of their sessions is unknown until they complete. */
   changing = 0
 
-  add(connection: string, owner: OwnerHere): void {
+  add(connection: string, owner: AttachedSession): void {
     this.#here.set(connection, owner)
   }
 
   /** Removes a connection that has ended, and returns its record. */
-  remove(connection: string): OwnerHere | null {
+  remove(connection: string): AttachedSession | null {
     const owner = this.#here.get(connection) ?? null
     this.#here.delete(connection)
     return owner
@@ -56,7 +56,7 @@ export class Owners {
     return this.#here.size + this.#pendingDetaches.size + this.changing === 0
   }
 
-  owe(command: DetachCommand, nodeIncarnation: number): void {
+  queueDetach(command: DetachCommand, nodeIncarnation: number): void {
     const name = nameOf(command.key)
     this.#pendingDetaches.set(name, [...(this.#pendingDetaches.get(name) ?? []), { command, nodeIncarnation }])
   }
@@ -71,7 +71,7 @@ export class Owners {
   }
 
   /** Closes the connections that match the predicate, and returns their count. */
-  closeWhere(mayNot: (owner: OwnerHere) => boolean): number {
+  closeWhere(mayNot: (owner: AttachedSession) => boolean): number {
     const gone = [...this.#here.values()].filter(mayNot)
     for (const owner of gone) owner.lost()
     return gone.length

@@ -24,10 +24,10 @@ export interface Incarnations {
   next(): number
 }
 
-/** The lease state that a connection checks before it processes input: see {@link look}. */
+/** The lease state that a connection checks before it processes input: see {@link check}. */
 export interface LeaseWatch {
-  /** Monotonic time from which {@link look} must be called before any work. Infinity if no check is due. */
+  /** Monotonic time from which {@link check} must be called before any work. Infinity if no check is due. */
   untilMs: number
   /** Suspends connections whose leases were not renewed in time, and closes those whose leases have ended. */
-  look(nowMs: number): void
+  check(nowMs: number): void
 }

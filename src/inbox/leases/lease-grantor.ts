@@ -1,14 +1,14 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type Answer, type Ask, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
+import { type LeaseRequest, type LeaseResponse, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { WatchedReplica, WatchReplicas } from '../../kv/store/replica-observer.ts'
 import type { InboxRanges } from '../feed/scheduler.ts'
 import type { Command, ContendedEffect, NodeEffect } from '../store/command.ts'
 import { readNodes } from '../store/fencing.ts'
 
-export interface RangeLeadersOptions {
+export interface InboxLeaseGrantorOptions {
   clock: Clock
   defer: (callback: () => void) => void
   log: Logger
@@ -41,17 +41,17 @@ const RETRY_MS = 1_000
 const FIRST_KEY = new Uint8Array(0)
 
 /** Grants node leases for the `inbox` ranges that this node leads, and fences nodes whose leases have expired. */
-export class RangeLeaders {
+export class InboxLeaseGrantor {
   fences = 0
   /** Sessions detached by fences. */
   sessions = 0
-  readonly #options: RangeLeadersOptions
+  readonly #options: InboxLeaseGrantorOptions
   readonly #replicas = new Map<string, Replica>()
   #ranges: InboxRanges | null = null
   #polledMs: number
   #pollScheduled = false
 
-  constructor(options: RangeLeadersOptions) {
+  constructor(options: InboxLeaseGrantorOptions) {
     this.#options = options
     this.#polledMs = options.clock.monotonic()
   }
@@ -84,16 +84,16 @@ export class RangeLeaders {
   }
 
   /** Returns the descriptors of the local replicas. */
-  landscape(): RangeDescriptor[] {
+  localRanges(): RangeDescriptor[] {
     return [...this.#replicas.values()].map(({ watched }) => watched.range.latest)
   }
 
   /** Processes leadership changes and expired leases. Called periodically and after each change. */
-  look(): void {
+  poll(): void {
     const nowMs = this.#options.clock.monotonic()
     const hasStalled = nowMs - this.#polledMs > STALL_MS
     this.#polledMs = nowMs
-    if (hasStalled) this.doubt()
+    if (hasStalled) this.restartTimers()
     for (const replica of this.#replicas.values()) {
       this.#syncReplica(replica, nowMs)
       if (replica.led?.ready) this.#act(replica, replica.led, nowMs)
@@ -101,16 +101,16 @@ export class RangeLeaders {
   }
 
   /** Restarts the fencing timers after a stall or a suspend, during which lease requests may have gone unread. */
-  doubt(): void {
+  restartTimers(): void {
     const nowMs = this.#options.clock.monotonic()
     for (const { led } of this.#replicas.values()) {
-      led?.machine.doubt(nowMs)
+      led?.machine.clockStalled(nowMs)
       led?.takeovers.restart(nowMs)
     }
   }
 
   /** Handles a node's lease request. There is no response if this node does not lead the range. */
-  ask(range: string, ask: Ask, reply: (answer: Answer) => void): void {
+  handleRequest(range: string, ask: LeaseRequest, reply: (answer: LeaseResponse) => void): void {
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
     const { clock } = this.#options
@@ -126,7 +126,7 @@ export class RangeLeaders {
       // Grant nothing if leadership has changed, or if the range is about to be merged into another.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       led.machine.confirmed(requestedMs)
-      reply(led.machine.ask(ask, nowMs))
+      reply(led.machine.handleRequest(ask, nowMs))
     })
   }
 
@@ -160,7 +160,7 @@ export class RangeLeaders {
     this.#options.defer(() => {
       this.#pollScheduled = false
       if (this.#ranges === null) return
-      this.look()
+      this.poll()
       this.onChange()
     })
   }

@@ -2,14 +2,14 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { within } from '../../kv/engine/bytes.ts'
-import { type Answer, type Ask, NodeHolder } from '../../kv/lease/index.ts'
+import { type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { InboxRanges } from '../feed/scheduler.ts'
-import { type OwnerHere, Owners } from './attached-sessions.ts'
+import { type AttachedSession, AttachedSessions } from './attached-sessions.ts'
 import type { Incarnations, LeasePorts, LeaseWatch } from './contract.ts'
-import { arrange, rangeOf } from './range-cover.ts'
+import { coveringRanges, rangeOf } from './range-cover.ts'
 
-export interface FrontLeasesOptions {
+export interface InboxLeaseHolderOptions {
   /** Host id of this node. */
   node: string
   incarnations: Incarnations
@@ -21,7 +21,7 @@ export interface FrontLeasesOptions {
   /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
   /** Like {@link LeasePorts.send}, for a request to this node's own store. */
-  askHere: (range: string, ask: Ask, reply: (answer: Answer) => void) => void
+  askHere: (range: string, ask: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
 }
 
 /** The store that last granted a range's lease, and when. */
@@ -39,7 +39,7 @@ const FIRST_KEY = new Uint8Array(0)
 /**
  * Holds this node's leases. It needs one from every `inbox` range, because its clients' sessions may be in any of them.
  */
-export class FrontLeases implements LeaseWatch {
+export class InboxLeaseHolder implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
   /** Connections closed because a lease ended, or the node was fenced. */
   closed = 0
@@ -47,10 +47,10 @@ export class FrontLeases implements LeaseWatch {
   fenced = 0
   /** Counts splits and merges that closed suspended connections: see {@link #carryOver}. */
   discontinuities = 0
-  readonly owners = new Owners()
+  readonly owners = new AttachedSessions()
   /** Adds the routes of this node's subscribers again under a new incarnation. Resolves when all are added. */
   renew: (incarnation: number) => Promise<void> = async () => {}
-  readonly #options: FrontLeasesOptions
+  readonly #options: InboxLeaseHolderOptions
   readonly #machine: NodeHolder
   #ranges: InboxRanges | null = null
   /** All ranges in key order. Empty until they are known. */
@@ -66,7 +66,7 @@ export class FrontLeases implements LeaseWatch {
   /** The clock's total suspended time at the last tick. */
   #suspendedMs: number
 
-  constructor(options: FrontLeasesOptions) {
+  constructor(options: InboxLeaseHolderOptions) {
     this.#options = options
     this.#machine = new NodeHolder(options.node, options.incarnations.next())
     this.#suspendedMs = options.clock.suspendedMs?.() ?? 0
@@ -100,7 +100,7 @@ export class FrontLeases implements LeaseWatch {
   }
 
   /** Registers a connection that has just attached its session, and suspends it if its lease is overdue. */
-  addOwner(connection: string, owner: Omit<OwnerHere, 'isSuspended'>): void {
+  addOwner(connection: string, owner: Omit<AttachedSession, 'isSuspended'>): void {
     const isSuspended = this.#isSuspended(owner.key)
     this.owners.add(connection, { ...owner, isSuspended })
     if (isSuspended) owner.suspend(true)
@@ -139,13 +139,13 @@ export class FrontLeases implements LeaseWatch {
   }
 
   /** Immediately requests all overdue leases, because a local range may have a new leader. */
-  ledAnew(): void {
+  onLeaderChange(): void {
     const nowMs = this.#nowMs()
-    for (const { id } of this.#spans) if (nowMs >= this.#machine.activeUntilMs(id)) this.#machine.soon(id)
+    for (const { id } of this.#spans) if (nowMs >= this.#machine.activeUntilMs(id)) this.#machine.requestNow(id)
     this.tick()
   }
 
-  look(nowMs: number): void {
+  check(nowMs: number): void {
     if (nowMs >= this.untilMs) this.tick()
   }
 
@@ -156,8 +156,8 @@ export class FrontLeases implements LeaseWatch {
     // First, so that a connection that is closed below does not send what it has buffered.
     this.#updateSuspended()
     this.#learnRanges()
-    if (this.#slept() && this.#machine.doubt().length > 0) this.#closeLost()
-    for (const { key } of this.#waiting) this.#machine.soon(rangeOf(this.#spans, key)?.id ?? '')
+    if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
+    for (const { key } of this.#waiting) this.#machine.requestNow(rangeOf(this.#spans, key)?.id ?? '')
     const { asks, close } = this.#machine.tick(nowMs)
     for (const { range, ask } of asks) this.#request(range, ask, nowMs)
     if (close.length > 0) this.#closeLost()
@@ -231,7 +231,7 @@ export class FrontLeases implements LeaseWatch {
     }
   }
 
-  #request(range: string, ask: Ask, nowMs: number): void {
+  #request(range: string, ask: LeaseRequest, nowMs: number): void {
     const { node, askHere, ports } = this.#options
     const lastGrant = this.#lastGrants.get(range)
     const replicas = this.#spans.find(({ id }) => id === range)?.replicas ?? []
@@ -245,10 +245,10 @@ export class FrontLeases implements LeaseWatch {
     }
   }
 
-  #onResponse(from: string, range: string, answer: Answer): void {
+  #onResponse(from: string, range: string, answer: LeaseResponse): void {
     const nowMs = this.#nowMs()
     if (answer.type === 'granted') this.#lastGrants.set(range, { store: from, ms: nowMs })
-    this.#machine.answered(range, answer, nowMs)
+    this.#machine.handleResponse(range, answer, nowMs)
     if (this.#machine.state === 'fenced') this.#reincarnate()
     else this.#settle()
   }
@@ -284,7 +284,7 @@ export class FrontLeases implements LeaseWatch {
 
   #learnRanges(): void {
     const { ports, here } = this.#options
-    const spans = arrange([...ports.landscape(), ...here()])
+    const spans = coveringRanges([...ports.landscape(), ...here()])
     if (spans === null) return
     const before = this.#spans
     this.#carryOver(before, spans)

@@ -2,8 +2,8 @@ import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { InboxRanges } from '../feed/scheduler.ts'
 import type { Incarnations, LeasePorts } from './contract.ts'
-import { RangeLeaders } from './lease-grantor.ts'
-import { FrontLeases } from './lease-holder.ts'
+import { InboxLeaseGrantor } from './lease-grantor.ts'
+import { InboxLeaseHolder } from './lease-holder.ts'
 
 export interface NodeLeasesOptions {
   /** Host id of this node. */
@@ -20,22 +20,22 @@ const TICK_MS = 250
 
 /** Runs both sides of the lease protocol on this node: granting leases as a range leader, and holding its own. */
 export class NodeLeases {
-  readonly leaders: RangeLeaders
-  readonly front: FrontLeases
+  readonly leaders: InboxLeaseGrantor
+  readonly front: InboxLeaseHolder
   readonly #clock: Clock
   #stopTick: () => void = () => {}
 
   constructor(options: NodeLeasesOptions) {
     const { node, incarnations, clock, log, ports } = options
     this.#clock = clock
-    this.leaders = new RangeLeaders({ ...options, fastTakeover: () => ports.fastTakeover() })
-    this.front = new FrontLeases({
+    this.leaders = new InboxLeaseGrantor({ ...options, fastTakeover: () => ports.fastTakeover() })
+    this.front = new InboxLeaseHolder({
       ...{ node, incarnations, clock, log, ports },
-      here: () => this.leaders.landscape(),
-      slept: () => this.leaders.doubt(),
-      askHere: (range, ask, reply) => this.leaders.ask(range, ask, reply),
+      here: () => this.leaders.localRanges(),
+      slept: () => this.leaders.restartTimers(),
+      askHere: (range, ask, reply) => this.leaders.handleRequest(range, ask, reply),
     })
-    this.leaders.onChange = () => this.front.ledAnew()
+    this.leaders.onChange = () => this.front.onLeaderChange()
   }
 
   start(ranges: InboxRanges): void {
@@ -53,7 +53,7 @@ export class NodeLeases {
   #tick(): void {
     this.#stopTick = this.#clock.after(TICK_MS, () => {
       this.front.tick()
-      this.leaders.look()
+      this.leaders.poll()
       this.#tick()
     })
   }

@@ -7,7 +7,7 @@ const FIRST = new Uint8Array(0)
  * Selects, from descriptors of different ages, the ranges that cover the key space, in key order. Where two overlap,
  * the newer one wins. Returns null if there is a gap, which means that only half of a split or merge is known yet.
  */
-export function arrange(descriptors: readonly RangeDescriptor[]): RangeDescriptor[] | null {
+export function coveringRanges(descriptors: readonly RangeDescriptor[]): RangeDescriptor[] | null {
   const newest = new Map<string, RangeDescriptor>()
   for (const each of descriptors) {
     const known = newest.get(each.id)
@@ -25,7 +25,7 @@ export function arrange(descriptors: readonly RangeDescriptor[]): RangeDescripto
   return at === undefined ? kept : null
 }
 
-/** Returns the range that contains the key. `ranges` must come from {@link arrange}. */
+/** Returns the range that contains the key. `ranges` must come from {@link coveringRanges}. */
 export function rangeOf(ranges: readonly RangeDescriptor[], key: Uint8Array): RangeDescriptor | null {
   let low = 0
   for (let high = ranges.length - 1; low < high; ) {

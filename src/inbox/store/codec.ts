@@ -14,7 +14,7 @@ import type { Dedup, InboxLimits, InboxSubscription } from '../contract.ts'
 import type { Command, DetachCommand, InsertCommand } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { TIMERS } from './schema.ts'
-import { damaged, Reading, Writer } from './wire.ts'
+import { damaged, RecordReader, RecordWriter } from './wire.ts'
 
 const VERSION = 1
 
@@ -67,7 +67,7 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
     messages.set(message, messages.size)
     bytes += message.payload.length + message.properties.length + message.topic.length * 3 + 64
   }
-  const writer = new Writer(bytes)
+  const writer = new RecordWriter(bytes)
   writer.u8(VERSION)
   writer.varint(messages.size)
   for (const message of messages.keys()) writer.message(message)
@@ -85,7 +85,7 @@ function messageOf(command: Command): Message | null {
   return command.type === 'attach' ? (command.will?.message ?? null) : null
 }
 
-function writeCommand(writer: Writer, command: Command, messages: Map<Message, number>): void {
+function writeCommand(writer: RecordWriter, command: Command, messages: Map<Message, number>): void {
   switch (command.type) {
     case 'insert':
       return writeInsert(writer, command, messages)
@@ -154,7 +154,7 @@ function writeCommand(writer: Writer, command: Command, messages: Map<Message, n
 
 type MemberCommand = Extract<Command, { member: string }>
 
-function writeMemberCommand(writer: Writer, command: MemberCommand): void {
+function writeMemberCommand(writer: RecordWriter, command: MemberCommand): void {
   writer.text(command.member)
   if (command.type === 'join') {
     writer.varint(command.incarnation)
@@ -183,7 +183,7 @@ function writeMemberCommand(writer: Writer, command: MemberCommand): void {
   }
 }
 
-function writeInsert(writer: Writer, command: InsertCommand, messages: Map<Message, number>): void {
+function writeInsert(writer: RecordWriter, command: InsertCommand, messages: Map<Message, number>): void {
   const { qos, retain, standing, subscriptionIds, dedup } = command
   let flags: number = qos | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
   if (standing) flags |= STANDING
@@ -198,7 +198,11 @@ function writeInsert(writer: Writer, command: InsertCommand, messages: Map<Messa
   if (dedup.floor !== undefined) writer.varint(dedup.floor)
 }
 
-function writeAttach(writer: Writer, command: Extract<Command, { type: 'attach' }>, messages: Map<Message, number>) {
+function writeAttach(
+  writer: RecordWriter,
+  command: Extract<Command, { type: 'attach' }>,
+  messages: Map<Message, number>,
+) {
   writer.text(command.connection)
   writer.text(command.node)
   writer.varint(command.nodeIncarnation)
@@ -215,37 +219,37 @@ function writeAttach(writer: Writer, command: Extract<Command, { type: 'attach' 
   writeLimits(writer, command.limits)
 }
 
-function writeFence(writer: Writer, command: { incarnation: number; connection: string }): void {
+function writeFence(writer: RecordWriter, command: { incarnation: number; connection: string }): void {
   writer.varint(command.incarnation)
   writer.text(command.connection)
 }
 
-function writeLimits(writer: Writer, limits: InboxLimits): void {
+function writeLimits(writer: RecordWriter, limits: InboxLimits): void {
   writer.varint(limits.messagesMax)
   writer.varint(limits.bytesMax)
   writer.u8((limits.dropPolicy === 'newest' ? 1 : 0) | (limits.queueQos0 ? 2 : 0))
   writer.varint(limits.filtersMax)
 }
 
-function writeSubscription(writer: Writer, { filter, options, pending }: InboxSubscription): void {
+function writeSubscription(writer: RecordWriter, { filter, options, pending }: InboxSubscription): void {
   writer.text(filter)
   writer.bytes(encodeSubscription(options, pending))
 }
 
-function writeNumbers(writer: Writer, numbers: readonly number[]): void {
+function writeNumbers(writer: RecordWriter, numbers: readonly number[]): void {
   writer.varint(numbers.length)
   for (const number of numbers) writer.varint(number)
 }
 
 /** Writes `value + 1`, or 0 for null. */
-function writeOptional(writer: Writer, value: number | null): void {
+function writeOptional(writer: RecordWriter, value: number | null): void {
   writer.varint(value === null ? 0 : value + 1)
 }
 
 // --- decoding
 
 export function decodeCommands(entry: Uint8Array): Command[] {
-  const reader = new Reading(entry)
+  const reader = new RecordReader(entry)
   const version = reader.u8()
   if (version !== VERSION) throw damaged(`a batch has version ${version}`)
   const messages: Message[] = []
@@ -260,7 +264,12 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   return commands
 }
 
-function readCommand(reader: Reading, type: Command['type'], key: Uint8Array, messages: readonly Message[]): Command {
+function readCommand(
+  reader: RecordReader,
+  type: Command['type'],
+  key: Uint8Array,
+  messages: readonly Message[],
+): Command {
   switch (type) {
     case 'insert':
       return readInsert(reader, key, messages)
@@ -311,7 +320,7 @@ function readCommand(reader: Reading, type: Command['type'], key: Uint8Array, me
   }
 }
 
-function readMemberCommand(reader: Reading, type: MemberCommand['type'], key: Uint8Array): MemberCommand {
+function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], key: Uint8Array): MemberCommand {
   const member = reader.text()
   if (type === 'join') {
     const incarnation = reader.varint()
@@ -340,7 +349,7 @@ function readMemberCommand(reader: Reading, type: MemberCommand['type'], key: Ui
 
 const NO_IDS: readonly number[] = []
 
-function readInsert(reader: Reading, key: Uint8Array, messages: readonly Message[]): InsertCommand {
+function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Message[]): InsertCommand {
   const flags = reader.u8()
   const incarnation = reader.varint()
   const message = readMessageAt(reader, messages)
@@ -352,12 +361,12 @@ function readInsert(reader: Reading, key: Uint8Array, messages: readonly Message
   return { type: 'insert', key, incarnation, qos, retain, standing, subscriptionIds, message, dedup }
 }
 
-function readDedup(reader: Reading, hasFloor: boolean): Dedup {
+function readDedup(reader: RecordReader, hasFloor: boolean): Dedup {
   const dedup = { publisher: reader.text() as InboxId, number: reader.varint() }
   return hasFloor ? { ...dedup, floor: reader.varint() } : dedup
 }
 
-function readAttach(reader: Reading, key: Uint8Array, messages: readonly Message[]): Command {
+function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Message[]): Command {
   const at = { connection: reader.text(), node: reader.text(), nodeIncarnation: reader.varint() }
   const head = { ...at, cleanStart: reader.u8() === 1 }
   const expirySeconds = reader.varint()
@@ -366,17 +375,17 @@ function readAttach(reader: Reading, key: Uint8Array, messages: readonly Message
   return { type: 'attach', key, ...head, expirySeconds, will, ...client, limits: readLimits(reader) }
 }
 
-function readMessageAt(reader: Reading, messages: readonly Message[]): Message {
+function readMessageAt(reader: RecordReader, messages: readonly Message[]): Message {
   const message = messages[reader.varint()]
   if (message === undefined) throw damaged('a command refers to a missing message')
   return message
 }
 
-function readFence(reader: Reading): { incarnation: number; connection: string } {
+function readFence(reader: RecordReader): { incarnation: number; connection: string } {
   return { incarnation: reader.varint(), connection: reader.text() }
 }
 
-function readLimits(reader: Reading): InboxLimits {
+function readLimits(reader: RecordReader): InboxLimits {
   const messagesMax = reader.varint()
   const bytesMax = reader.varint()
   const flags = reader.u8()
@@ -384,26 +393,26 @@ function readLimits(reader: Reading): InboxLimits {
   return { messagesMax, bytesMax, dropPolicy, queueQos0: (flags & 2) !== 0, filtersMax: reader.varint() }
 }
 
-function readOptions(reader: Reading): SubscriptionOptions {
+function readOptions(reader: RecordReader): SubscriptionOptions {
   return decodeSubscription('', reader.bytes()).options
 }
 
-function readSubscription(reader: Reading): InboxSubscription {
+function readSubscription(reader: RecordReader): InboxSubscription {
   const filter = reader.text()
   return decodeSubscription(filter, reader.bytes())
 }
 
-function readNumbers(reader: Reading): number[] {
+function readNumbers(reader: RecordReader): number[] {
   return readList(reader, (each) => each.varint())
 }
 
-function readList<Item>(reader: Reading, read: (reader: Reading) => Item): Item[] {
+function readList<Item>(reader: RecordReader, read: (reader: RecordReader) => Item): Item[] {
   const items: Item[] = []
   for (let left = reader.varint(); left > 0; left--) items.push(read(reader))
   return items
 }
 
-function readOptional(reader: Reading): number | null {
+function readOptional(reader: RecordReader): number | null {
   const value = reader.varint()
   return value === 0 ? null : value - 1
 }
@@ -411,7 +420,7 @@ function readOptional(reader: Reading): number | null {
 /** In place of the `discardWill` flag. Sent only while the feature gate `fast-takeover` is open. */
 const DETACH_ABANDONED = 2
 
-function readDetach(reader: Reading, key: Uint8Array): DetachCommand {
+function readDetach(reader: RecordReader, key: Uint8Array): DetachCommand {
   const fence = readFence(reader)
   const expirySeconds = readOptional(reader)
   const will = reader.u8()

@@ -187,7 +187,7 @@ export type Response =
   | 'fenced'
   /** Another node still holds the session, and is being notified to close its connection. */
   | 'held'
-  | AttachedAnswer
+  | AttachResponse
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
@@ -196,7 +196,7 @@ export type Response =
   | { type: 'left'; endedIncarnation: number | null }
   | { type: 'opened'; owed: FeedEntry[] }
 
-export interface AttachedAnswer {
+export interface AttachResponse {
   type: 'attached'
   incarnation: number
   attachment: number
@@ -244,11 +244,11 @@ export type Query =
   | { type: 'filters'; key: Uint8Array }
   | { type: 'queue'; key: Uint8Array }
 
-export type Answer =
+export type InboxQueryResult =
   | null
   | 'conflict'
   | InboxHead
-  | FeedAnswer
+  | FeedStart
   /** `values` are encoded entries. The response contains every entry up to the sequence `examined`. */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -265,7 +265,7 @@ export type Answer =
   | { type: 'queue'; messages: number; bytes: number }
 
 /** The queue state that a feed starts from: see `QueueState`. */
-export interface FeedAnswer {
+export interface FeedStart {
   type: 'feed'
   head: number
   tail: number

@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
-import type { Answer, Command, Effect, Query, Response } from './command.ts'
+import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { sweep } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
 import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
@@ -12,10 +12,10 @@ import { cutNear } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
 import { confirm, subscribe, unsubscribe } from './subscriptions.ts'
 import { dueCommands, indexSlice, mergeIndexes, nextDue } from './timers.ts'
-import { Draft } from './transaction.ts'
+import { InboxTxn } from './transaction.ts'
 import { fired } from './will.ts'
 
-export type InboxCoprocessor = Coprocessor<Command, Response, Query, Answer, Effect>
+export type InboxCoprocessor = Coprocessor<Command, Response, Query, InboxQueryResult, Effect>
 
 /**
  * The state machine of an `inbox` range. It stores sessions and their queues, and accepts a session's commands only
@@ -39,13 +39,13 @@ export const inboxCoprocessor: InboxCoprocessor = {
 }
 
 function mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect> {
-  const txn = new Draft(reader, context)
+  const txn = new InboxTxn(reader, context)
   const responses: Response[] = []
   for (const command of commands) responses.push(apply(txn, command))
   return { responses, ...txn.finish() }
 }
 
-function apply(txn: Draft, command: Command): Response {
+function apply(txn: InboxTxn, command: Command): Response {
   switch (command.type) {
     case 'insert':
       return insert(txn, command)

@@ -1,8 +1,8 @@
 /** Deduplicates numbered publishes: wills, and QoS 2 messages from persistent sessions. */
 import type { Dedup } from '../contract.ts'
-import { decodeMarks, encodeMarks, type Marks, type Tally } from './records.ts'
+import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './records.ts'
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** Number of publish numbers kept for a publisher that sends no floor. */
 const SEEN_MAX = 1_024
@@ -11,7 +11,7 @@ export const PUBLISHERS_MAX = 1_024
 /** Upper bound on the publish numbers kept per publisher. A client has no more packet ids than this. */
 const OUTSTANDING_MAX = 65_535
 
-export function isRepeated(txn: Draft, box: Box, tally: Tally, dedup: Dedup): boolean {
+export function isRepeated(txn: InboxTxn, box: InboxState, tally: QueueState, dedup: Dedup): boolean {
   const marks = readMarks(txn, box, tally, dedup.publisher)
   return marks !== null && (dedup.number < marks.floor || marks.seen.includes(dedup.number))
 }
@@ -20,7 +20,7 @@ export function isRepeated(txn: Draft, box: Box, tally: Tally, dedup: Dedup): bo
  * Records a publish number that has not been seen before. Numbers arrive nearly in order, so insertion searches from
  * the end.
  */
-export function remember(txn: Draft, box: Box, tally: Tally, dedup: Dedup): void {
+export function remember(txn: InboxTxn, box: InboxState, tally: QueueState, dedup: Dedup): void {
   const known = readMarks(txn, box, tally, dedup.publisher)
   if (known === null) countPublisher(txn, box, tally)
   const marks = known ?? { floor: 0, lastMs: 0, seen: [] }
@@ -36,13 +36,13 @@ export function remember(txn: Draft, box: Box, tally: Tally, dedup: Dedup): void
   txn.put(marksKey(box, tally, dedup.publisher), encodeMarks(marks))
 }
 
-function countPublisher(txn: Draft, box: Box, tally: Tally): void {
+function countPublisher(txn: InboxTxn, box: InboxState, tally: QueueState): void {
   if (tally.publishers >= PUBLISHERS_MAX) forgetOldest(txn, box, tally)
   tally.publishers++
 }
 
 /** Evicts the older half of the publishers, so that eviction is rare. */
-function forgetOldest(txn: Draft, box: Box, tally: Tally): void {
+function forgetOldest(txn: InboxTxn, box: InboxState, tally: QueueState): void {
   const prefix = partStart(box.key, tally.incarnation, PART_MARKS)
   const all = txn.scan({ start: prefix, end: after(prefix) })
   const byAge = all.map(({ key, value }) => ({ key, lastMs: decodeMarks(value).lastMs }))
@@ -52,11 +52,11 @@ function forgetOldest(txn: Draft, box: Box, tally: Tally): void {
   tally.publishers = all.length - gone.length
 }
 
-function readMarks(txn: Draft, box: Box, tally: Tally, publisher: string): Marks | null {
+function readMarks(txn: InboxTxn, box: InboxState, tally: QueueState, publisher: string): DedupMarks | null {
   const bytes = txn.get(marksKey(box, tally, publisher))
   return bytes === undefined ? null : decodeMarks(bytes)
 }
 
-function marksKey(box: Box, tally: Tally, publisher: string): Buffer {
+function marksKey(box: InboxState, tally: QueueState, publisher: string): Buffer {
   return textKey(partStart(box.key, tally.incarnation, PART_MARKS), publisher)
 }

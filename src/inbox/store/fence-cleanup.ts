@@ -1,16 +1,16 @@
 import type { Response } from './command.ts'
 import { allNodes, isChanging, writeNode } from './fencing.ts'
 import { closeMember } from './group.ts'
-import { walk } from './scan.ts'
-import { letGo } from './session.ts'
+import { scanInboxes } from './scan.ts'
+import { detachSession } from './session.ts'
 import { setSweeping } from './timer-head.ts'
-import type { Draft } from './transaction.ts'
+import type { InboxTxn } from './transaction.ts'
 
 /** Maximum inboxes that one command scans. */
 const SWEEP_SLICE = 256
 
 /** Detaches the next slice of a fenced node's sessions. */
-export function sweep(txn: Draft): Response {
+export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
   if (next === undefined) {
@@ -24,7 +24,7 @@ export function sweep(txn: Draft): Response {
   let left = SWEEP_SLICE
   let sessions = 0
   const from = record.swept!.length === 0 ? start : record.swept!
-  record.swept = walk(txn.reader, { start: from, end }, (key) => {
+  record.swept = scanInboxes(txn.reader, { start: from, end }, (key) => {
     if (left-- === 0) return false
     if (detachFenced(txn, key, node, record.fenced)) sessions++
     return true
@@ -34,7 +34,7 @@ export function sweep(txn: Draft): Response {
   return 'done'
 }
 
-function detachFenced(txn: Draft, key: Uint8Array, node: string, fenced: number): boolean {
+function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: number): boolean {
   const box = txn.box(key)
   const group = box.isGroup ? box.group.get() : null
   for (const member of [...(group?.members ?? [])]) {
@@ -44,6 +44,6 @@ function detachFenced(txn: Draft, key: Uint8Array, node: string, fenced: number)
   const session = box.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
   // It is unknown how far the node had sent, so assume the whole window.
-  letGo(txn, box, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
+  detachSession(txn, box, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

@@ -14,8 +14,8 @@ import type { NodeCommand, Response } from './command.ts'
 import { open as openRecord } from './records.ts'
 import { after, nodeKey, nodesStart, textOf } from './schema.ts'
 import { setSweeping } from './timer-head.ts'
-import type { Draft } from './transaction.ts'
-import { Writer } from './wire.ts'
+import type { InboxTxn } from './transaction.ts'
+import { RecordWriter } from './wire.ts'
 
 export interface NodeRecord {
   /** The incarnation that may hold sessions in this range, or 0 if none. */
@@ -38,7 +38,7 @@ const VERSION = 1
  * Returns whether the incarnation may hold sessions in this range. A newer incarnation is admitted and fences the
  * previous one.
  */
-export function admit(txn: Draft, node: string, incarnation: number): boolean {
+export function admit(txn: InboxTxn, node: string, incarnation: number): boolean {
   const record = readNode(txn, node)
   if (incarnation <= record.fenced || incarnation < record.present) return false
   if (incarnation === record.present) return true
@@ -49,11 +49,11 @@ export function admit(txn: Draft, node: string, incarnation: number): boolean {
   return true
 }
 
-export function isFenced(txn: Draft, node: string, incarnation: number): boolean {
+export function isFenced(txn: InboxTxn, node: string, incarnation: number): boolean {
   return incarnation <= readNode(txn, node).fenced
 }
 
-export function enter(txn: Draft, { node, incarnation }: NodeCommand): Response {
+export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
@@ -65,7 +65,7 @@ export function enter(txn: Draft, { node, incarnation }: NodeCommand): Response 
   return 'done'
 }
 
-export function fence(txn: Draft, { node, incarnation }: NodeCommand): Response {
+export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
   if (incarnation <= record.fenced) return 'none'
   if (record.present <= incarnation) record.present = 0
@@ -75,7 +75,7 @@ export function fence(txn: Draft, { node, incarnation }: NodeCommand): Response 
 }
 
 /** Handles a clean shutdown: like a fence, but there are no sessions left to detach. */
-export function exit(txn: Draft, { node, incarnation }: NodeCommand): Response {
+export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
   if (record.present !== incarnation) return 'none'
   record.present = 0
@@ -85,7 +85,7 @@ export function exit(txn: Draft, { node, incarnation }: NodeCommand): Response {
   return 'done'
 }
 
-export function routed(txn: Draft, { node, incarnation }: NodeCommand): Response {
+export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
   if (!record.owesRoutes || record.fenced !== incarnation) return 'none'
   record.owesRoutes = false
@@ -97,7 +97,7 @@ export function routed(txn: Draft, { node, incarnation }: NodeCommand): Response
  * Records the node of an attached session or connected member that the index rebuild found. The node may hold more of
  * them.
  */
-export function note(txn: Draft, node: string, incarnation: number): void {
+export function note(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)
   if (incarnation <= record.fenced) {
     if (record.swept !== null) return
@@ -150,7 +150,7 @@ export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): {
   return nodes
 }
 
-function beginSweep(txn: Draft, record: NodeRecord, incarnation: number): void {
+function beginSweep(txn: InboxTxn, record: NodeRecord, incarnation: number): void {
   record.fenced = Math.max(record.fenced, incarnation)
   record.swept = FROM_START
   record.owesRoutes ||= isFirst(txn)
@@ -158,34 +158,34 @@ function beginSweep(txn: Draft, record: NodeRecord, incarnation: number): void {
 }
 
 /** Whether this range is the first one in the key space. */
-function isFirst(txn: Draft): boolean {
+function isFirst(txn: InboxTxn): boolean {
   return txn.context.boundary.start === undefined
 }
 
-export function allNodes(txn: Draft): { node: string; record: NodeRecord }[] {
+export function allNodes(txn: InboxTxn): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(txn.context.boundary.start)
   return txn
     .scan({ start: prefix, end: after(prefix) })
     .map(({ key, value }) => ({ node: textOf(key, prefix), record: decodeNode(value) }))
 }
 
-function keyOf(txn: Draft, node: string): Uint8Array {
+function keyOf(txn: InboxTxn, node: string): Uint8Array {
   return nodeKey(txn.context.boundary.start, node)
 }
 
 /** Whether an earlier command in this batch changed the node's record. */
-export function isChanging(txn: Draft, node: string): boolean {
+export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))
 }
 
 const EMPTY_RECORD: NodeRecord = { present: 0, fenced: 0, swept: null, owesRoutes: false }
 
-function readNode(txn: Draft, node: string): NodeRecord {
+function readNode(txn: InboxTxn, node: string): NodeRecord {
   const bytes = txn.get(keyOf(txn, node))
   return bytes === undefined ? { ...EMPTY_RECORD } : decodeNode(bytes)
 }
 
-export function writeNode(txn: Draft, node: string, record: NodeRecord, isFence: boolean, sessions = 0): void {
+export function writeNode(txn: InboxTxn, node: string, record: NodeRecord, isFence: boolean, sessions = 0): void {
   txn.put(keyOf(txn, node), encodeNode(record))
   const { present, fenced, owesRoutes } = record
   txn.effects.push({ type: 'node', node, present, fenced, owesRoutes, isFence, sessions })
@@ -195,7 +195,7 @@ const SWEEPS = 1
 const OWES_ROUTES = 2
 
 export function encodeNode(record: NodeRecord): Uint8Array {
-  const writer = new Writer(32)
+  const writer = new RecordWriter(32)
   writer.u8(VERSION)
   writer.varint(record.present)
   writer.varint(record.fenced)

@@ -2,23 +2,23 @@
 
 import {
   ASSIGN_MAX,
+  assignEntry,
   assignedTo,
-  give,
-  type Opened,
+  capacityOf,
+  type GroupContext,
   onlineMembers,
   publisherIn,
   putReturned,
   returnedEntries,
-  roomOf,
 } from './group-entries.ts'
-import { dissolveLine, place, serveLines } from './group-ordered.ts'
+import { assignBacklogs, place, returnBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
-import type { Tally } from './records.ts'
+import type { QueueState } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** Called after an insert. */
-export function assign(txn: Draft, box: Box, tally: Tally): void {
+export function assign(txn: InboxTxn, box: InboxState, tally: QueueState): void {
   const group = box.group.get()
   const online = group === null ? [] : onlineMembers(group)
   if (group === null || online.length === 0) return
@@ -29,18 +29,18 @@ export function assign(txn: Draft, box: Box, tally: Tally): void {
 }
 
 /** Assigns entries in queue order, starting with returned ones, until entries or credit run out. */
-export function assignAll(txn: Draft, opened: Opened): void {
+export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
   if (!isOrdered(opened)) return assignAny(txn, opened, online)
-  serveLines(txn, opened, online)
+  assignBacklogs(txn, opened, online)
   place(txn, opened, online)
 }
 
 /** Unordered groups: assigns entries round robin to the members that have credit. */
-function assignAny(txn: Draft, opened: Opened, online: readonly GroupMember[]): void {
+function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   const { box, tally, group } = opened
-  if (online.every((member) => roomOf(opened, member, online.length) <= 0)) return
+  if (online.every((member) => capacityOf(opened, member, online.length) <= 0)) return
   let left = ASSIGN_MAX
   const returned = group.returned === 0 ? [] : returnedEntries(txn, opened)
   for (const { key } of returned) {
@@ -48,7 +48,7 @@ function assignAny(txn: Draft, opened: Opened, online: readonly GroupMember[]): 
     if (member === null) return
     txn.delete(key)
     group.returned--
-    if (give(txn, opened, member, sequenceOf(key))) left--
+    if (assignEntry(txn, opened, member, sequenceOf(key))) left--
   }
   // Returned entries that remain must be assigned before any new ones.
   if (group.returned > 0) return
@@ -59,28 +59,28 @@ function assignAny(txn: Draft, opened: Opened, online: readonly GroupMember[]): 
     if (isThere && member === null) return
     tally.window = sequence
     if (member === null) continue
-    give(txn, opened, member, sequence)
+    assignEntry(txn, opened, member, sequence)
     left--
   }
 }
 
-function choose(opened: Opened, online: readonly GroupMember[]): GroupMember | null {
+function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMember | null {
   const { group } = opened
   for (let i = 0; i < online.length; i++) {
     const member = online[(group.turn + i) % online.length]!
-    if (roomOf(opened, member, online.length) <= 0) continue
+    if (capacityOf(opened, member, online.length) <= 0) continue
     group.turn = (group.turn + i + 1) % online.length
     return member
   }
   return null
 }
 
-function isOrdered({ box }: Opened): boolean {
+function isOrdered({ box }: GroupContext): boolean {
   return isOrderedGroup(box.key)
 }
 
 /** Returns a member's entries to the group, except QoS 2 entries whose delivery has begun. */
-export function giveBack(txn: Draft, opened: Opened, member: GroupMember): void {
+export function returnEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   const ordered = isOrdered(opened)
   for (const { key, sequence, packetId } of assignedTo(txn, opened, member)) {
     if (packetId > 0) continue
@@ -89,5 +89,5 @@ export function giveBack(txn: Draft, opened: Opened, member: GroupMember): void 
     const value = txn.entry(opened.box, opened.tally.incarnation, sequence)
     if (value !== undefined) putReturned(txn, opened, sequence, ordered ? publisherIn(value) : '')
   }
-  dissolveLine(txn, opened, member)
+  returnBacklog(txn, opened, member)
 }

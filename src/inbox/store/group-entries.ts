@@ -1,25 +1,25 @@
 /** Tracks which member holds each entry of a shared group's queue: see `group.ts`. */
 import type { FeedEntry } from '../contract.ts'
-import type { Group, GroupMember } from './group-record.ts'
+import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { removeEntry } from './queue-entries.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
-import type { Tally } from './records.ts'
+import type { QueueState } from './records.ts'
 import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
-import type { Box, Draft } from './transaction.ts'
-import { Reading } from './wire.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
+import { RecordReader } from './wire.ts'
 
 /** Maximum entries that one command assigns, which bounds the work per log entry. The next trim continues. */
 export const ASSIGN_MAX = 1_024
 
 const NOTHING: Uint8Array = Buffer.alloc(0)
 
-export interface Opened {
-  box: Box
-  tally: Tally
-  group: Group
+export interface GroupContext {
+  box: InboxState
+  tally: QueueState
+  group: SharedGroupRecord
 }
 
-export function onlineMembers({ members }: Group): GroupMember[] {
+export function onlineMembers({ members }: SharedGroupRecord): GroupMember[] {
   return members.filter(({ connection }) => connection !== '')
 }
 
@@ -28,13 +28,13 @@ export function onlineMembers({ members }: Group): GroupMember[] {
  * by bytes, so one that stops acknowledging cannot block the others.
  * @param online the number of connected members
  */
-export function roomOf({ tally }: Opened, { credit, assigned }: GroupMember, online: number): number {
+export function capacityOf({ tally }: GroupContext, { credit, assigned }: GroupMember, online: number): number {
   const { messages, bytes, limits } = tally
   const fitting = Math.min(limits.messagesMax, (limits.bytesMax * messages) / Math.max(1, bytes))
   return Math.min(credit, Math.max(1, Math.floor(fitting / (online + 1)))) - assigned
 }
 
-export function give(txn: Draft, opened: Opened, member: GroupMember, sequence: number): boolean {
+export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): boolean {
   const { box, tally } = opened
   const value = txn.entry(box, tally.incarnation, sequence)
   if (value === undefined) return false
@@ -66,17 +66,17 @@ export interface Assigned {
   packetId: number
 }
 
-export function assignedTo(txn: Draft, opened: Opened, member: GroupMember): Assigned[] {
+export function assignedTo(txn: InboxTxn, opened: GroupContext, member: GroupMember): Assigned[] {
   if (member.assigned === 0) return []
   const prefix = assignedStart(opened, member)
   return txn.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
     key,
     sequence: sequenceOf(key),
-    packetId: value.length === 0 ? 0 : new Reading(value).varint(),
+    packetId: value.length === 0 ? 0 : new RecordReader(value).varint(),
   }))
 }
 
-function assignedStart({ box, tally }: Opened, member: GroupMember): Buffer {
+function assignedStart({ box, tally }: GroupContext, member: GroupMember): Buffer {
   return assignedPrefix(box.key, tally.incarnation, member.inbox)
 }
 
@@ -85,18 +85,18 @@ export function assignedPrefix(start: Uint8Array, incarnation: number, member: s
   return textKey(partStart(start, incarnation, PART_ASSIGNED), `${member}\0`)
 }
 
-export function assignedKey(opened: Opened, member: GroupMember, sequence: number): Buffer {
+export function assignedKey(opened: GroupContext, member: GroupMember, sequence: number): Buffer {
   return sequenceKey(assignedStart(opened, member), sequence)
 }
 
 /** Returns the number of returned entries that are not in any member's backlog. */
-export function looseIn({ returned, members }: Group): number {
+export function unplacedCount({ returned, members }: SharedGroupRecord): number {
   return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)
 }
 
 export function returnedEntries(
-  txn: Draft,
-  { box, tally }: Opened,
+  txn: InboxTxn,
+  { box, tally }: GroupContext,
   limit = ASSIGN_MAX,
 ): { key: Uint8Array; value: Uint8Array }[] {
   const prefix = partStart(box.key, tally.incarnation, PART_RETURNED)
@@ -104,9 +104,9 @@ export function returnedEntries(
 }
 
 /** Drops the oldest returned entry from a full queue. Returns false if there is none. */
-export function dropReturned(txn: Draft, opened: Opened): boolean {
+export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   const { box, tally, group } = opened
-  const [first] = looseIn(group) === 0 ? [] : returnedEntries(txn, opened, 1)
+  const [first] = unplacedCount(group) === 0 ? [] : returnedEntries(txn, opened, 1)
   if (first === undefined) return false
   txn.delete(first.key)
   group.returned--
@@ -116,7 +116,7 @@ export function dropReturned(txn: Draft, opened: Opened): boolean {
   return removeEntry(txn, box, tally, sequence)
 }
 
-export function putReturned(txn: Draft, opened: Opened, sequence: number, publisher: string): void {
+export function putReturned(txn: InboxTxn, opened: GroupContext, sequence: number, publisher: string): void {
   const prefix = partStart(opened.box.key, opened.tally.incarnation, PART_RETURNED)
   txn.put(sequenceKey(prefix, sequence), Buffer.from(publisher))
   opened.box.returnedFrom = Math.min(opened.box.returnedFrom, sequence)

@@ -6,35 +6,35 @@
 
 import {
   ASSIGN_MAX,
-  give,
-  looseIn,
-  type Opened,
+  assignEntry,
+  capacityOf,
+  type GroupContext,
   onlineMembers,
   publisherIn,
   putReturned,
   returnedEntries,
-  roomOf,
+  unplacedCount,
 } from './group-entries.ts'
-import type { Group, GroupMember } from './group-record.ts'
+import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { removeEntry } from './queue-entries.ts'
 import { rendezvous } from './rendezvous.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
-import type { Draft } from './transaction.ts'
+import type { InboxTxn } from './transaction.ts'
 
 /**
  * Assigns each entry to its publisher's member, or adds it to that member's backlog. Called after an insert or a
  * membership change.
  */
-export function place(txn: Draft, opened: Opened, online: readonly GroupMember[]): void {
+export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   // Stop once every member has an entry, because its acknowledgement resumes placement. An idle member would not
   // trigger that.
   while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
 }
 
 /** Places one slice of entries. Returns true if more may remain. */
-function placeSome(txn: Draft, opened: Opened, online: readonly GroupMember[]): boolean {
+function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): boolean {
   const { box, tally, group } = opened
-  const loose = looseIn(group)
+  const loose = unplacedCount(group)
   const returned = loose === 0 ? [] : returnedEntries(txn, opened, Math.min(loose, ASSIGN_MAX))
   for (const { key, value } of returned) {
     txn.delete(key)
@@ -51,15 +51,15 @@ function placeSome(txn: Draft, opened: Opened, online: readonly GroupMember[]): 
 }
 
 function placeOne(
-  txn: Draft,
-  opened: Opened,
+  txn: InboxTxn,
+  opened: GroupContext,
   online: readonly GroupMember[],
   sequence: number,
   publisher: string,
 ): void {
   const member = rendezvous(publisher, online)
-  if (member.waiting === 0 && roomOf(opened, member, online.length) > 0) {
-    give(txn, opened, member, sequence)
+  if (member.waiting === 0 && capacityOf(opened, member, online.length) > 0) {
+    assignEntry(txn, opened, member, sequence)
     return
   }
   txn.put(sequenceKey(backlogPrefix(opened, member), sequence), Buffer.from(publisher))
@@ -70,16 +70,16 @@ function placeOne(
 }
 
 /** Assigns entries from each member's backlog, up to its credit. */
-export function serveLines(txn: Draft, opened: Opened, online: readonly GroupMember[]): void {
+export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   for (const member of online) {
     if (member.waiting === 0) continue
-    const capacity = Math.min(roomOf(opened, member, online.length), ASSIGN_MAX)
+    const capacity = Math.min(capacityOf(opened, member, online.length), ASSIGN_MAX)
     if (capacity <= 0) continue
     for (const { key } of waitingFor(txn, opened, member, capacity)) {
       const sequence = sequenceOf(key)
       removeFromBacklog(txn, opened, member, key)
       member.waitsFrom = sequence + 1
-      give(txn, opened, member, sequence)
+      assignEntry(txn, opened, member, sequence)
     }
   }
 }
@@ -87,7 +87,12 @@ export function serveLines(txn: Draft, opened: Opened, online: readonly GroupMem
 /**
  * After `member` connects, takes the entries of the publishers that now hash to it out of the other members' backlogs.
  */
-export function moveLines(txn: Draft, opened: Opened, online: readonly GroupMember[], member: GroupMember): void {
+export function rebalanceBacklogs(
+  txn: InboxTxn,
+  opened: GroupContext,
+  online: readonly GroupMember[],
+  member: GroupMember,
+): void {
   for (const other of online) {
     if (other === member || other.waiting === 0) continue
     for (const { key, value } of waitingFor(txn, opened, other)) {
@@ -98,7 +103,7 @@ export function moveLines(txn: Draft, opened: Opened, online: readonly GroupMemb
 }
 
 /** After `member` disconnects, returns its backlog to the group. */
-export function dissolveLine(txn: Draft, opened: Opened, member: GroupMember): void {
+export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   if (member.waiting === 0) return
   for (const { key, value } of waitingFor(txn, opened, member)) {
     returnFromBacklog(txn, opened, member, key, Buffer.from(value).toString())
@@ -106,7 +111,7 @@ export function dissolveLine(txn: Draft, opened: Opened, member: GroupMember): v
 }
 
 /** Drops the oldest entry of the longest backlog from a full queue. Returns false if all backlogs are empty. */
-export function shortenLine(txn: Draft, opened: Opened): boolean {
+export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): boolean {
   const longest = longestBacklog(opened.group)
   const [first] = longest.waiting === 0 ? [] : waitingFor(txn, opened, longest, 1)
   if (first === undefined) return false
@@ -121,7 +126,7 @@ export function shortenLine(txn: Draft, opened: Opened): boolean {
  * `publisher`. Returns false if the new entry's own backlog would be just as long, in which case the new entry must be
  * dropped.
  */
-export function cutLine(txn: Draft, opened: Opened, publisher: string): boolean {
+export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)
   if (longest.waiting === 0) return false
   if (rendezvous(publisher, onlineMembers(opened.group)).waiting + 1 >= longest.waiting) return false
@@ -136,29 +141,35 @@ export function cutLine(txn: Draft, opened: Opened, publisher: string): boolean 
 }
 
 /** Returns the member with the longest backlog, which may be empty. */
-function longestBacklog({ members }: Group): GroupMember {
+function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))
 }
 
-function waitingFor(txn: Draft, opened: Opened, member: GroupMember, limit?: number) {
+function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMember, limit?: number) {
   const backlog = backlogPrefix(opened, member)
   return txn.scan({ start: sequenceKey(backlog, member.waitsFrom), end: after(backlog) }, limit)
 }
 
-function removeFromBacklog(txn: Draft, { box, group }: Opened, member: GroupMember, key: Uint8Array): void {
+function removeFromBacklog(txn: InboxTxn, { box, group }: GroupContext, member: GroupMember, key: Uint8Array): void {
   txn.delete(key)
   box.group.set(group)
   group.returned--
   member.waiting--
 }
 
-function returnFromBacklog(txn: Draft, opened: Opened, member: GroupMember, key: Uint8Array, publisher: string): void {
+function returnFromBacklog(
+  txn: InboxTxn,
+  opened: GroupContext,
+  member: GroupMember,
+  key: Uint8Array,
+  publisher: string,
+): void {
   txn.delete(key)
   opened.group.returned--
   member.waiting--
   putReturned(txn, opened, sequenceOf(key), publisher)
 }
 
-function backlogPrefix({ box, tally }: Opened, { inbox }: GroupMember): Buffer {
+function backlogPrefix({ box, tally }: GroupContext, { inbox }: GroupMember): Buffer {
   return textKey(partStart(box.key, tally.incarnation, PART_RETURNED), `${inbox}\0`)
 }

@@ -1,11 +1,11 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
-import { Writer } from './wire.ts'
+import { RecordWriter } from './wire.ts'
 
 /**
  * The stored membership of a shared group. Entries above the `window` of its queue state have not been assigned yet.
  */
-export interface Group {
+export interface SharedGroupRecord {
   members: GroupMember[]
   /** Index of the next member in round-robin order. */
   turn: number
@@ -42,8 +42,8 @@ export interface GroupMember {
 
 const VERSION = 1
 
-export function encodeGroup(group: Group): Buffer {
-  const writer = new Writer(64 + group.members.length * 64)
+export function encodeGroup(group: SharedGroupRecord): Buffer {
+  const writer = new RecordWriter(64 + group.members.length * 64)
   writer.u8(VERSION)
   writer.varint(group.turn)
   writer.varint(group.returned)
@@ -67,9 +67,9 @@ export function encodeGroup(group: Group): Buffer {
   return writer.finish()
 }
 
-export function decodeGroup(bytes: Uint8Array): Group {
+export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
   const reader = open(bytes)
-  const group: Group = { turn: reader.varint(), returned: reader.varint(), members: [] }
+  const group: SharedGroupRecord = { turn: reader.varint(), returned: reader.varint(), members: [] }
   for (let left = reader.varint(); left > 0; left--) {
     group.members.push({
       inbox: reader.text(),

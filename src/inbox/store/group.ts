@@ -15,17 +15,17 @@
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
-import { assignAll, giveBack } from './group-assign.ts'
-import { type Assigned, assignedKey, assignedTo, forMember, type Opened, onlineMembers } from './group-entries.ts'
-import { moveLines } from './group-ordered.ts'
+import { assignAll, returnEntries } from './group-assign.ts'
+import { type Assigned, assignedKey, assignedTo, forMember, type GroupContext, onlineMembers } from './group-entries.ts'
+import { rebalanceBacklogs } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { releaseEntry, removeEntry } from './queue-entries.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
-import { newTally, toTallyLimits } from './records.ts'
+import { newQueueState, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
-import type { Draft } from './transaction.ts'
-import { Writer } from './wire.ts'
+import type { InboxTxn } from './transaction.ts'
+import { RecordWriter } from './wire.ts'
 
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
@@ -34,16 +34,16 @@ const TRANSIENT_MEMBERS_MAX = 1_000
 /** Entries reach the feed of a transient member unchanged, and the feed applies the subscription's options. */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
-export function join(txn: Draft, command: JoinCommand): Response {
+export function join(txn: InboxTxn, command: JoinCommand): Response {
   const box = txn.box(command.key)
   const { filtersMax: membersMax } = command.limits
   const members = box.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
   if (membersMax > 0 && members.length >= membersMax && !members.some(({ inbox }) => inbox === command.member)) {
     return 'quota'
   }
-  const limits = toTallyLimits(command.limits)
+  const limits = toQueueLimits(command.limits)
   const known = box.tally.get()
-  const tally = known === null ? newTally(nextIncarnation(txn), limits) : { ...known, limits }
+  const tally = known === null ? newQueueState(nextIncarnation(txn), limits) : { ...known, limits }
   box.tally.set(tally)
   const group = box.group.get() ?? { members: [], turn: 0, returned: 0 }
   const { member: inbox, incarnation, options } = command
@@ -60,7 +60,7 @@ export function join(txn: Draft, command: JoinCommand): Response {
   return { type: 'joined', incarnation: tally.incarnation, created: known === null }
 }
 
-export function leave(txn: Draft, command: Extract<Command, { type: 'leave' }>): Response {
+export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }>): Response {
   const opened = open(txn, command.key)
   const at = opened?.group.members.findIndex(({ inbox }) => inbox === command.member) ?? -1
   if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
@@ -74,15 +74,15 @@ export function leave(txn: Draft, command: Extract<Command, { type: 'leave' }>):
 }
 
 /** Returns the incarnation of the group if it ends with this member, else null. */
-function removeMember(txn: Draft, opened: Opened, member: GroupMember): number | null {
-  giveBack(txn, opened, member)
+function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
+  returnEntries(txn, opened, member)
   for (const { sequence } of assignedTo(txn, opened, member)) endEntry(txn, opened, member, sequence)
   opened.group.members.splice(opened.group.members.indexOf(member), 1)
   return assignOrEnd(txn, opened)
 }
 
 /** Returns the incarnation of the group if no member needs its queue any more, else null. */
-function assignOrEnd(txn: Draft, opened: Opened): number | null {
+function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members } = opened.group
   if (members.length === 0 || (opened.tally.messages === 0 && members.every(isTransientMember))) {
     return endGroup(txn, opened)
@@ -91,7 +91,7 @@ function assignOrEnd(txn: Draft, opened: Opened): number | null {
   return null
 }
 
-function endGroup(txn: Draft, { box, tally }: Opened): number {
+function endGroup(txn: InboxTxn, { box, tally }: GroupContext): number {
   const bounds = partsBounds(box.key, tally.incarnation)
   if (tally.tail + tally.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
   txn.count.messages -= tally.messages
@@ -107,7 +107,7 @@ function endGroup(txn: Draft, { box, tally }: Opened): number {
  * Opens or reopens a member's feed. Returns the entries that are already assigned to the member, and starts assigning
  * new ones.
  */
-export function openMember(txn: Draft, command: MemberOpenCommand): Response {
+export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'conflict'
   const opened = open(txn, command.key)
   let member = opened?.group.members.find(({ inbox }) => inbox === command.member)
@@ -120,30 +120,30 @@ export function openMember(txn: Draft, command: MemberOpenCommand): Response {
   if (opened === null || member === undefined || command.incarnation > member.incarnation) return 'none'
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
   const wasOffline = member.connection === ''
-  if (member.connection !== command.connection) giveBack(txn, opened, member)
+  if (member.connection !== command.connection) returnEntries(txn, opened, member)
   member.connection = command.connection
   member.attachment = command.attachment
   member.node = command.node
   member.nodeIncarnation = command.nodeIncarnation
   member.credit = command.credit
-  if (wasOffline) moveLines(txn, opened, onlineMembers(opened.group), member)
+  if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
   const owed = assignedTo(txn, opened, member).map((each) => owedEntry(txn, opened, member, each))
   assignAll(txn, opened)
   return { type: 'opened', owed: owed.filter((entry) => entry !== null) }
 }
 
-export function closeMember(txn: Draft, command: Extract<Command, { type: 'member-close' }>): Response {
+export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'member-close' }>): Response {
   const found = findMember(txn, command)
   if (found === null) return 'none'
   if (isTransientMember(found.member)) return closeTransient(txn, found.opened, found.member)
-  giveBack(txn, found.opened, found.member)
+  returnEntries(txn, found.opened, found.member)
   found.member.connection = ''
   assignAll(txn, found.opened)
   return 'done'
 }
 
 /** QoS 2 entries that are bound to a packet id of this member go to no other member [MQTT-4.8.2-5]. */
-function closeTransient(txn: Draft, opened: Opened, member: GroupMember): Response {
+function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Response {
   const { box, tally } = opened
   const { length: count } = assignedTo(txn, opened, member).filter(({ packetId, sequence }) => {
     const value = packetId === 0 ? undefined : txn.entry(box, tally.incarnation, sequence)
@@ -157,7 +157,7 @@ function doneOrEnded(endedIncarnation: number | null): Response {
   return endedIncarnation === null ? 'done' : { type: 'left', endedIncarnation }
 }
 
-export function trimMember(txn: Draft, command: MemberTrimCommand): Response {
+export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   for (const sequence of command.sequences) endEntry(txn, found.opened, found.member, sequence)
@@ -165,20 +165,20 @@ export function trimMember(txn: Draft, command: MemberTrimCommand): Response {
 }
 
 /** Binds an entry to a packet id before it is sent, or records its PUBREC. */
-export function bind(txn: Draft, command: Extract<Command, { type: 'member-bind' }>): Response {
+export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bind' }>): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const { opened, member } = found
   const key = assignedKey(opened, member, command.sequence)
   if (txn.get(key) === undefined) return 'none'
-  const writer = new Writer(16)
+  const writer = new RecordWriter(16)
   writer.varint(command.packetId)
   txn.put(key, writer.finish())
   if (command.released) releaseEntry(txn, opened.box, opened.tally, command.sequence)
   return 'done'
 }
 
-function open(txn: Draft, key: Uint8Array): Opened | null {
+function open(txn: InboxTxn, key: Uint8Array): GroupContext | null {
   const box = txn.box(key)
   const tally = box.tally.get()
   const group = box.group.get()
@@ -188,21 +188,21 @@ function open(txn: Draft, key: Uint8Array): Opened | null {
   return { box, tally, group }
 }
 
-function findMember(txn: Draft, command: Member): { opened: Opened; member: GroupMember } | null {
+function findMember(txn: InboxTxn, command: Member): { opened: GroupContext; member: GroupMember } | null {
   const opened = open(txn, command.key)
   const member = opened?.group.members.find(({ inbox }) => inbox === command.member)
   if (opened === null || member === undefined || member.connection !== command.connection) return null
   return { opened, member }
 }
 
-function owedEntry(txn: Draft, opened: Opened, member: GroupMember, each: Assigned): FeedEntry | null {
+function owedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, each: Assigned): FeedEntry | null {
   const value = txn.entry(opened.box, opened.tally.incarnation, each.sequence)
   if (value === undefined) return null
   return forMember(decodeEntry(each.sequence, each.packetId, each.packetId > 0, value), member)
 }
 
 /** Deletes a fully acknowledged entry. Does nothing if the entry is not assigned to this member. */
-function endEntry(txn: Draft, opened: Opened, member: GroupMember, sequence: number): void {
+function endEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): void {
   const key = assignedKey(opened, member, sequence)
   if (txn.get(key) === undefined) return
   txn.delete(key)

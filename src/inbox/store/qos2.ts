@@ -1,7 +1,7 @@
 /** Inbound QoS 2 state of a session: each packet id is bound to a publish number until PUBREL. */
 import type { Command, Response } from './command.ts'
-import type { Numbers } from './records.ts'
-import type { Draft } from './transaction.ts'
+import type { PublishNumbers } from './records.ts'
+import type { InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /**
@@ -10,7 +10,7 @@ import { numbersOf } from './will.ts'
  */
 const REFUSED_MAX = 256
 
-export function receive(txn: Draft, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
+export function receive(txn: InboxTxn, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
   const box = txn.box(command.key)
   const session = txn.owned(box, command)
   if (session === null) return 'conflict'
@@ -29,7 +29,7 @@ export function receive(txn: Draft, command: Extract<Command, { type: 'receive' 
   return { type: 'number', number, repeated, floor: floorOf(numbers) }
 }
 
-export function release(txn: Draft, command: Extract<Command, { type: 'release' }>): Response {
+export function release(txn: InboxTxn, command: Extract<Command, { type: 'release' }>): Response {
   const box = txn.box(command.key)
   if (txn.owned(box, command) === null) return 'conflict'
   const numbers = box.numbers.get()
@@ -44,7 +44,7 @@ export function release(txn: Draft, command: Extract<Command, { type: 'release' 
  * Marks a publish as rejected. The client may reuse the packet id for a new message, or resend the same one if it
  * missed the rejection.
  */
-export function refuse(txn: Draft, command: Extract<Command, { type: 'refuse' }>): Response {
+export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
   const box = txn.box(command.key)
   if (txn.owned(box, command) === null) return 'conflict'
   const numbers = box.numbers.get()
@@ -58,7 +58,7 @@ export function refuse(txn: Draft, command: Extract<Command, { type: 'refuse' }>
 /**
  * Returns the lowest publish number that may still be repeated. All lower ones were released or, for wills, published.
  */
-function floorOf(numbers: Numbers): number {
+function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next
   return Math.min(received, numbers.firing[0] ?? received)
 }

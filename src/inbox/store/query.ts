@@ -6,26 +6,26 @@ import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/by
 import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription } from '../contract.ts'
-import type { Answer, InboxRef, Location, Query } from './command.ts'
+import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
 import {
   decodeNumbers,
+  decodeQueueState,
   decodeSession,
   decodeSubscription,
-  decodeTally,
+  type QueueState,
   type Session,
   sessionEndMs,
-  type Tally,
 } from './records.ts'
-import { walk } from './scan.ts'
+import { scanInboxes } from './scan.ts'
 import {
   after,
   isGroupStart,
   KIND_GROUP,
   KIND_NUMBERS,
+  KIND_QUEUE_STATE,
   KIND_SESSION,
-  KIND_TALLY,
   PART_ENTRY,
   PART_FILTER,
   parseStart,
@@ -36,20 +36,20 @@ import {
   withKind,
 } from './schema.ts'
 
-export function query(request: Query, reader: Reader, context: QueryContext): Answer {
+export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {
     case 'head': {
       if (request.wills && hasPendingWill(reader, request.key)) return 'will-pending'
       const session = readSession(reader, request.key)
       if (session === null || sessionEndMs(session) <= context.nowMs) return null
-      return headOf(request.key, session, readTally(reader, request.key)!)
+      return headOf(request.key, session, readQueueState(reader, request.key)!)
     }
     case 'open': {
       const session = readSession(reader, request.key)
       const owned =
         session?.attached && session.connection === request.connection && session.incarnation === request.incarnation
       if (!owned) return 'conflict'
-      const { head, tail, window, sentUpTo, limits } = readTally(reader, request.key)!
+      const { head, tail, window, sentUpTo, limits } = readQueueState(reader, request.key)!
       const { messagesMax, queueQos0 } = limits
       return { type: 'feed', head, tail, window, sentUpTo, messagesMax, queueQos0 }
     }
@@ -73,14 +73,14 @@ export function query(request: Query, reader: Reader, context: QueryContext): An
     case 'filters':
       return { type: 'filters', subscriptions: readFilters(request.key, reader) }
     case 'queue': {
-      const tally = readTally(reader, request.key)
+      const tally = readQueueState(reader, request.key)
       return tally === null ? null : { type: 'queue', messages: tally.messages, bytes: tally.bytes }
     }
   }
 }
 
 function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
-  const tally = readTally(reader, key)
+  const tally = readQueueState(reader, key)
   if (tally === null || tally.incarnation !== incarnation) return 'absent'
   const queue = tally.limits.queueQos0
   if (tally.attached)
@@ -118,7 +118,7 @@ export function scanOf(request: Query): Scan | null {
   return { start: sequenceKey(prefix, from), end: sequenceKey(prefix, to + 1), keysMax: limit, bytesMax }
 }
 
-function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reader): Answer {
+function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reader): InboxQueryResult {
   const { to, limit, bytesMax } = request
   const sequences: number[] = []
   const values: Uint8Array[] = []
@@ -142,20 +142,21 @@ function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reade
 /** Maximum inboxes scanned for one page, which takes about 10 ms. */
 const SCANNED_MAX = 2_000
 
-function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context: QueryContext): Answer {
+function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context: QueryContext): InboxQueryResult {
   const { from, to, limit, detached = false } = request
   const end = earlierEnd(to, context.boundary.end)!
   const heads: InboxHead[] = []
   let last: Buffer | null = null
   let scanned = 0
-  const stopped = walk(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
+  const stopped = scanInboxes(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
     if (heads.length >= limit || scanned++ >= SCANNED_MAX) return false
     last = start
     // The session and queue state are usually the inbox's first two keys, so read them from the cursor.
     const isAt = (kind: number) => cursor.key[start.length] === kind
     const session = isAt(KIND_SESSION) ? decodeSession(cursor.value) : readSession(reader, start)
     if (session !== null && sessionEndMs(session) > context.nowMs && !(detached && session.attached)) {
-      const tally = cursor.next() && isAt(KIND_TALLY) ? decodeTally(cursor.value) : readTally(reader, start)!
+      const tally =
+        cursor.next() && isAt(KIND_QUEUE_STATE) ? decodeQueueState(cursor.value) : readQueueState(reader, start)!
       heads.push(headOf(start, session, tally))
     }
     return true
@@ -183,12 +184,12 @@ export function readSession(reader: Reader, start: Uint8Array): Session | null {
   return bytes === undefined ? null : decodeSession(bytes)
 }
 
-export function readTally(reader: Reader, start: Uint8Array): Tally | null {
-  const bytes = reader.get(withKind(start, KIND_TALLY))
-  return bytes === undefined ? null : decodeTally(bytes)
+export function readQueueState(reader: Reader, start: Uint8Array): QueueState | null {
+  const bytes = reader.get(withKind(start, KIND_QUEUE_STATE))
+  return bytes === undefined ? null : decodeQueueState(bytes)
 }
 
-function headOf(start: Uint8Array, session: Session, tally: Tally): InboxHead {
+function headOf(start: Uint8Array, session: Session, tally: QueueState): InboxHead {
   return {
     ...parseStart(start),
     incarnation: session.incarnation,

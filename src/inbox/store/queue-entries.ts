@@ -1,11 +1,11 @@
 /** Operations on single queue entries that keep the queue's counters up to date. */
 
 import { isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
-import type { Tally } from './records.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { QueueState } from './records.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** Deletes one entry. Returns false if it does not exist. */
-export function removeEntry(txn: Draft, box: Box, tally: Tally, sequence: number): boolean {
+export function removeEntry(txn: InboxTxn, box: InboxState, tally: QueueState, sequence: number): boolean {
   if (tally.head === sequence) tally.head++
   const value = txn.entry(box, tally.incarnation, sequence)
   if (value === undefined) return false
@@ -15,7 +15,7 @@ export function removeEntry(txn: Draft, box: Box, tally: Tally, sequence: number
 }
 
 /** After PUBREC, replaces the entry's payload with a marker that PUBREL is due. Returns false if nothing changed. */
-export function releaseEntry(txn: Draft, box: Box, tally: Tally, sequence: number): boolean {
+export function releaseEntry(txn: InboxTxn, box: InboxState, tally: QueueState, sequence: number): boolean {
   const value = txn.entry(box, tally.incarnation, sequence)
   if (value === undefined || isReleased(value)) return false
   txn.putEntry(box, tally.incarnation, sequence, RELEASED_VALUE)
@@ -23,7 +23,7 @@ export function releaseEntry(txn: Draft, box: Box, tally: Tally, sequence: numbe
   return true
 }
 
-export function addTo(txn: Draft, tally: Tally, messages: number, bytes: number): void {
+export function addTo(txn: InboxTxn, tally: QueueState, messages: number, bytes: number): void {
   tally.messages += messages
   tally.bytes += bytes
   txn.count.messages += messages

@@ -9,16 +9,16 @@ import type { Command, InsertCommand, Response, TrimCommand } from './command.ts
 import { isRepeated, remember } from './dedup.ts'
 import { assign } from './group-assign.ts'
 import { dropReturned } from './group-entries.ts'
-import { cutLine, shortenLine } from './group-ordered.ts'
+import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { addTo, releaseEntry, removeEntry } from './queue-entries.ts'
 import { packetIdOf } from './queue-entry-codec.ts'
-import type { Tally } from './records.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { QueueState } from './records.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** Maximum entries dropped for one insert, unless it needs their bytes. This bounds the work per log entry. */
 const DROPS_MAX = 1_024
 
-export function insert(txn: Draft, command: InsertCommand): Response {
+export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const box = txn.box(command.key)
   const tally = box.tally.get()
   if (tally === null || tally.incarnation !== command.incarnation) return 'absent'
@@ -47,7 +47,7 @@ export function insert(txn: Draft, command: InsertCommand): Response {
 }
 
 /** Drops entries until the new one from `publisher` fits. Returns false if the new entry itself must be dropped. */
-function makeSpace(txn: Draft, box: Box, bytes: number, publisher: string): boolean {
+function makeSpace(txn: InboxTxn, box: InboxState, bytes: number, publisher: string): boolean {
   const tally = box.tally.get()!
   const { messagesMax, bytesMax } = tally.limits
   const bytesBefore = tally.bytes
@@ -70,24 +70,24 @@ function makeSpace(txn: Draft, box: Box, bytes: number, publisher: string): bool
  * Drops one entry to make space. Returns null if none may be dropped, and false if the chosen entry was already
  * deleted.
  */
-function dropOne(txn: Draft, box: Box, tally: Tally, publisher: string): boolean | null {
+function dropOne(txn: InboxTxn, box: InboxState, tally: QueueState, publisher: string): boolean | null {
   const group = box.isGroup ? box.group.get() : null
   const opened = group === null ? null : { box, tally, group }
-  if (tally.limits.dropNewest) return (opened !== null && cutLine(txn, opened, publisher)) || null
+  if (tally.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
   // Entries up to the window may be in flight and are never dropped. Above it, every entry after `droppedTo` exists.
   const oldest = Math.max(tally.window, tally.droppedTo) + 1
   if (oldest <= tally.tail) return dropEntry(txn, box, tally, oldest)
-  return (opened !== null && shortenLine(txn, opened)) || null
+  return (opened !== null && dropOldestFromBacklog(txn, opened)) || null
 }
 
 /** Returns false if the entry was already trimmed by an owner that skipped ahead. */
-function dropEntry(txn: Draft, box: Box, tally: Tally, sequence: number): boolean {
+function dropEntry(txn: InboxTxn, box: InboxState, tally: QueueState, sequence: number): boolean {
   tally.droppedTo = sequence
   return removeEntry(txn, box, tally, sequence)
 }
 
-export function trim(txn: Draft, command: TrimCommand): Response {
+export function trim(txn: InboxTxn, command: TrimCommand): Response {
   const box = txn.box(command.key)
   const tally = box.tally.get()
   if (tally === null || txn.owned(box, command) === null) return 'conflict'
@@ -106,7 +106,7 @@ export function trim(txn: Draft, command: TrimCommand): Response {
   return { type: 'trimmed', droppedTo: tally.droppedTo }
 }
 
-export function received(txn: Draft, command: Extract<Command, { type: 'received' }>): Response {
+export function received(txn: InboxTxn, command: Extract<Command, { type: 'received' }>): Response {
   const box = txn.box(command.key)
   const tally = box.tally.get()
   if (tally === null || txn.owned(box, command) === null) return 'conflict'

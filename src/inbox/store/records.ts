@@ -2,7 +2,7 @@ import { NO_BYTES, type QoS } from '../../base/message.ts'
 import { shortLived } from '../../base/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../contract.ts'
-import { asBuffer, damaged, Reading, Writer } from './wire.ts'
+import { asBuffer, damaged, RecordReader, RecordWriter } from './wire.ts'
 
 /** Format version, the first byte of every value stored under the keys in `schema.ts`. */
 const VERSION = 1
@@ -43,7 +43,7 @@ export function sessionEndMs(session: Session): number {
 }
 
 export function encodeSession(session: Session): Buffer {
-  const writer = new Writer()
+  const writer = new RecordWriter()
   writer.u8(VERSION)
   writer.u8((session.attached ? 1 : 0) | (session.resumed ? 2 : 0))
   writer.varint(session.incarnation)
@@ -87,10 +87,10 @@ export function decodeSession(bytes: Uint8Array): Session {
  * The positions, counters and limits of a queue. Every insert and trim reads and writes this record, so it is small and
  * has a fixed size. It contains everything that an insert needs, so inserts never read the session record.
  */
-export interface Tally {
+export interface QueueState {
   incarnation: number
   attached: boolean
-  limits: TallyLimits
+  limits: QueueLimits
   /** Lower bound of the stored sequences. Scans start here. */
   head: number
   /** The highest sequence assigned so far, or 0 if none. */
@@ -112,7 +112,7 @@ export interface Tally {
   publishers: number
 }
 
-export interface TallyLimits {
+export interface QueueLimits {
   messagesMax: number
   bytesMax: number
   dropNewest: boolean
@@ -121,7 +121,7 @@ export interface TallyLimits {
 
 const TALLY_BYTES = 102
 
-export function newTally(incarnation: number, limits: TallyLimits): Tally {
+export function newQueueState(incarnation: number, limits: QueueLimits): QueueState {
   return {
     incarnation,
     attached: false,
@@ -138,7 +138,7 @@ export function newTally(incarnation: number, limits: TallyLimits): Tally {
   }
 }
 
-export function toTallyLimits(limits: InboxLimits): TallyLimits {
+export function toQueueLimits(limits: InboxLimits): QueueLimits {
   return {
     messagesMax: limits.messagesMax,
     bytesMax: limits.bytesMax,
@@ -154,7 +154,7 @@ export function toTallyLimits(limits: InboxLimits): TallyLimits {
 const tallyBytes = new Uint8Array(TALLY_BYTES)
 const tallyView = new DataView(tallyBytes.buffer)
 
-export function encodeTally(tally: Tally): Uint8Array {
+export function encodeQueueState(tally: QueueState): Uint8Array {
   const { limits } = tally
   tallyBytes[0] = VERSION
   tallyBytes[1] = (tally.attached ? 1 : 0) | (limits.dropNewest ? 2 : 0) | (limits.queueQos0 ? 4 : 0)
@@ -174,7 +174,7 @@ export function encodeTally(tally: Tally): Uint8Array {
   return shortLived.copy(tallyBytes)
 }
 
-export function decodeTally(bytes: Uint8Array): Tally {
+export function decodeQueueState(bytes: Uint8Array): QueueState {
   if (bytes.length !== TALLY_BYTES || bytes[0] !== VERSION)
     throw damaged(`a queue state record has version ${bytes[0]}`)
   tallyBytes.set(bytes)
@@ -206,7 +206,7 @@ export interface StoredWill extends Will {
 }
 
 export function encodeWill(will: StoredWill): Buffer {
-  const writer = new Writer()
+  const writer = new RecordWriter()
   writer.u8(VERSION)
   writer.varint(will.delaySeconds)
   writer.varint(will.dueMs)
@@ -234,7 +234,7 @@ export interface ReceivedId {
  * a new session starts numbering at its incarnation, which is a timestamp. Receivers can therefore detect duplicates by
  * number alone.
  */
-export interface Numbers {
+export interface PublishNumbers {
   /** The next publish number to assign. */
   next: number
   /** Packet ids that still await PUBREL, in ascending order of publish number. */
@@ -243,8 +243,8 @@ export interface Numbers {
   firing: number[]
 }
 
-export function encodeNumbers(numbers: Numbers): Buffer {
-  const writer = new Writer(64 + numbers.received.length * 8)
+export function encodeNumbers(numbers: PublishNumbers): Buffer {
+  const writer = new RecordWriter(64 + numbers.received.length * 8)
   writer.u8(VERSION)
   writer.varint(numbers.next)
   writer.varint(numbers.received.length)
@@ -262,9 +262,9 @@ export function encodeNumbers(numbers: Numbers): Buffer {
   return writer.finish()
 }
 
-export function decodeNumbers(bytes: Uint8Array): Numbers {
+export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
   const reader = open(bytes)
-  const numbers: Numbers = { next: reader.varint(), received: [], firing: [] }
+  const numbers: PublishNumbers = { next: reader.varint(), received: [], firing: [] }
   for (let left = reader.varint(); left > 0; left--) {
     const packetId = reader.varint()
     numbers.received.push({ packetId, number: numbers.next - reader.varint(), refused: null })
@@ -275,7 +275,7 @@ export function decodeNumbers(bytes: Uint8Array): Numbers {
 }
 
 /** The publish numbers that an inbox has seen from one publisher, for deduplication. */
-export interface Marks {
+export interface DedupMarks {
   /** Numbers below this one count as seen. */
   floor: number
   /** Unix time in ms of the publisher's last message. */
@@ -284,8 +284,8 @@ export interface Marks {
   seen: number[]
 }
 
-export function encodeMarks(marks: Marks): Buffer {
-  const writer = new Writer(32 + marks.seen.length * 3)
+export function encodeMarks(marks: DedupMarks): Buffer {
+  const writer = new RecordWriter(32 + marks.seen.length * 3)
   writer.u8(VERSION)
   writer.varint(marks.floor)
   writer.varint(marks.lastMs)
@@ -298,9 +298,9 @@ export function encodeMarks(marks: Marks): Buffer {
   return writer.finish()
 }
 
-export function decodeMarks(bytes: Uint8Array): Marks {
+export function decodeMarks(bytes: Uint8Array): DedupMarks {
   const reader = open(bytes)
-  const marks: Marks = { floor: reader.varint(), lastMs: reader.varint(), seen: [] }
+  const marks: DedupMarks = { floor: reader.varint(), lastMs: reader.varint(), seen: [] }
   let last = marks.floor
   for (let left = reader.varint(); left > 0; left--) {
     last += reader.varint()
@@ -333,8 +333,8 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
   }
 }
 
-export function open(bytes: Uint8Array): Reading {
-  const reader = new Reading(bytes.length === 0 ? NO_BYTES : bytes)
+export function open(bytes: Uint8Array): RecordReader {
+  const reader = new RecordReader(bytes.length === 0 ? NO_BYTES : bytes)
   const version = reader.u8()
   if (version !== VERSION) throw damaged(`it has version ${version}`)
   return reader

@@ -1,18 +1,22 @@
 import type { Bounds, Cursor } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { inboxEnd, ownEnd, startOf } from './schema.ts'
+import { inboxEnd, rangeMetadataEnd, startOf } from './schema.ts'
 
 /**
  * Visits each inbox in `bounds`, seeking past its queue. Returns the inbox at which `visit` returned false, or null at
  * the end. `visit` receives the cursor at the inbox's first key and may move it.
  */
-export function walk(reader: Reader, bounds: Bounds, visit: (start: Buffer, cursor: Cursor) => boolean): Buffer | null {
+export function scanInboxes(
+  reader: Reader,
+  bounds: Bounds,
+  visit: (start: Buffer, cursor: Cursor) => boolean,
+): Buffer | null {
   const cursor = reader.cursor(bounds)
   try {
     for (let found = cursor.next(); found; ) {
       const start = startOf(cursor.key)
       if (start === null) {
-        found = cursor.seek(ownEnd(undefined)) // skip the first range's metadata
+        found = cursor.seek(rangeMetadataEnd(undefined)) // skip the first range's metadata
         continue
       }
       const own = Buffer.from(start)

@@ -27,7 +27,7 @@ import { asBuffer, damaged } from './wire.ts'
  */
 export const KIND_INDEX = 0x00
 export const KIND_SESSION = 0x01
-export const KIND_TALLY = 0x02
+export const KIND_QUEUE_STATE = 0x02
 export const KIND_WILL = 0x03
 export const KIND_NUMBERS = 0x04
 export const KIND_GROUP = 0x05
@@ -212,7 +212,7 @@ export function readTimer(key: Uint8Array, timersStart: Uint8Array): Timer {
 }
 
 /** Returns the first key after a range's metadata, which is its time index and its node records. */
-export function ownEnd(rangeStart: Uint8Array | undefined): Buffer {
+export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX + 1])
 }
 

@@ -2,7 +2,7 @@
 import type { InboxSubscription } from '../contract.ts'
 import type {
   AttachCommand,
-  AttachedAnswer,
+  AttachResponse,
   Command,
   DetachCommand,
   DueCommand,
@@ -10,10 +10,10 @@ import type {
   Response,
 } from './command.ts'
 import { admit, isFenced } from './fencing.ts'
-import { decodeSubscription, newTally, type Session, sessionEndMs, toTallyLimits } from './records.ts'
+import { decodeSubscription, newQueueState, type Session, sessionEndMs, toQueueLimits } from './records.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
 /** The credit assumed for a new owner until its first trim requests a window. */
@@ -27,7 +27,7 @@ export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
 }
 
-export function attach(txn: Draft, command: AttachCommand): AttachedAnswer | 'fenced' | 'held' {
+export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'fenced'
   const box = txn.box(command.key)
   const before = box.session.get()
@@ -39,7 +39,7 @@ export function attach(txn: Draft, command: AttachCommand): AttachedAnswer | 'fe
     return 'held'
   }
   const previous = before?.attached ? { connection: before.connection, node: before.node } : null
-  let ended: AttachedAnswer['ended'] = null
+  let ended: AttachResponse['ended'] = null
   let session: Session
   if (before !== null && !isOver(before, command, txn.nowMs)) {
     resume(txn, box, before)
@@ -53,7 +53,12 @@ export function attach(txn: Draft, command: AttachCommand): AttachedAnswer | 'fe
   return attachResponse(txn, box, session, ended, previous)
 }
 
-function claim(txn: Draft, { name }: Box, { incarnation, attachment }: Session, { connection }: AttachCommand): void {
+function claim(
+  txn: InboxTxn,
+  { name }: InboxState,
+  { incarnation, attachment }: Session,
+  { connection }: AttachCommand,
+): void {
   txn.effects.push({ type: 'attached', name, incarnation, attachment, connection })
 }
 
@@ -61,7 +66,7 @@ function claim(txn: Draft, { name }: Box, { incarnation, attachment }: Session, 
  * Whether another node that is not fenced holds the session. That node must detach it, or be fenced, before the attach
  * can succeed.
  */
-function isElsewhere(txn: Draft, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
+function isElsewhere(txn: InboxTxn, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
   return node !== by.node && !isFenced(txn, node, nodeIncarnation)
 }
 
@@ -73,7 +78,7 @@ function isOver(session: Session, command: AttachCommand, nowMs: number): boolea
   return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs
 }
 
-function resume(txn: Draft, box: Box, session: Session): void {
+function resume(txn: InboxTxn, box: InboxState, session: Session): void {
   const elapsed = (box.will.get()?.dueMs ?? 0) > 0 && box.will.get()!.dueMs <= txn.nowMs
   const moment = session.attached ? 'taken-over' : elapsed ? 'delay-over' : 'returned'
   settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
@@ -84,7 +89,12 @@ function resume(txn: Draft, box: Box, session: Session): void {
   box.tally.set(tally)
 }
 
-function replace(txn: Draft, box: Box, session: Session, cleanStart: boolean): NonNullable<AttachedAnswer['ended']> {
+function replace(
+  txn: InboxTxn,
+  box: InboxState,
+  session: Session,
+  cleanStart: boolean,
+): NonNullable<AttachResponse['ended']> {
   const over = !session.attached && sessionEndMs(session) <= txn.nowMs
   const moment = session.attached ? 'taken-over' : over ? 'ended' : 'returned'
   settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart })
@@ -93,9 +103,9 @@ function replace(txn: Draft, box: Box, session: Session, cleanStart: boolean): N
   return { incarnation: session.incarnation, subscriptions }
 }
 
-function create(txn: Draft, box: Box, command: AttachCommand): Session {
+function create(txn: InboxTxn, box: InboxState, command: AttachCommand): Session {
   const incarnation = nextIncarnation(txn)
-  box.tally.set(newTally(incarnation, toTallyLimits(command.limits)))
+  box.tally.set(newQueueState(incarnation, toQueueLimits(command.limits)))
   txn.count.sessions++
   return {
     incarnation,
@@ -115,7 +125,7 @@ function create(txn: Draft, box: Box, command: AttachCommand): Session {
   }
 }
 
-function setOwner(txn: Draft, box: Box, session: Session, command: AttachCommand): void {
+function setOwner(txn: InboxTxn, box: InboxState, session: Session, command: AttachCommand): void {
   if (!session.attached) txn.count.attached++
   session.connection = command.connection
   session.attached = true
@@ -132,7 +142,7 @@ function setOwner(txn: Draft, box: Box, session: Session, command: AttachCommand
   const tally = box.tally.get()!
   tally.attached = true
   tally.trim = 0
-  tally.limits = toTallyLimits(command.limits)
+  tally.limits = toQueueLimits(command.limits)
   tally.window =
     Math.max(tally.sentUpTo, tally.droppedTo, tally.head - 1) + lookaheadOf(tally.limits.messagesMax, FIRST_CREDIT)
   box.tally.set(tally)
@@ -140,13 +150,13 @@ function setOwner(txn: Draft, box: Box, session: Session, command: AttachCommand
 }
 
 function attachResponse(
-  txn: Draft,
-  box: Box,
+  txn: InboxTxn,
+  box: InboxState,
   session: Session,
-  ended: AttachedAnswer['ended'],
-  previous: AttachedAnswer['previous'],
-): AttachedAnswer {
-  const attached: AttachedAnswer = {
+  ended: AttachResponse['ended'],
+  previous: AttachResponse['previous'],
+): AttachResponse {
+  const attached: AttachResponse = {
     type: 'attached',
     incarnation: session.incarnation,
     attachment: session.attachment,
@@ -161,7 +171,7 @@ function attachResponse(
   return attached
 }
 
-export function detach(txn: Draft, command: DetachCommand): Response {
+export function detach(txn: InboxTxn, command: DetachCommand): Response {
   const box = txn.box(command.key)
   const session = box.session.get()
   // The session was already deleted, possibly by an earlier attempt of this detach.
@@ -169,16 +179,16 @@ export function detach(txn: Draft, command: DetachCommand): Response {
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
   const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'
-  if (session.attached) letGo(txn, box, session, { ...command, moment })
+  if (session.attached) detachSession(txn, box, session, { ...command, moment })
   return 'done'
 }
 
 /**
  * Detaches a session whose connection has ended: handles its will, then ends the session or starts its expiry timer.
  */
-export function letGo(
-  txn: Draft,
-  box: Box,
+export function detachSession(
+  txn: InboxTxn,
+  box: InboxState,
   session: Session,
   how: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo'> & { moment: WillMoment },
 ): void {
@@ -192,12 +202,12 @@ export function letGo(
 }
 
 /** Returns the inbound QoS 2 packet ids that still await PUBREL. */
-function receivedBy(box: Box): AttachedAnswer['received'] {
+function receivedBy(box: InboxState): AttachResponse['received'] {
   const received = box.numbers.get()?.received ?? []
   return received.filter(({ refused }) => refused === null).map(({ packetId, number }) => ({ packetId, number }))
 }
 
-function release(txn: Draft, box: Box, session: Session, sentUpTo: number): void {
+function release(txn: InboxTxn, box: InboxState, session: Session, sentUpTo: number): void {
   session.attached = false
   session.detachedAtMs = txn.nowMs
   box.session.set(session)
@@ -210,7 +220,7 @@ function release(txn: Draft, box: Box, session: Session, sentUpTo: number): void
   box.tally.set(tally)
 }
 
-export function remove(txn: Draft, command: Extract<Command, { type: 'remove' }>): Response {
+export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove' }>): Response {
   const box = txn.box(command.key)
   const session = box.session.get()
   if (session === null) return 'none'
@@ -222,7 +232,7 @@ export function remove(txn: Draft, command: Extract<Command, { type: 'remove' }>
 }
 
 /** Expires an offline session before its timer is due. */
-export function expire(txn: Draft, command: Extract<Command, { type: 'expire' }>): Response {
+export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire' }>): Response {
   const box = txn.box(command.key)
   const session = box.session.get()
   if (session === null || session.incarnation !== command.incarnation) return 'none'
@@ -234,7 +244,7 @@ export function expire(txn: Draft, command: Extract<Command, { type: 'expire' }>
 }
 
 /** Applies a timer that came due on the leader. */
-export function due(txn: Draft, command: DueCommand): Response {
+export function due(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { ...command, start: command.key })
   if (!isHere(txn, command.key)) return 'none'
   const box = txn.box(command.key)
@@ -255,8 +265,8 @@ export function due(txn: Draft, command: DueCommand): Response {
 
 /** Deletes all of a session's data. The caller must have handled its will. */
 function endSession(
-  txn: Draft,
-  box: Box,
+  txn: InboxTxn,
+  box: InboxState,
   session: Session,
   reason: EndedEffect['reason'],
   subscriptions: InboxSubscription[],
@@ -285,17 +295,17 @@ function endSession(
   txn.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: tally.messages })
 }
 
-function armExpiry(txn: Draft, box: Box, session: Session): void {
+function armExpiry(txn: InboxTxn, box: InboxState, session: Session): void {
   const dueMs = sessionEndMs(session)
   if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start: box.key })
 }
 
-function disarmExpiry(txn: Draft, box: Box, session: Session): void {
+function disarmExpiry(txn: InboxTxn, box: InboxState, session: Session): void {
   const dueMs = sessionEndMs(session)
   if (dueMs !== Number.POSITIVE_INFINITY) disarm(txn, { dueMs, kind: 'expiry', number: 0, start: box.key })
 }
 
-export function subscriptionsOf(txn: Draft, box: Box, session: Session): InboxSubscription[] {
+export function subscriptionsOf(txn: InboxTxn, box: InboxState, session: Session): InboxSubscription[] {
   if (session.filters === 0) return []
   const prefix = partStart(box.key, session.incarnation, PART_FILTER)
   return txn

@@ -3,9 +3,9 @@ import type { SubscribeOutcome } from '../contract.ts'
 import type { Command, Response } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { PART_FILTER, partStart, textKey } from './schema.ts'
-import type { Draft } from './transaction.ts'
+import type { InboxTxn } from './transaction.ts'
 
-export function subscribe(txn: Draft, command: Extract<Command, { type: 'subscribe' }>): Response {
+export function subscribe(txn: InboxTxn, command: Extract<Command, { type: 'subscribe' }>): Response {
   const box = txn.box(command.key)
   const session = txn.owned(box, command)
   if (session === null) return 'conflict'
@@ -25,7 +25,7 @@ export function subscribe(txn: Draft, command: Extract<Command, { type: 'subscri
   return { type: 'subscribed', outcomes }
 }
 
-export function confirm(txn: Draft, command: Extract<Command, { type: 'confirm' }>): Response {
+export function confirm(txn: InboxTxn, command: Extract<Command, { type: 'confirm' }>): Response {
   const box = txn.box(command.key)
   if (txn.owned(box, command) === null) return 'conflict'
   const prefix = partStart(command.key, command.incarnation, PART_FILTER)
@@ -37,7 +37,7 @@ export function confirm(txn: Draft, command: Extract<Command, { type: 'confirm' 
   return 'done'
 }
 
-export function unsubscribe(txn: Draft, command: Extract<Command, { type: 'unsubscribe' }>): Response {
+export function unsubscribe(txn: InboxTxn, command: Extract<Command, { type: 'unsubscribe' }>): Response {
   const box = txn.box(command.key)
   const session = txn.owned(box, command)
   if (session === null) return 'conflict'

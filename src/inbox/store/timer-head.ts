@@ -1,6 +1,6 @@
 import { timerHeadKey } from './schema.ts'
-import type { Draft } from './transaction.ts'
-import { damaged, Reading, Writer } from './wire.ts'
+import type { InboxTxn } from './transaction.ts'
+import { damaged, RecordReader, RecordWriter } from './wire.ts'
 
 const NO_KEY = Buffer.alloc(0)
 
@@ -14,16 +14,16 @@ export interface IndexHead {
   sweeping: boolean
 }
 
-export function readHead(txn: Draft): IndexHead {
+export function readHead(txn: InboxTxn): IndexHead {
   const bytes = txn.get(timerHeadKey(txn.context.boundary.start))
   return bytes === undefined ? { incarnation: 0, covered: NO_KEY, sweeping: false } : decodeHead(bytes)
 }
 
-export function writeHead(txn: Draft, head: IndexHead): void {
+export function writeHead(txn: InboxTxn, head: IndexHead): void {
   txn.put(timerHeadKey(txn.context.boundary.start), encodeHead(head))
 }
 
-export function setSweeping(txn: Draft, sweeping: boolean): void {
+export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
   const head = readHead(txn)
   if (head.sweeping !== sweeping) writeHead(txn, { ...head, sweeping })
 }
@@ -37,7 +37,7 @@ const COMPLETE = 1
 const SWEEPING = 2
 
 export function encodeHead(head: IndexHead): Uint8Array {
-  const writer = new Writer(64)
+  const writer = new RecordWriter(64)
   writer.u8(HEAD_VERSION)
   writer.varint(head.incarnation)
   writer.u8((head.covered === null ? COMPLETE : 0) | (head.sweeping ? SWEEPING : 0))
@@ -46,7 +46,7 @@ export function encodeHead(head: IndexHead): Uint8Array {
 }
 
 export function decodeHead(bytes: Uint8Array): IndexHead {
-  const reader = new Reading(bytes)
+  const reader = new RecordReader(bytes)
   const version = reader.u8()
   if (version !== HEAD_VERSION && version !== 1) throw damaged(`it has version ${version}`)
   const incarnation = reader.varint()

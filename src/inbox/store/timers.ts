@@ -15,7 +15,7 @@ import type { Command } from './command.ts'
 import { mergeNodes, note } from './fencing.ts'
 import { decodeGroup } from './group-record.ts'
 import { decodeSession, decodeWill, sessionEndMs } from './records.ts'
-import { walk } from './scan.ts'
+import { scanInboxes } from './scan.ts'
 import {
   after,
   KIND_FIRING,
@@ -23,7 +23,7 @@ import {
   KIND_INDEX,
   KIND_SESSION,
   KIND_WILL,
-  ownEnd,
+  rangeMetadataEnd,
   readTimer,
   readU64,
   type Timer,
@@ -33,7 +33,7 @@ import {
   withKind,
 } from './schema.ts'
 import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './timer-head.ts'
-import type { Draft } from './transaction.ts'
+import type { InboxTxn } from './transaction.ts'
 import { asBuffer } from './wire.ts'
 
 /** Inboxes that one command adds to the index. */
@@ -41,11 +41,11 @@ const INDEX_SLICE = 256
 
 const NO_KEY = Buffer.alloc(0)
 
-export function arm(txn: Draft, timer: Timer): void {
+export function arm(txn: InboxTxn, timer: Timer): void {
   txn.put(timerKey(txn.context.boundary.start, timer), NO_KEY)
 }
 
-export function disarm(txn: Draft, timer: Timer): void {
+export function disarm(txn: InboxTxn, timer: Timer): void {
   txn.delete(timerKey(txn.context.boundary.start, timer))
 }
 
@@ -53,7 +53,7 @@ export function disarm(txn: Draft, timer: Timer): void {
  * Returns a session incarnation above all earlier ones in this range. It is based on the time in units of 1/1024 ms, so
  * that it also increases after a session was removed or has moved to another range.
  */
-export function nextIncarnation(txn: Draft): number {
+export function nextIncarnation(txn: InboxTxn): number {
   const head = readHead(txn)
   const incarnation = Math.max(head.incarnation + 1, txn.nowMs * 1_024)
   writeHead(txn, { ...head, incarnation })
@@ -61,17 +61,17 @@ export function nextIncarnation(txn: Draft): number {
 }
 
 /** Whether the inbox is still in this range. If not, its timer is only removed from the index. */
-export function isHere(txn: Draft, start: Uint8Array): boolean {
+export function isHere(txn: InboxTxn, start: Uint8Array): boolean {
   return within(start, txn.context.boundary)
 }
 
 /** Adds the next slice of inboxes to the index. */
-export function indexSlice(txn: Draft): 'done' {
+export function indexSlice(txn: InboxTxn): 'done' {
   const head = readHead(txn)
   if (head.covered === null) return 'done'
   const { start, end } = txn.context.boundary
   let left = INDEX_SLICE
-  const covered = walk(txn.reader, { start: laterStart(head.covered, start), end }, (inbox) => {
+  const covered = scanInboxes(txn.reader, { start: laterStart(head.covered, start), end }, (inbox) => {
     if (left-- === 0) return false
     armAll(txn, inbox)
     return true
@@ -97,13 +97,13 @@ export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): 
   const sweeping = (own?.sweeping ?? false) || nodes.sweeping
   const head = { incarnation: Math.max(own?.incarnation ?? 0, other?.incarnation ?? 0), covered, sweeping }
   return [
-    { type: 'deleteRange', start: withKind(Buffer.from(from), KIND_INDEX), end: ownEnd(right.start) },
+    { type: 'deleteRange', start: withKind(Buffer.from(from), KIND_INDEX), end: rangeMetadataEnd(right.start) },
     ...nodes.writes,
     { type: 'put', key: timerHeadKey(start), value: encodeHead(head) },
   ]
 }
 
-function armAll(txn: Draft, start: Buffer): void {
+function armAll(txn: InboxTxn, start: Buffer): void {
   const stored = txn.get(withKind(start, KIND_SESSION))
   if (stored !== undefined) {
     const session = decodeSession(stored)

@@ -3,28 +3,28 @@ import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
-import { decodeGroup, encodeGroup, type Group } from './group-record.ts'
+import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { EntryCache } from './queue-entry-codec.ts'
 import {
   decodeNumbers,
+  decodeQueueState,
   decodeSession,
-  decodeTally,
   decodeWill,
   encodeNumbers,
+  encodeQueueState,
   encodeSession,
-  encodeTally,
   encodeWill,
   NO_CONNECTION,
-  type Numbers,
+  type PublishNumbers,
+  type QueueState,
   type Session,
   type StoredWill,
-  type Tally,
 } from './records.ts'
 import {
   KIND_GROUP,
   KIND_NUMBERS,
+  KIND_QUEUE_STATE,
   KIND_SESSION,
-  KIND_TALLY,
   KIND_WILL,
   nameOf,
   PART_ENTRY,
@@ -40,10 +40,10 @@ interface Codec<Value> {
 }
 
 const SESSION: Codec<Session> = { kind: KIND_SESSION, decode: decodeSession, encode: encodeSession }
-const TALLY: Codec<Tally> = { kind: KIND_TALLY, decode: decodeTally, encode: encodeTally }
+const TALLY: Codec<QueueState> = { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState }
 const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: encodeWill }
-const NUMBERS: Codec<Numbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
-const GROUP: Codec<Group> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
+const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
+const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
 /** One record, decoded on first access and written once at the end of the batch. Null means absent. */
 class Slot<Value extends object> {
@@ -82,10 +82,10 @@ class Slot<Value extends object> {
 }
 
 /** The state of one inbox, including the changes that the current batch has made so far. */
-export class Box {
+export class InboxState {
   readonly key: Uint8Array
   readonly name: string
-  readonly tally: Slot<Tally>
+  readonly tally: Slot<QueueState>
   /** For groups: a lower bound of the returned sequences, which lets scans in this batch skip dropped entries. */
   returnedFrom = 0
   /** Entries of the current incarnation that this batch wrote (null means deleted). Most batches never read them. */
@@ -93,8 +93,8 @@ export class Box {
   readonly #reader: Reader
   #session: Slot<Session> | null = null
   #will: Slot<StoredWill> | null = null
-  #numbers: Slot<Numbers> | null = null
-  #group: Slot<Group> | null = null
+  #numbers: Slot<PublishNumbers> | null = null
+  #group: Slot<SharedGroupRecord> | null = null
   #entriesOf = 0
   #entryStart: Buffer | null = null
 
@@ -118,11 +118,11 @@ export class Box {
     return (this.#will ??= new Slot(this.#reader, this.key, WILL))
   }
 
-  get numbers(): Slot<Numbers> {
+  get numbers(): Slot<PublishNumbers> {
     return (this.#numbers ??= new Slot(this.#reader, this.key, NUMBERS))
   }
 
-  get group(): Slot<Group> {
+  get group(): Slot<SharedGroupRecord> {
     return (this.#group ??= new Slot(this.#reader, this.key, GROUP))
   }
 
@@ -158,7 +158,7 @@ export class Box {
  * The transaction that applies one batch. Reads see the stored data plus the writes of the batch's earlier commands.
  * Commands for the same inbox share its records, which are decoded and encoded once per batch.
  */
-export class Draft {
+export class InboxTxn {
   readonly reader: Reader
   readonly context: MutateContext
   readonly effects: Effect[] = []
@@ -169,7 +169,7 @@ export class Draft {
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
-  readonly #boxes = new Map<string, Box>()
+  readonly #boxes = new Map<string, InboxState>()
   /** Keys written with `put` or `delete` in this batch (null means deleted). */
   readonly #plain = new Map<string, Uint8Array | null>()
   /**
@@ -187,19 +187,19 @@ export class Draft {
     return this.context.nowMs
   }
 
-  box(key: Uint8Array): Box {
+  box(key: Uint8Array): InboxState {
     const name = nameOf(key)
     if (!name.startsWith(this.#tenantStart)) this.#countFor(name)
     let box = this.#boxes.get(name)
     if (box === undefined) {
-      box = new Box(this.reader, key, name)
+      box = new InboxState(this.reader, key, name)
       this.#boxes.set(name, box)
     }
     return box
   }
 
   /** Returns the session if the command comes from its owner, otherwise null. */
-  owned(box: Box, fence: Fenced): Session | null {
+  owned(box: InboxState, fence: Fenced): Session | null {
     const session = box.session.get()
     if (session === null || session.incarnation !== fence.incarnation) return null
     const owner = session.attached ? session.connection : NO_CONNECTION
@@ -238,17 +238,17 @@ export class Draft {
     this.#writes.push({ type: 'deleteRange', start, end })
   }
 
-  putEntry(box: Box, incarnation: number, sequence: number, value: Uint8Array): void {
+  putEntry(box: InboxState, incarnation: number, sequence: number, value: Uint8Array): void {
     this.#writes.push({ type: 'put', key: box.entryKey(incarnation, sequence), value })
     box.noteEntry(sequence, value)
   }
 
-  deleteEntry(box: Box, incarnation: number, sequence: number): void {
+  deleteEntry(box: InboxState, incarnation: number, sequence: number): void {
     this.#writes.push({ type: 'delete', key: box.entryKey(incarnation, sequence) })
     box.noteEntry(sequence, null)
   }
 
-  entry(box: Box, incarnation: number, sequence: number): Uint8Array | undefined {
+  entry(box: InboxState, incarnation: number, sequence: number): Uint8Array | undefined {
     const key = box.entryKey(incarnation, sequence)
     const written = box.notedEntry(sequence)
     return written === undefined ? this.reader.get(key) : (written ?? undefined)

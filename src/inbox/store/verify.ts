@@ -5,20 +5,20 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { decodeNode } from './fencing.ts'
-import { decodeGroup, type Group } from './group-record.ts'
+import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import {
   decodeMarks,
   decodeNumbers,
+  decodeQueueState,
   decodeSession,
   decodeSubscription,
-  decodeTally,
   decodeWill,
-  type Numbers,
+  type PublishNumbers,
+  type QueueState,
   type Session,
   type StoredWill,
   sessionEndMs,
-  type Tally,
 } from './records.ts'
 import {
   KIND_FIRING,
@@ -26,8 +26,8 @@ import {
   KIND_INDEX,
   KIND_NUMBERS,
   KIND_PARTS,
+  KIND_QUEUE_STATE,
   KIND_SESSION,
-  KIND_TALLY,
   KIND_WILL,
   nodesStart,
   PART_ASSIGNED,
@@ -63,10 +63,10 @@ export type SubscriptionCheck = (
 interface InboxRecords {
   start: Buffer
   session: Session | null
-  tally: Tally | null
+  tally: QueueState | null
   will: StoredWill | null
-  numbers: Numbers | null
-  group: Group | null
+  numbers: PublishNumbers | null
+  group: SharedGroupRecord | null
   firing: { number: number; dueMs: number }[]
   entries: number
   entryBytes: number
@@ -134,7 +134,7 @@ class Verifier {
     const owner = parseStart(start)
     const { tenant } = owner
     const isGroup = parseGroupInbox(owner) !== null
-    attempt(withKind(start, KIND_TALLY), this.#report, () => this.#checkQueue(records))
+    attempt(withKind(start, KIND_QUEUE_STATE), this.#report, () => this.#checkQueue(records))
     if (isGroup) attempt(withKind(start, KIND_GROUP), this.#report, () => this.#checkGroup(records))
     else attempt(withKind(start, KIND_SESSION), this.#report, () => this.#checkSession(records, owner))
     attempt(withKind(start, KIND_NUMBERS), this.#report, () => this.#checkNumbers(records))
@@ -177,8 +177,8 @@ class Verifier {
       case KIND_SESSION:
         records.session = decodeSession(value)
         return
-      case KIND_TALLY:
-        records.tally = decodeTally(value)
+      case KIND_QUEUE_STATE:
+        records.tally = decodeQueueState(value)
         return
       case KIND_WILL:
         records.will = decodeWill(value)

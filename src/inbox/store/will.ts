@@ -1,9 +1,9 @@
 import type { Message } from '../../base/message.ts'
 import type { WillEffect } from './command.ts'
-import { decodeWill, encodeWill, NEVER_SECONDS, type Numbers, type StoredWill } from './records.ts'
+import { decodeWill, encodeWill, NEVER_SECONDS, type PublishNumbers, type StoredWill } from './records.ts'
 import { firingKey } from './schema.ts'
 import { arm, disarm } from './timers.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** What happened to the connection or the session that the will belongs to. */
 export type WillMoment =
@@ -70,7 +70,12 @@ export function willDueMs(nowMs: number, delaySeconds: number, expirySeconds: nu
 }
 
 /** Decides the fate of the inbox's will, if it has one, and applies the decision. */
-export function settleWill(txn: Draft, box: Box, incarnation: number, given: Omit<WillCase, 'delaySeconds'>): void {
+export function settleWill(
+  txn: InboxTxn,
+  box: InboxState,
+  incarnation: number,
+  given: Omit<WillCase, 'delaySeconds'>,
+): void {
   const will = box.will.get()
   if (will === null) return
   const decision = willDecision({ ...given, delaySeconds: will.delaySeconds })
@@ -94,7 +99,7 @@ export function settleWill(txn: Draft, box: Box, incarnation: number, given: Omi
 const FIRING_MS = 30_000
 
 /** Emits the will for publication. It stays stored until the `fired` command confirms it. */
-function fire(txn: Draft, box: Box, incarnation: number, will: StoredWill & Pick<WillEffect, 'user'>): void {
+function fire(txn: InboxTxn, box: InboxState, incarnation: number, will: StoredWill & Pick<WillEffect, 'user'>): void {
   const numbers = numbersOf(box, incarnation)
   const number = numbers.next++
   numbers.firing.push(number)
@@ -106,7 +111,7 @@ function fire(txn: Draft, box: Box, incarnation: number, will: StoredWill & Pick
   txn.count.wills++
 }
 
-function announce(txn: Draft, box: Box, will: Omit<WillEffect, 'type' | 'key'>): void {
+function announce(txn: InboxTxn, box: InboxState, will: Omit<WillEffect, 'type' | 'key'>): void {
   const { number, message } = will
   const dueMs = txn.nowMs + FIRING_MS
   txn.put(firingKey(box.key, number), encodeWill({ message, delaySeconds: 0, dueMs }))
@@ -115,7 +120,7 @@ function announce(txn: Draft, box: Box, will: Omit<WillEffect, 'type' | 'key'>):
 }
 
 /** Emits a will again because its publication was not confirmed in time. */
-export function fireAgain(txn: Draft, box: Box, number: number, dueMs: number): void {
+export function fireAgain(txn: InboxTxn, box: InboxState, number: number, dueMs: number): void {
   const stored = txn.get(firingKey(box.key, number))
   if (stored === undefined) return
   const will = decodeWill(stored)
@@ -123,7 +128,7 @@ export function fireAgain(txn: Draft, box: Box, number: number, dueMs: number): 
 }
 
 /** Deletes a will whose publication is confirmed. */
-export function fired(txn: Draft, box: Box, number: number): 'done' | 'none' {
+export function fired(txn: InboxTxn, box: InboxState, number: number): 'done' | 'none' {
   const key = firingKey(box.key, number)
   const stored = txn.get(key)
   if (stored === undefined) return 'none'
@@ -140,6 +145,6 @@ export function fired(txn: Draft, box: Box, number: number): 'done' | 'none' {
 }
 
 /** Returns the client id's publish numbers. A new session starts at its incarnation, above all earlier numbers. */
-export function numbersOf(box: Box, incarnation: number): Numbers {
+export function numbersOf(box: InboxState, incarnation: number): PublishNumbers {
   return box.numbers.get() ?? { next: incarnation, received: [], firing: [] }
 }

@@ -11,7 +11,7 @@ const NOTHING = Buffer.alloc(0)
 /**
  * Encodes records and entries into a buffer that grows by doubling. {@link finish} returns exactly the bytes written.
  */
-export class Writer {
+export class RecordWriter {
   #bytes: Buffer
   #at = 0
 
@@ -88,10 +88,10 @@ export class Writer {
 }
 
 /**
- * Decodes the output of {@link Writer}. Throws STORAGE_FAILED on corrupt input. Byte strings and payloads are views,
+ * Decodes the output of {@link RecordWriter}. Throws STORAGE_FAILED on corrupt input. Byte strings and payloads are views,
  * not copies.
  */
-export class Reading {
+export class RecordReader {
   readonly #bytes: Buffer
   #at: number
 

@@ -1,7 +1,7 @@
-import { Survey } from './cluster-view.ts'
-import type { Balancer, BalancerName, Landscape, Proposal, RangeView } from './contract.ts'
+import { ClusterView } from './cluster-view.ts'
+import type { Balancer, BalancerName, ClusterState, Proposal, RangeView } from './contract.ts'
 import { drainStep, leaderStep } from './leader-balancer.ts'
-import { concernOf, membershipStep, type Step } from './replica-balancer.ts'
+import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
 import { isEnabled, type Rules } from './rules.ts'
 import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
@@ -14,8 +14,8 @@ import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
  * Every store plans for the whole cluster and executes its own part. While their views differ, the parts may conflict.
  * A range then rejects the proposals with a stale epoch, and the next round plans from the result.
  */
-export function balance(landscape: Landscape, nowMs: number, rules: Rules): Proposal[] {
-  const survey = new Survey(landscape, nowMs, rules)
+export function balance(landscape: ClusterState, nowMs: number, rules: Rules): Proposal[] {
+  const survey = new ClusterView(landscape, nowMs, rules)
   const ranges = rotated(survey)
   const taken = new Set<string>()
   const plan: Proposal[] = []
@@ -33,18 +33,18 @@ export function balance(landscape: Landscape, nowMs: number, rules: Rules): Prop
 }
 
 /** Rotates the ranges every minute, so that one whose change keeps failing cannot starve the others. */
-function rotated(survey: Survey): RangeView[] {
+function rotated(survey: ClusterView): RangeView[] {
   const { ranges, nowMs } = survey
   const first = ranges.length === 0 ? 0 : Math.floor(nowMs / 60_000) % ranges.length
   return [...ranges.slice(first), ...ranges.slice(0, first)]
 }
 
-type StepOf = (survey: Survey, range: RangeView) => Step | null
+type StepOf = (survey: ClusterView, range: RangeView) => Step | null
 
 function balancer(
   name: BalancerName,
   step: StepOf,
-  order?: (survey: Survey, ranges: RangeView[]) => RangeView[],
+  order?: (survey: ClusterView, ranges: RangeView[]) => RangeView[],
 ): Balancer {
   return {
     name,
@@ -57,7 +57,9 @@ function balancer(
 }
 
 function membership(name: BalancerName): Balancer {
-  return balancer(name, (survey, range) => (concernOf(survey, range) === name ? membershipStep(survey, range) : null))
+  return balancer(name, (survey, range) =>
+    responsibleBalancer(survey, range) === name ? membershipStep(survey, range) : null,
+  )
 }
 
 const merge: Balancer = {

@@ -1,6 +1,6 @@
-import type { Landscape, RangeView, StoreView } from './contract.ts'
-import { chooseVoters, type Goal } from './placement.ts'
-import { Copies, holds, oddAtMost, storesOf, Tally } from './replica-counts.ts'
+import type { ClusterState, RangeView, StoreView } from './contract.ts'
+import { chooseVoters, type VoterTarget } from './placement.ts'
+import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 
 /**
@@ -8,17 +8,17 @@ import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.
  * store will have once all moves complete. It is deterministic, so every store can plan for the whole cluster and
  * execute only its own part, and two leaders never both pick the same empty store.
  */
-export class Survey {
+export class ClusterView {
   readonly rules: Rules
   readonly nowMs: number
   /** Sorted by id. */
   readonly stores: readonly StoreView[]
   readonly ranges: readonly RangeView[]
-  readonly voters = new Tally()
-  readonly leaders = new Tally()
-  readonly copies: Copies
+  readonly voters = new ReplicaCounts()
+  readonly leaders = new ReplicaCounts()
+  readonly copies: CopyLimiter
   readonly #stores = new Map<string, StoreView>()
-  readonly #goals = new Map<string, Goal>()
+  readonly #goals = new Map<string, VoterTarget>()
   readonly #services = new Map<string, ServiceRules>()
   readonly #targets = new Map<string, readonly string[]>()
   /** The number of live stores, by service. */
@@ -26,9 +26,9 @@ export class Survey {
   readonly #knownCounts = new Map<string, number>()
   /** The number of ranges, by service. */
   readonly #ranges = new Map<string, number>()
-  readonly #slack = new Map<Tally, Map<string, number>>()
+  readonly #slack = new Map<ReplicaCounts, Map<string, number>>()
 
-  constructor(landscape: Landscape, nowMs: number, rules: Rules) {
+  constructor(landscape: ClusterState, nowMs: number, rules: Rules) {
     this.rules = rules
     this.nowMs = nowMs
     this.stores = [...landscape.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
@@ -39,7 +39,7 @@ export class Survey {
       this.#ranges.set(service, (this.#ranges.get(service) ?? 0) + 1)
       if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
     }
-    this.copies = new Copies(rules.copiesMax, rules.copiesPerStoreMax)
+    this.copies = new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
     for (const range of this.ranges) {
       for (const id of storesOf(range, 'learner')) {
         if (this.alive(id) && !this.caughtUp(range, id)) this.copies.add(id)
@@ -84,14 +84,14 @@ export class Survey {
   }
 
   /** True if the store must transfer its leaderships away. */
-  loses({ decommissioning, draining, full }: StoreView): boolean {
+  mustShedLeaders({ decommissioning, draining, full }: StoreView): boolean {
     return decommissioning || draining || full
   }
 
   /** True if the store may receive new replicas and leaderships. */
   usable(id: string): boolean {
     const store = this.#stores.get(id)
-    if (store === undefined || !store.alive || this.loses(store)) return false
+    if (store === undefined || !store.alive || this.mustShedLeaders(store)) return false
     const { freeBytesMin } = this.rules
     return store.freeBytes >= (store.diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * store.diskBytes))
   }
@@ -163,7 +163,7 @@ export class Survey {
   }
 
   /** True if no rule requires a learner on this store, so that one there is about to be promoted or removed. */
-  passing(range: RangeView, id: string): boolean {
+  isTransitionalLearner(range: RangeView, id: string): boolean {
     return !this.wanted(range, id) || !this.stays(id)
   }
 
@@ -180,16 +180,16 @@ export class Survey {
   /**
    * True if the range needs no membership change and its cool-down has passed, so that non-urgent changes may start.
    */
-  calm(range: RangeView): boolean {
-    return this.ready(range) && range.changedForMs >= this.rules.coolDownMs && this.arrived(range)
+  isStable(range: RangeView): boolean {
+    return this.ready(range) && range.changedForMs >= this.rules.coolDownMs && this.hasTargetReplicas(range)
   }
 
   /** True if the range has exactly its target voters and no learner awaiting promotion or removal. */
-  arrived(range: RangeView): boolean {
+  hasTargetReplicas(range: RangeView): boolean {
     const { voters, waits } = this.goal(range)
     const now = storesOf(range, 'voter')
     if (waits !== null || voters.length !== now.length || !voters.every((id) => now.includes(id))) return false
-    return !storesOf(range, 'learner').some((id) => this.passing(range, id))
+    return !storesOf(range, 'learner').some((id) => this.isTransitionalLearner(range, id))
   }
 
   /** Reserves one more range of the service. Returns false if `rangesMax` is reached. */
@@ -200,7 +200,7 @@ export class Survey {
     return true
   }
 
-  goal(range: RangeView): Goal {
+  goal(range: RangeView): VoterTarget {
     return this.#goals.get(range.descriptor.id)!
   }
 
@@ -208,13 +208,13 @@ export class Survey {
    * True if moving one voter or leader from `from` to `to` improves the balance enough. Each such move lowers the sum
    * of the squared counts, for the service or else in total, so balancing terminates.
    */
-  uneven(tally: Tally, service: string, from: string, to: string): boolean {
+  uneven(tally: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = tally.of(from, service) - tally.of(to, service)
     if (byService >= this.#slackOf(tally, service)) return true
     return byService === 1 && tally.of(from) - tally.of(to) >= this.#slackOf(tally, '')
   }
 
-  #slackOf(tally: Tally, service: string): number {
+  #slackOf(tally: ReplicaCounts, service: string): number {
     const known = this.#slack.get(tally)?.get(service)
     if (known !== undefined) return known
     const live = this.stores.filter(({ id, roles }) => this.usable(id) && (service === '' || roles.includes(service)))
@@ -260,7 +260,7 @@ export class Survey {
       const settled =
         voters.every((id) => this.keeps(id, range)) &&
         voters.length === this.voterCount(range) &&
-        !storesOf(range, 'learner').some((id) => this.passing(range, id))
+        !storesOf(range, 'learner').some((id) => this.isTransitionalLearner(range, id))
       if (!settled) moving.push(range)
     }
     for (const range of [...moving, ...moving]) {
@@ -269,7 +269,7 @@ export class Survey {
     }
   }
 
-  #setGoal(range: RangeView, goal: Goal): void {
+  #setGoal(range: RangeView, goal: VoterTarget): void {
     this.#goals.set(range.descriptor.id, goal)
     this.#count(range, 1)
   }

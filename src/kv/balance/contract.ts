@@ -1,11 +1,11 @@
 import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
-import type { Survey } from './cluster-view.ts'
+import type { ClusterView } from './cluster-view.ts'
 
 /**
  * The cluster state that the balancers plan from. It may be stale, which is safe because a range rejects any proposal
  * whose epoch is out of date.
  */
-export interface Landscape {
+export interface ClusterState {
   /** The planning store. Only proposals for the ranges that it leads are returned. Null returns all, for a dry run. */
   self: string | null
   stores: readonly StoreView[]
@@ -111,5 +111,5 @@ export type BalancerName = (typeof BALANCERS)[number]
 export interface Balancer {
   readonly name: BalancerName
   /** Returns proposals for `ranges`, which are those that no earlier balancer has claimed. */
-  propose(survey: Survey, ranges: RangeView[]): Proposal[]
+  propose(survey: ClusterView, ranges: RangeView[]): Proposal[]
 }

@@ -1,5 +1,5 @@
-import { Survey } from './cluster-view.ts'
-import type { Landscape, RangeView } from './contract.ts'
+import { ClusterView } from './cluster-view.ts'
+import type { ClusterState, RangeView } from './contract.ts'
 import { counted } from './format.ts'
 import { isMajority, waitsFor } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
@@ -29,10 +29,15 @@ export interface DecommissionPlan {
  * data. A dead store is also refused while any range lacks a leader: only a leader knows a range's current replicas, so
  * the store may hold one of the copies that the range needs.
  */
-export function decommissionPlan(landscape: Landscape, nowMs: number, rules: Rules, store: string): DecommissionPlan {
+export function decommissionPlan(
+  landscape: ClusterState,
+  nowMs: number,
+  rules: Rules,
+  store: string,
+): DecommissionPlan {
   const stores = landscape.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))
   const enabled = { ...rules.enabled, decommission: true }
-  const survey = new Survey({ ...landscape, stores }, nowMs, { ...rules, enabled })
+  const survey = new ClusterView({ ...landscape, stores }, nowMs, { ...rules, enabled })
   const held = survey.ranges.filter((range) => holds(range, store))
   const refused = held.flatMap((range) => objection(survey, range, store) ?? [])
   const leaderless = survey.ranges.filter((range) => range.leaderStore === null && !holds(range, store))
@@ -66,12 +71,12 @@ export function decommissionPlan(landscape: Landscape, nowMs: number, rules: Rul
   }
 }
 
-function hasQuorum(survey: Survey, range: RangeView): boolean {
+function hasQuorum(survey: ClusterView, range: RangeView): boolean {
   const voters = storesOf(range, 'voter')
   return isMajority(voters.filter((id) => survey.alive(id)).length, voters.length)
 }
 
-function objection(survey: Survey, range: RangeView, store: string): string | null {
+function objection(survey: ClusterView, range: RangeView, store: string): string | null {
   const { id, service } = range.descriptor
   const voters = storesOf(range, 'voter')
   if (range.leaderStore === null) return `range "${id}" has no leader, so its replicas cannot be changed`
@@ -89,7 +94,7 @@ function objection(survey: Survey, range: RangeView, store: string): string | nu
   return null
 }
 
-function warning(survey: Survey, range: RangeView, store: string): string | null {
+function warning(survey: ClusterView, range: RangeView, store: string): string | null {
   const voters = storesOf(range, 'voter').length
   const after = survey.voterCount(range)
   if (!storesOf(range, 'voter').includes(store) || after >= voters) return null

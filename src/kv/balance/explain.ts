@@ -1,15 +1,15 @@
 import { balance } from './balance.ts'
-import { Survey } from './cluster-view.ts'
-import type { Landscape, RangeView } from './contract.ts'
-import { concernOf, waitsFor } from './replica-balancer.ts'
+import { ClusterView } from './cluster-view.ts'
+import type { ClusterState, RangeView } from './contract.ts'
+import { responsibleBalancer, waitsFor } from './replica-balancer.ts'
 import { storesOf } from './replica-counts.ts'
 import type { Rules } from './rules.ts'
 
 /**
  * Describes a range for operators: its leader, the state of its replicas, and what the balancers do next or wait for.
  */
-export function explain(landscape: Landscape, nowMs: number, rules: Rules, rangeId: string): string[] {
-  const survey = new Survey(landscape, nowMs, rules)
+export function explain(landscape: ClusterState, nowMs: number, rules: Rules, rangeId: string): string[] {
+  const survey = new ClusterView(landscape, nowMs, rules)
   const range = survey.ranges.find(({ descriptor }) => descriptor.id === rangeId)
   if (range === undefined) return [`No node reports a range "${rangeId}"`]
   const lines = [range.leaderStore === null ? 'It has no leader' : `Leader: ${range.leaderStore}`]
@@ -19,18 +19,18 @@ export function explain(landscape: Landscape, nowMs: number, rules: Rules, range
   if (voters !== wanted) lines.push(`It has ${voters} voters and should have ${wanted}`)
   const next = balance({ ...landscape, self: null }, nowMs, rules).find((proposal) => proposal.range === rangeId)
   if (next !== undefined) lines.push(`Next step (${next.balancer} balancer): ${next.reason}`)
-  else if (concernOf(survey, range) !== null) lines.push(`Waiting for ${waitsFor(survey, range)}`)
+  else if (responsibleBalancer(survey, range) !== null) lines.push(`Waiting for ${waitsFor(survey, range)}`)
   return lines
 }
 
 /** True if the rules require a replica of the range on that store, as a voter or a learner. */
-export function isWanted(landscape: Landscape, rules: Rules, where: { range: string; store: string }): boolean {
-  const survey = new Survey(landscape, 0, rules)
+export function isWanted(landscape: ClusterState, rules: Rules, where: { range: string; store: string }): boolean {
+  const survey = new ClusterView(landscape, 0, rules)
   const range = survey.ranges.find(({ descriptor }) => descriptor.id === where.range)
   return range !== undefined && survey.wanted(range, where.store)
 }
 
-function replicaLine(survey: Survey, range: RangeView, id: string, role: string): string {
+function replicaLine(survey: ClusterView, range: RangeView, id: string, role: string): string {
   const store = survey.store(id)
   const state: string[] = []
   if (store === undefined) state.push('unknown store')

@@ -1,15 +1,15 @@
-import type { Survey } from './cluster-view.ts'
+import type { ClusterView } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
 import { least } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { storesOf } from './replica-counts.ts'
 
 /** Transfers leadership away from a store that is draining, being decommissioned or full. */
-export function drainStep(survey: Survey, range: RangeView): Step | null {
+export function drainStep(survey: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
   const store = leader === null ? undefined : survey.store(leader)
-  if (leader === null || store === undefined || !survey.ready(range) || !survey.loses(store)) return null
-  const successor = heirOf(survey, range)
+  if (leader === null || store === undefined || !survey.ready(range) || !survey.mustShedLeaders(store)) return null
+  const successor = leaderSuccessorOf(survey, range)
   if (successor === null) return null
   survey.leaders.move(leader, successor, range.descriptor.service)
   const why = store.decommissioning ? 'is being decommissioned' : store.draining ? 'is draining' : 'has a full disk'
@@ -20,11 +20,11 @@ export function drainStep(survey: Survey, range: RangeView): Step | null {
 }
 
 /** Evens out the number of leaders per store, first per service and then in total. */
-export function leaderStep(survey: Survey, range: RangeView): Step | null {
+export function leaderStep(survey: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
-  if (leader === null || !survey.calm(range) || range.ledForMs < survey.rules.coolDownMs) return null
+  if (leader === null || !survey.isStable(range) || range.ledForMs < survey.rules.coolDownMs) return null
   const { service } = range.descriptor
-  const successor = heirOf(survey, range)
+  const successor = leaderSuccessorOf(survey, range)
   if (successor === null || !survey.uneven(survey.leaders, service, leader, successor)) return null
   const own = `${leader} leads ${survey.leaders.of(leader, service)} ranges of "${service}" and ${survey.leaders.of(leader)} in total`
   const reason = `${own}, ${successor} leads ${survey.leaders.of(successor, service)} and ${survey.leaders.of(successor)}: transferring one`
@@ -33,7 +33,7 @@ export function leaderStep(survey: Survey, range: RangeView): Step | null {
 }
 
 /** Returns the caught-up follower whose store leads the fewest ranges, or null if there is none. */
-export function heirOf(survey: Survey, range: RangeView): string | null {
+export function leaderSuccessorOf(survey: ClusterView, range: RangeView): string | null {
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter').filter(
     (id) => id !== range.leaderStore && survey.usable(id) && survey.caughtUp(range, id),

@@ -1,10 +1,10 @@
-import type { Survey } from './cluster-view.ts'
+import type { ClusterView } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
 import { counted } from './format.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
 /** The target voter set of a range. */
-export interface Goal {
+export interface VoterTarget {
   /** Store ids. Some of these stores may have no replica yet. */
   voters: readonly string[]
   /** What the range is waiting for before it can satisfy the rules; null if this goal satisfies them. */
@@ -20,7 +20,7 @@ const ADDED_VOTERS_MAX = 3
  * Measures how concentrated the voters are, as the sum of the squared voter counts per zone. Lower is better, because
  * the loss of one zone then costs fewer voters.
  */
-export function crowding(survey: Survey, voters: readonly string[]): number {
+export function crowding(survey: ClusterView, voters: readonly string[]): number {
   const counts = new Map<string, number>()
   for (const id of voters) counts.set(survey.zone(id), (counts.get(survey.zone(id)) ?? 0) + 1)
   let sum = 0
@@ -40,7 +40,7 @@ export function leastCrowding(voters: number, zones: number): number {
  * with learners and then with new stores. A learner that no rule requires was added in order to be promoted, so it
  * replaces the most suitable voter.
  */
-export function chooseVoters(survey: Survey, range: RangeView): Goal {
+export function chooseVoters(survey: ClusterView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
   const wanted = survey.voterCount(range)
   const size = nextCount(now.length, wanted)
@@ -64,7 +64,7 @@ function nextCount(now: number, wanted: number): number {
  * Returns at most `size` voters to keep. If too many would be replaced in one change, some that must leave stay for
  * now.
  */
-function keepable(survey: Survey, range: RangeView, now: readonly string[], size: number): string[] {
+function keepable(survey: ClusterView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => survey.keeps(id, range))
   while (kept.length > size) kept.splice(kept.indexOf(mostDispensable(survey, range, kept)), 1)
   // Replace dead voters first, because the live ones keep the range available meanwhile.
@@ -79,7 +79,7 @@ function keepable(survey: Survey, range: RangeView, now: readonly string[], size
  * Picks the surplus voter to remove: preferably a dead one, then one on an unusable store, then one in a crowded zone.
  * The leader goes last.
  */
-function mostDispensable(survey: Survey, range: RangeView, voters: readonly string[]): string {
+function mostDispensable(survey: ClusterView, range: RangeView, voters: readonly string[]): string {
   const { service } = range.descriptor
   const rank = (id: string) => [
     Number(survey.alive(id)),
@@ -95,7 +95,7 @@ function mostDispensable(survey: Survey, range: RangeView, voters: readonly stri
   return least(voters, rank)!
 }
 
-function fill(survey: Survey, range: RangeView, kept: readonly string[], size: number): string[] {
+function fill(survey: ClusterView, range: RangeView, kept: readonly string[], size: number): string[] {
   const { service } = range.descriptor
   const chosen = [...kept]
   while (chosen.length < size) {
@@ -121,7 +121,7 @@ function fill(survey: Survey, range: RangeView, kept: readonly string[], size: n
  * Promotes one pending learner in place of a voter, if that voter is dead or the swap improves the balance. Otherwise
  * the learner is not needed, and is removed later.
  */
-function exchange(survey: Survey, range: RangeView, chosen: readonly string[]): readonly string[] {
+function exchange(survey: ClusterView, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor
   const before = crowding(survey, chosen)
   for (const learner of storesOf(range, 'learner')) {
@@ -145,7 +145,7 @@ function exchange(survey: Survey, range: RangeView, chosen: readonly string[]): 
  * True if `store` has more voters than `other`, for this service or else in total. The range being placed is not
  * counted.
  */
-function isFuller(survey: Survey, service: string, store: string, other: string): boolean {
+function isFuller(survey: ClusterView, service: string, store: string, other: string): boolean {
   const tally = survey.voters
   const difference = tally.of(store, service) - tally.of(other, service)
   return difference > 0 || (difference === 0 && tally.of(store) > tally.of(other))

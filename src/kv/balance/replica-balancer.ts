@@ -1,4 +1,4 @@
-import type { Survey } from './cluster-view.ts'
+import type { ClusterView } from './cluster-view.ts'
 import type { Action, BalancerName, RangeView, ReplicaChange } from './contract.ts'
 import { counted, listed } from './format.ts'
 import { holds, storesOf } from './replica-counts.ts'
@@ -13,14 +13,14 @@ export interface Step {
 const CONCURRENT_LEARNERS_MAX = 3
 
 /** Returns the balancer that is responsible for the range's next membership change, or null if none is needed. */
-export function concernOf(survey: Survey, range: RangeView): BalancerName | null {
+export function responsibleBalancer(survey: ClusterView, range: RangeView): BalancerName | null {
   const stores = range.descriptor.replicas.map(({ store }) => store)
   if (stores.some((id) => survey.gone(id))) return 'replacement'
   if (stores.some((id) => survey.leaving(id))) return 'decommission'
   const voters = storesOf(range, 'voter')
   if (survey.voterCount(range) !== voters.length) return 'replica-count'
   if (voters.some((id) => survey.misplaced(id, range.descriptor.service))) return 'replica-count'
-  if (!survey.arrived(range)) return 'catch-up'
+  if (!survey.hasTargetReplicas(range)) return 'catch-up'
   return survey.missing(range).length > 0 ? 'replica-count' : null
 }
 
@@ -30,7 +30,7 @@ export function concernOf(survey: Survey, range: RangeView): BalancerName | null
  * A new voter joins as a learner first. When all new voters have caught up, one joint configuration change promotes
  * them and removes the old ones. The number of voters is thus odd before and after, and never lower than necessary.
  */
-export function membershipStep(survey: Survey, range: RangeView): Step | null {
+export function membershipStep(survey: ClusterView, range: RangeView): Step | null {
   if (!survey.ready(range)) return null
   const goal = survey.goal(range)
   const fresh = goal.voters.filter((id) => !holds(range, id))
@@ -43,9 +43,14 @@ export function membershipStep(survey: Survey, range: RangeView): Step | null {
 }
 
 /** Adds learners on `fresh` and wherever a rule requires one, and removes learners that are no longer needed. */
-function setLearners(survey: Survey, range: RangeView, goal: readonly string[], fresh: readonly string[]): Step | null {
+function setLearners(
+  survey: ClusterView,
+  range: RangeView,
+  goal: readonly string[],
+  fresh: readonly string[],
+): Step | null {
   const learners = storesOf(range, 'learner')
-  const needless = learners.filter((id) => !goal.includes(id) && survey.passing(range, id))
+  const needless = learners.filter((id) => !goal.includes(id) && survey.isTransitionalLearner(range, id))
   const copying = learners.filter((id) => !needless.includes(id) && !survey.caughtUp(range, id) && survey.alive(id))
   const added: string[] = []
   for (const id of [...fresh, ...survey.missing(range).filter((store) => !fresh.includes(store))]) {
@@ -61,7 +66,7 @@ function setLearners(survey: Survey, range: RangeView, goal: readonly string[], 
 
 /** Switches to the voter set `goal`, whose new members have all caught up. */
 function exchangeVoters(
-  survey: Survey,
+  survey: ClusterView,
   range: RangeView,
   now: readonly string[],
   goal: readonly string[],
@@ -77,10 +82,10 @@ function exchangeVoters(
   const changes: ReplicaChange[] = goal.filter((id) => !now.includes(id)).map((store) => ({ store, to: 'voter' }))
   for (const store of now) {
     if (goal.includes(store)) continue
-    changes.push({ store, to: survey.passing(range, store) ? 'none' : 'learner' })
+    changes.push({ store, to: survey.isTransitionalLearner(range, store) ? 'none' : 'learner' })
   }
   for (const store of storesOf(range, 'learner')) {
-    if (!goal.includes(store) && survey.passing(range, store)) changes.push({ store, to: 'none' })
+    if (!goal.includes(store) && survey.isTransitionalLearner(range, store)) changes.push({ store, to: 'none' })
   }
   return { action: { type: 'change', changes }, reason: describe(survey, range, changes, goal) }
 }
@@ -89,7 +94,7 @@ function exchangeVoters(
  * Describes what a range with a pending membership change is waiting for; 'its turn' if only the balancers' limits
  * delay it.
  */
-export function waitsFor(survey: Survey, range: RangeView): string {
+export function waitsFor(survey: ClusterView, range: RangeView): string {
   if (range.leaderStore === null) return 'a leader'
   if (range.busy) return 'the change in progress'
   const goal = survey.goal(range)
@@ -104,7 +109,7 @@ export function isMajority(count: number, of: number): boolean {
 }
 
 function describe(
-  survey: Survey,
+  survey: ClusterView,
   range: RangeView,
   changes: readonly ReplicaChange[],
   goal: readonly string[],

@@ -1,7 +1,7 @@
 import type { RangeView } from './contract.ts'
 
 /** Counts the voters or leaders on each store, per service and in total. */
-export class Tally {
+export class ReplicaCounts {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
 
@@ -25,7 +25,7 @@ export class Tally {
 }
 
 /** Counts the replicas being copied to stores, and limits them per store and in total. */
-export class Copies {
+export class CopyLimiter {
   readonly #max: number
   readonly #perStoreMax: number
   readonly #byStore = new Map<string, number>()

@@ -1,18 +1,18 @@
 import { compareBytes } from '../engine/bytes.ts'
-import type { Survey } from './cluster-view.ts'
+import type { ClusterView } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
 import type { Step } from './replica-balancer.ts'
 
 /** Splits a range at a key from the `preSplit` rule. */
-export function preSplitStep(survey: Survey, range: RangeView): Step | null {
-  if (!survey.ready(range) || !survey.arrived(range)) return null
+export function preSplitStep(survey: ClusterView, range: RangeView): Step | null {
+  if (!survey.ready(range) || !survey.hasTargetReplicas(range)) return null
   const key = survey.service(range).preSplit.find((candidate) => isInside(range, candidate))
   if (key === undefined || !reserveRange(survey, range)) return null
   return { action: { type: 'split', key }, reason: `splitting at the preSplit key ${formatKey(key)}` }
 }
 
 /** Splits a range that is too large at its middle key. */
-export function sizeSplitStep(survey: Survey, range: RangeView): Step | null {
+export function sizeSplitStep(survey: ClusterView, range: RangeView): Step | null {
   const { splitBytes } = survey.service(range)
   const key = range.middleKey
   if (range.sizeBytes <= splitBytes || !maySplit(survey, range, key)) return null
@@ -21,7 +21,7 @@ export function sizeSplitStep(survey: Survey, range: RangeView): Step | null {
 }
 
 /** Splits an overloaded range at the key that, according to its service, divides the load in half. */
-export function loadSplitStep(survey: Survey, range: RangeView): Step | null {
+export function loadSplitStep(survey: ClusterView, range: RangeView): Step | null {
   const { splitLoad } = survey.service(range)
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
@@ -32,7 +32,7 @@ export function loadSplitStep(survey: Survey, range: RangeView): Step | null {
 }
 
 /** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */
-export function mergeStep(survey: Survey, range: RangeView, right: RangeView | undefined): Step | null {
+export function mergeStep(survey: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
   if (right === undefined || !isCold(survey, range) || !isCold(survey, right)) return null
   const { mergeBytes, splitLoad, preSplit } = survey.service(range)
   const { start } = right.descriptor
@@ -61,12 +61,12 @@ export function rightNeighbours(ranges: readonly RangeView[]): Map<string, Range
 }
 
 /** True if more than one store could lead the parts of a split. */
-function canShare(survey: Survey, { descriptor }: RangeView): boolean {
+function canShare(survey: ClusterView, { descriptor }: RangeView): boolean {
   return survey.stores.filter(({ id, roles }) => survey.alive(id) && roles.includes(descriptor.service)).length > 1
 }
 
-function maySplit(survey: Survey, range: RangeView, key: Uint8Array | null): key is Uint8Array {
-  return key !== null && survey.calm(range) && isInside(range, key) && reserveRange(survey, range)
+function maySplit(survey: ClusterView, range: RangeView, key: Uint8Array | null): key is Uint8Array {
+  return key !== null && survey.isStable(range) && isInside(range, key) && reserveRange(survey, range)
 }
 
 /** True if the key is strictly inside the range, so that neither side of a split is empty. */
@@ -76,12 +76,12 @@ function isInside(range: RangeView, key: Uint8Array): boolean {
   return end === undefined || compareBytes(key, end) < 0
 }
 
-function reserveRange(survey: Survey, range: RangeView): boolean {
+function reserveRange(survey: ClusterView, range: RangeView): boolean {
   return survey.takeRange(range.descriptor.service)
 }
 
-function isCold(survey: Survey, range: RangeView): boolean {
-  return survey.calm(range) && range.changedForMs >= survey.rules.mergeCoolDownMs
+function isCold(survey: ClusterView, range: RangeView): boolean {
+  return survey.isStable(range) && range.changedForMs >= survey.rules.mergeCoolDownMs
 }
 
 function membersOf(range: RangeView): string {

@@ -1,12 +1,12 @@
-import type { Survey } from './cluster-view.ts'
+import type { ClusterView } from './cluster-view.ts'
 import type { RangeView, ReplicaChange } from './contract.ts'
 import { crowding, least, leastCrowding } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
 /** Spreads a range's voters over zones, by moving one out of a zone that has more than its share. */
-export function zoneStep(survey: Survey, range: RangeView): Step | null {
-  if (!survey.calm(range)) return null
+export function zoneStep(survey: ClusterView, range: RangeView): Step | null {
+  if (!survey.isStable(range)) return null
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter')
   const before = crowding(survey, voters)
@@ -28,8 +28,8 @@ export function zoneStep(survey: Survey, range: RangeView): Step | null {
  * Evens out the number of voters per store, first per service and then in total. It never worsens the spread over
  * zones.
  */
-export function spreadStep(survey: Survey, range: RangeView): Step | null {
-  if (!survey.calm(range)) return null
+export function spreadStep(survey: ClusterView, range: RangeView): Step | null {
+  if (!survey.isStable(range)) return null
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter')
   const before = crowding(survey, voters)
@@ -52,7 +52,7 @@ export function spreadStep(survey: Survey, range: RangeView): Step | null {
  * soon.
  */
 function swapsOf(
-  survey: Survey,
+  survey: ClusterView,
   range: RangeView,
   better: (from: string, to: string) => boolean,
 ): { from: string; to: string }[] {
@@ -70,7 +70,7 @@ function swapsOf(
 /**
  * Returns the next step of a voter move. The target is first added as a learner, and promoted once it has caught up.
  */
-function swapStep(survey: Survey, range: RangeView, from: string, to: string, reason: string): Step | null {
+function swapStep(survey: ClusterView, range: RangeView, from: string, to: string, reason: string): Step | null {
   const { service } = range.descriptor
   if (!holds(range, to)) {
     if (!survey.copies.take(to)) return null
@@ -100,7 +100,7 @@ function swapped(voters: readonly string[], from: string, to: string): string[] 
 }
 
 /** Sorts ranges so that those on the stores with the most voters, or the most leaders, come first. */
-export function fullestFirst(survey: Survey, ranges: readonly RangeView[], leaders: boolean): RangeView[] {
+export function fullestFirst(survey: ClusterView, ranges: readonly RangeView[], leaders: boolean): RangeView[] {
   const fullness = (range: RangeView) => {
     const { service } = range.descriptor
     if (leaders) return range.leaderStore === null ? 0 : survey.leaders.of(range.leaderStore, service)

@@ -5,7 +5,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
  * Caches the presumed leader of each range, learned from error hints. Without a hint it tries the replicas in rotation,
  * so that one failed replica does not block the client.
  */
-export class Leaders {
+export class LeaderCache {
   readonly #leaders = new Map<string, string>()
 
   /** Returns the store to send the range's requests to. */
@@ -23,16 +23,16 @@ export class Leaders {
   }
 
   /** Moves on to the next replica, because the presumed leader did not respond or knows no leader. */
-  doubt(descriptor: RangeDescriptor, error: Error | null): void {
+  tryNextReplica(descriptor: RangeDescriptor, error: Error | null): void {
     const { id, replicas } = descriptor
-    if (replicas.length === 0 || (error instanceof BrokerError && !isDoubtful(error))) return
+    if (replicas.length === 0 || (error instanceof BrokerError && !suggestsWrongLeader(error))) return
     const at = replicas.findIndex(({ store }) => store === this.of(descriptor))
     this.#leaders.set(id, replicas[(at + 1) % replicas.length]!.store)
   }
 }
 
 /** Whether an error suggests trying another replica, as opposed to being a real leader's rejection of the request. */
-export function isDoubtful({ code }: BrokerError): boolean {
+export function suggestsWrongLeader({ code }: BrokerError): boolean {
   return code !== 'OVERLOADED' && code !== 'EPOCH_MISMATCH' && code !== 'SEQUENCE_GAP' && ERRORS[code].retry !== 'never'
 }
 

@@ -23,7 +23,7 @@ export interface Call<Command, Response> {
 }
 
 /** A batch of commands that is ready to send. */
-export interface Shipment<Command> {
+export interface OutgoingBatch<Command> {
   run: Run
   keys: Uint8Array[]
   commands: Command[]
@@ -32,7 +32,7 @@ export interface Shipment<Command> {
   early: boolean
 }
 
-export interface LaneLimits {
+export interface ProposalStreamLimits {
   /** Maximum unacknowledged bytes before sending pauses. A single batch is sent whatever its size. */
   windowBytesMax: number
   batchCommandsMax: number
@@ -49,7 +49,7 @@ export interface LaneLimits {
  * Calls that a split or merge moves to another range keep their stream id and numbers, in a fork that accepts no new
  * calls. A sequence number therefore always identifies the same call.
  */
-export class Lane<Command, Response> {
+export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
   stream: string
   /** The current attempt's number. Errors from earlier attempts are ignored. */
@@ -76,7 +76,7 @@ export class Lane<Command, Response> {
   age = 0
   closed = false
   /** All forks that share this stream id, including this one; null if there are no others. */
-  #forks: Set<Lane<Command, Response>> | null = null
+  #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
   #answered = 0
   /** Slots before `#head` are set to null, so that completed calls can be garbage collected. */
@@ -91,8 +91,8 @@ export class Lane<Command, Response> {
   }
 
   /** Creates a fork for calls that now belong to another range. It inherits the acknowledged sequence number. */
-  fork(descriptor: RangeDescriptor, age: number): Lane<Command, Response> {
-    const fork = new Lane<Command, Response>(descriptor, this.stream)
+  fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
+    const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
     fork.#answered = this.#answered
     fork.age = age
     this.#forks ??= new Set([this])
@@ -144,7 +144,7 @@ export class Lane<Command, Response> {
   }
 
   /** Returns the next batch of consecutively numbered calls, or null if all are sent or the window is full. */
-  ship(limits: LaneLimits): Shipment<Command> | null {
+  ship(limits: ProposalStreamLimits): OutgoingBatch<Command> | null {
     const calls = this.#calls
     let at = this.#head + this.#sent
     for (; at < calls.length && calls[at]!.answered; at++) this.#sentBytes += calls[at]!.bytes
@@ -152,7 +152,7 @@ export class Lane<Command, Response> {
     if (at === calls.length || this.#sentBytes >= limits.windowBytesMax) return null
     const first = calls[at]!.number
     const previous = at === this.#head ? this.#answered : calls[at - 1]!.number
-    const batch: Shipment<Command> = {
+    const batch: OutgoingBatch<Command> = {
       run: { stream: this.stream, previous, first, count: 0, answered: this.#answered },
       keys: [],
       commands: [],
@@ -274,7 +274,7 @@ export class Lane<Command, Response> {
    * Marks the numbers pending in other forks in `run`, so that the range treats them as neither abandoned nor
    * acknowledged.
    */
-  #markPendingElsewhere(run: Run, family: ReadonlySet<Lane<Command, Response>>): void {
+  #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []
     for (const other of family) {
       if (other === this || other.length === 0) continue

@@ -1,6 +1,6 @@
 import type { RangeDescriptor } from '../range/coprocessor.ts'
-import type { Call, Lane } from './proposal-stream.ts'
-import type { Landscape } from './range-cache.ts'
+import type { Call, ProposalStream } from './proposal-stream.ts'
+import type { RangeCache } from './range-cache.ts'
 
 /**
  * All proposal streams of a client: one open stream per range for new calls, plus streams that are draining the calls
@@ -9,29 +9,29 @@ import type { Landscape } from './range-cache.ts'
  * To keep the calls for each key in order, a range's open stream waits for its draining streams, which drain oldest
  * first.
  */
-export class Lanes<Command, Response> {
+export class ProposalStreams<Command, Response> {
   /** The open streams, by range id. */
-  readonly #open = new Map<string, Lane<Command, Response>>()
+  readonly #open = new Map<string, ProposalStream<Command, Response>>()
   /** The draining streams, oldest first. */
-  #draining: Lane<Command, Response>[] = []
+  #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
 
   /** Returns the stream for a range's new calls. */
-  of(range: string): Lane<Command, Response> | undefined {
+  of(range: string): ProposalStream<Command, Response> | undefined {
     return this.#open.get(range)
   }
 
-  add(stream: Lane<Command, Response>): void {
+  add(stream: ProposalStream<Command, Response>): void {
     this.#open.set(stream.descriptor.id, stream)
   }
 
-  *all(): Iterable<Lane<Command, Response>> {
+  *all(): Iterable<ProposalStream<Command, Response>> {
     yield* this.#draining
     yield* this.#open.values()
   }
 
   /** Whether the stream must wait for older streams of the same range to drain. */
-  isHeld(stream: Lane<Command, Response>): boolean {
+  isHeld(stream: ProposalStream<Command, Response>): boolean {
     const { id } = stream.descriptor
     for (const each of this.#draining) {
       if (stream.age > 0 && each.age >= stream.age) return false
@@ -41,7 +41,7 @@ export class Lanes<Command, Response> {
   }
 
   /** Returns the streams that are waiting for this one; see {@link isHeld}. */
-  behind(stream: Lane<Command, Response>): Lane<Command, Response>[] {
+  behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
     const { id } = stream.descriptor
     return [...this.all()].filter(({ descriptor, age }) => descriptor.id === id && (age === 0 || age > stream.age))
@@ -61,10 +61,10 @@ export class Lanes<Command, Response> {
   }
 
   /** Moves calls whose keys now belong to another range, keeping their order and sequence numbers. */
-  reroute(rangeCache: Landscape): void {
+  reroute(rangeCache: RangeCache): void {
     const current = newest(rangeCache.list())
     const age = ++this.#ages
-    const arrived: Lane<Command, Response>[] = []
+    const arrived: ProposalStream<Command, Response>[] = []
     for (const stream of [...this.all()]) {
       const own = current.get(stream.descriptor.id)
       if (own === undefined || own.epoch.version !== stream.descriptor.epoch.version) stream.rewind()
@@ -83,9 +83,13 @@ export class Lanes<Command, Response> {
     this.#draining = [...this.#draining, ...arrived].sort((a, b) => a.age - b.age)
   }
 
-  #moved(stream: Lane<Command, Response>, rangeCache: Landscape, age: number): Iterable<Lane<Command, Response>> {
+  #moved(
+    stream: ProposalStream<Command, Response>,
+    rangeCache: RangeCache,
+    age: number,
+  ): Iterable<ProposalStream<Command, Response>> {
     const { id } = stream.descriptor
-    const forks = new Map<string, Lane<Command, Response>>()
+    const forks = new Map<string, ProposalStream<Command, Response>>()
     const calls: Call<Command, Response>[] = stream.extract((call) => (rangeCache.locate(call.key)?.id ?? id) !== id)
     for (const call of calls) {
       const descriptor = rangeCache.locate(call.key)!
@@ -102,7 +106,7 @@ export class Lanes<Command, Response> {
     return forks.values()
   }
 
-  #close(stream: Lane<Command, Response>): void {
+  #close(stream: ProposalStream<Command, Response>): void {
     this.#open.delete(stream.descriptor.id)
     stream.close()
   }

@@ -2,7 +2,7 @@ import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
-import type { Leaders } from './leader-cache.ts'
+import type { LeaderCache } from './leader-cache.ts'
 import { CUT_OFF_MS, overdueCode } from './timeout-code.ts'
 import type { RangeTransport } from './transport.ts'
 
@@ -10,7 +10,7 @@ import type { RangeTransport } from './transport.ts'
 interface QueriesContext {
   locate(key: Uint8Array): RangeDescriptor | undefined
   learn(error: BrokerError | null): boolean
-  leaders: Leaders
+  leaders: LeaderCache
   now(): number
 }
 
@@ -74,7 +74,7 @@ export class Queries<Query, Answer> {
         this.#reject(pending, new BrokerError(code, message, { cause: pending.lastError }))
       } else if (nowMs - pending.sentMs >= this.#limits.attemptMs) {
         this.#context.learn(null)
-        if (range !== undefined) this.#context.leaders.doubt(range, null)
+        if (range !== undefined) this.#context.leaders.tryNextReplica(range, null)
         this.#send(pending)
       }
     }
@@ -120,7 +120,7 @@ export class Queries<Query, Answer> {
     pending.lastError = error
     const learned = this.#context.learn(error)
     const range = this.#context.locate(pending.key)
-    if (!learned && range !== undefined) this.#context.leaders.doubt(range, error)
+    if (!learned && range !== undefined) this.#context.leaders.tryNextReplica(range, error)
     if (learned && pending.attempt <= 3) {
       this.#send(pending)
       return

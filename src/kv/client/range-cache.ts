@@ -8,7 +8,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
  * If a new descriptor covers only part of an old one, the remainder stays cached, because the old range can redirect to
  * the current owner.
  */
-export class Landscape {
+export class RangeCache {
   /** Non-overlapping descriptors, sorted by start key. */
   #ranges: RangeDescriptor[] = []
 

@@ -5,11 +5,11 @@ import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, MutateOptions, QueryOptions, RangeClient } from './client.ts'
-import { isDoubtful, Leaders } from './leader-cache.ts'
-import { type Call, Lane } from './proposal-stream.ts'
-import { Lanes } from './proposal-streams.ts'
+import { LeaderCache, suggestsWrongLeader } from './leader-cache.ts'
+import { type Call, ProposalStream } from './proposal-stream.ts'
+import { ProposalStreams } from './proposal-streams.ts'
 import { Queries } from './queries.ts'
-import { Landscape } from './range-cache.ts'
+import { RangeCache } from './range-cache.ts'
 import { overdueCode } from './timeout-code.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
@@ -73,7 +73,7 @@ const TICK_MS = 100
 const REFRESH_INTERVAL_MS = 100
 
 /**
- * The client for one service's ranges. It keeps one {@link Lane} per range and flushes them once per loop iteration.
+ * The client for one service's ranges. It keeps one {@link ProposalStream} per range and flushes them once per loop iteration.
  *
  * Hot path: every command of dist, inbox and retain passes through here. A command costs one object, no timer (one tick
  * serves all calls) and, with `mutateWith`, no promise. From call to response with the memory engine, a command takes
@@ -82,11 +82,11 @@ const REFRESH_INTERVAL_MS = 100
 export class RoutedClient<Command, Response, Query, Answer> implements RangeClient<Command, Response, Query, Answer> {
   readonly #options: RoutedClientOptions<Command, Response, Query, Answer>
   readonly #limits: ClientLimits
-  readonly #rangeCache = new Landscape()
-  readonly #proposalStreams = new Lanes<Command, Response>()
+  readonly #rangeCache = new RangeCache()
+  readonly #proposalStreams = new ProposalStreams<Command, Response>()
   readonly #queries: Queries<Query, Answer>
-  readonly #leaders = new Leaders()
-  #dirty: Lane<Command, Response>[] = []
+  readonly #leaders = new LeaderCache()
+  #dirty: ProposalStream<Command, Response>[] = []
   #unrouted: Call<Command, Response>[] = []
   #streams = 0
   #scheduled = false
@@ -103,7 +103,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   constructor(options: RoutedClientOptions<Command, Response, Query, Answer>) {
     this.#options = options
     this.#limits = { ...CLIENT_LIMITS, ...options.limits }
-    this.#rangeCache.update(options.transport.landscape())
+    this.#rangeCache.update(options.transport.knownRanges())
     this.#queries = new Queries(options, this.#limits, {
       locate: (key) => this.#rangeCache.locate(key),
       learn: (error) => this.#learn(error),
@@ -185,12 +185,12 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    * Whether the stream rejects new calls. It also does while a rejection is undelivered, or a smaller command could
    * overtake the rejected one's retry.
    */
-  #isFull(stream: Lane<Command, Response>, bytes: number): boolean {
+  #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
     return stream.refusals > 0 || stream.length >= commandsMax || (stream.length > 0 && stream.bytes + bytes > bytesMax)
   }
 
-  #push(stream: Lane<Command, Response>, call: Call<Command, Response>): void {
+  #push(stream: ProposalStream<Command, Response>, call: Call<Command, Response>): void {
     if (stream.length === 0) {
       stream.progressMs = this.#now()
       stream.answeredMs = stream.progressMs
@@ -206,7 +206,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
-    const waiting = new Map<Lane<Command, Response> | null, Call<Command, Response>[]>()
+    const waiting = new Map<ProposalStream<Command, Response> | null, Call<Command, Response>[]>()
     for (const call of this.#unrouted.splice(0)) {
       const stream = this.#streamOf(call.key)
       const before = waiting.get(stream)
@@ -230,12 +230,12 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return this.#nowMs
   }
 
-  #streamOf(key: Uint8Array): Lane<Command, Response> | null {
+  #streamOf(key: Uint8Array): ProposalStream<Command, Response> | null {
     const descriptor = this.#closed ? undefined : (this.#rangeCache.locate(key) ?? this.#refreshed(key))
     if (descriptor === undefined) return null
     let stream = this.#proposalStreams.of(descriptor.id)
     if (stream === undefined) {
-      stream = new Lane<Command, Response>(descriptor, this.#newStream())
+      stream = new ProposalStream<Command, Response>(descriptor, this.#newStream())
       this.#proposalStreams.add(stream)
     }
     return stream
@@ -250,7 +250,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return this.#rangeCache.locate(key)
   }
 
-  #refusal(stream: Lane<Command, Response> | null): BrokerError {
+  #refusal(stream: ProposalStream<Command, Response> | null): BrokerError {
     const { service } = this.#options
     if (this.#closed) return this.#closedError()
     if (stream === null)
@@ -263,7 +263,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return new BrokerError('CLOSED', `The client of "${this.#options.service}" is closed`)
   }
 
-  #markDirty(stream: Lane<Command, Response>): void {
+  #markDirty(stream: ProposalStream<Command, Response>): void {
     if (stream.dirty || stream.waiting) return
     stream.dirty = true
     this.#dirty.push(stream)
@@ -288,7 +288,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     }
   }
 
-  #send(stream: Lane<Command, Response>): void {
+  #send(stream: ProposalStream<Command, Response>): void {
     const { transport } = this.#options
     if (this.#proposalStreams.isHeld(stream)) return
     for (let shipment = stream.ship(this.#limits); shipment !== null; shipment = stream.ship(this.#limits)) {
@@ -304,7 +304,11 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     }
   }
 
-  #answered(stream: Lane<Command, Response>, run: Run, responses: readonly (Response | typeof LOST)[] | null): void {
+  #answered(
+    stream: ProposalStream<Command, Response>,
+    run: Run,
+    responses: readonly (Response | typeof LOST)[] | null,
+  ): void {
     if (run.stream !== stream.stream) return
     if (responses === null) return stream.receive(run, (call) => this.#received(call))
     stream.progressMs = this.#now()
@@ -316,7 +320,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   /** Delivers responses in order, up to the first call that is still pending. */
-  #release(stream: Lane<Command, Response>): void {
+  #release(stream: ProposalStream<Command, Response>): void {
     for (let call = stream.shiftAnswered(); call !== null; call = stream.shiftAnswered()) {
       if (call.response === LOST) this.#finish(call, this.#lostAnswer(stream), null)
       else {
@@ -329,13 +333,13 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     for (const each of this.#proposalStreams.all()) if (each.unsent > 0) this.#markDirty(each)
   }
 
-  #lostAnswer(stream: Lane<Command, Response>): BrokerError {
+  #lostAnswer(stream: ProposalStream<Command, Response>): BrokerError {
     const message = `A command on range "${stream.descriptor.id}" was applied, but its response is no longer cached`
     return new BrokerError('UNAVAILABLE', message)
   }
 
   /** Handles a failed batch. `answered` is the stream's acknowledged number at the time the batch was sent. */
-  #failed(stream: Lane<Command, Response>, run: Run, answered: number, error: BrokerError): void {
+  #failed(stream: ProposalStream<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     stream.lastError = error
     const growth = refusesGrowth(error)
     if (ERRORS[error.code].retry === 'never' || growth) {
@@ -356,7 +360,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     }
     // After a disk-full error the remaining commands need no space, so they can be resent immediately.
     const learned = this.#learn(error) || growth
-    if (!learned) this.#leaders.doubt(stream.descriptor, error)
+    if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
   }
 
@@ -364,7 +368,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    * Resends from the first pending call: immediately if the error brought new routing information, otherwise after a
    * backoff.
    */
-  #retry(stream: Lane<Command, Response>, learned: boolean): void {
+  #retry(stream: ProposalStream<Command, Response>, learned: boolean): void {
     if (stream.closed) return
     stream.rewind()
     if (stream.length === 0) return
@@ -397,7 +401,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     const hint = (error?.hint ?? {}) as { descriptors?: RangeDescriptor[] }
     const learned = this.#leaders.learn(error)
     const descriptorsSeen = [...(hint.descriptors ?? [])]
-    if (this.#shouldRefreshCache(error)) descriptorsSeen.push(...this.#options.transport.landscape())
+    if (this.#shouldRefreshCache(error)) descriptorsSeen.push(...this.#options.transport.knownRanges())
     if (descriptorsSeen.length === 0 || !this.#rangeCache.update(descriptorsSeen)) return learned
     this.#reroute()
     return true
@@ -406,7 +410,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   /** Whether to refresh the range cache. That includes an unresponsive replica, which may have been removed. */
   #shouldRefreshCache(error: BrokerError | null): boolean {
     if (error === null || error.code === 'EPOCH_MISMATCH' || error.code === 'RANGE_NOT_FOUND') return true
-    if (!isDoubtful(error) || this.#now() < this.#nextRefreshMs) return false
+    if (!suggestsWrongLeader(error) || this.#now() < this.#nextRefreshMs) return false
     this.#nextRefreshMs = this.#now() + REFRESH_INTERVAL_MS
     return true
   }
@@ -436,7 +440,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
         const message = `No response from range "${stream.descriptor.id}" within ${Math.round(this.#attemptTimeoutMs(stream))} ms`
         stream.lastError = new BrokerError('TIMEOUT', message)
         this.#learn(null)
-        this.#leaders.doubt(stream.descriptor, stream.lastError)
+        this.#leaders.tryNextReplica(stream.descriptor, stream.lastError)
         this.#retry(stream, false)
       }
     }
@@ -450,7 +454,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    * Returns the response timeout. It grows with the bytes in flight, because resending a large batch would only add
    * load.
    */
-  #attemptTimeoutMs({ sentBytes }: Lane<Command, Response>): number {
+  #attemptTimeoutMs({ sentBytes }: ProposalStream<Command, Response>): number {
     return this.#limits.attemptMs * (1 + sentBytes / MIB)
   }
 
@@ -458,7 +462,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    * Fails all pending calls of the stream and of the streams waiting for it. Otherwise later calls could overtake the
    * callers' retries.
    */
-  #expire(stream: Lane<Command, Response>, code: ErrorCode): void {
+  #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`
     const error = new BrokerError(code, message, { cause: stream.lastError })
     const lanes = [stream, ...this.#proposalStreams.behind(stream)]

@@ -10,12 +10,12 @@ import type { Run } from '../range/entry.ts'
  * are never invoked synchronously.
  */
 export interface RangeTransport<Command, Response, Query, Answer> {
-  propose(store: string, batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void
-  query(store: string, request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void
+  propose(store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void
+  query(store: string, request: QueryRequest<Query>, answer: QueryCallback<Answer>): void
   /** The local store's id; absent if there are no other stores. */
   readonly here?: string
   /** Returns all ranges of the service that this node knows. The result may be stale. */
-  landscape(): readonly RangeDescriptor[]
+  knownRanges(): readonly RangeDescriptor[]
   /** Returns false if no quorum of the range's voters appears to be reachable. If omitted, a quorum is assumed. */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
@@ -49,7 +49,7 @@ export interface CommandBatch<Command> {
   commands: readonly Command[]
   /** Approximate size of the commands. */
   bytes: number
-  /** Whether the client wants an early acknowledgement; see {@link BatchAnswer}. */
+  /** Whether the client wants an early acknowledgement; see {@link BatchCallback}. */
   early: boolean
 }
 
@@ -65,9 +65,9 @@ export interface QueryRequest<Query> {
  * The callback for a batch, with one response per command. For an `early` batch it may first be called once with null
  * responses, meaning that a quorum has received the batch and will apply it.
  */
-export type BatchAnswer<Response> = (
+export type BatchCallback<Response> = (
   error: BrokerError | null,
   responses: readonly (Response | typeof LOST)[] | null,
 ) => void
 
-export type QueryAnswer<Answer> = (error: BrokerError | null, answer: Answer | null) => void
+export type QueryCallback<Answer> = (error: BrokerError | null, answer: Answer | null) => void

@@ -29,7 +29,7 @@ export interface RangeState {
   stuck: boolean
 }
 
-export interface ClusterView {
+export interface AvailabilityView {
   self: string
   /** The nodes that gossip knows, including this one. A node that is missing here counts as down. */
   nodes: ReadonlyMap<string, NodeView>
@@ -66,13 +66,13 @@ interface RatedRange extends RangeState {
  * view in the same way, so at least one of them finds no better node and stays ready.
  */
 export class Availability {
-  readonly #view: ClusterView
+  readonly #view: AvailabilityView
   readonly #self: NodeView
   readonly #ranges: RatedRange[]
   /** The ranges that clients depend on: all but the meta range. */
   readonly #dataRanges: RatedRange[]
 
-  constructor(view: ClusterView) {
+  constructor(view: AvailabilityView) {
     this.#view = view
     this.#self = view.nodes.get(view.self)!
     this.#ranges = view.ranges.map((range) => this.#rate(range))

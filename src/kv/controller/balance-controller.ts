@@ -6,7 +6,7 @@ import type { HostRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import {
   type Action,
   balance,
-  type Landscape,
+  type ClusterState,
   type Proposal,
   type RangeView,
   type Rules,
@@ -17,14 +17,14 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { RangeStats } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
-import type { RangeTiding, StoreTiding } from './store-report-codec.ts'
-import type { Tidings } from './store-reports.ts'
-import { Forgotten } from './unknown-stores.ts'
+import type { RangeLeaderReport, StoreStateReport } from './store-report-codec.ts'
+import type { StoreReports } from './store-reports.ts'
+import { UnknownStores } from './unknown-stores.ts'
 
-export interface KeeperOptions {
+export interface BalanceControllerOptions {
   store: Store
   underlay: UnderlayPort & { stateAgeMs(host: HostId): number | null }
-  tidings: Tidings
+  storeReports: StoreReports
   clock: Clock
   log: Logger
   /** True if the node is alive but excluded from RPC because of clock skew. */
@@ -38,7 +38,7 @@ export interface KeeperOptions {
   rolesOf(host: HostRecord): readonly string[]
   /** Returns the range's size and the key that splits it in half. */
   sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
-  storeTiding(): StoreTiding
+  storeReport(): StoreStateReport
 }
 
 const ROUND_MS = 1_000
@@ -64,21 +64,21 @@ const LOAD_MS = 5_000
  * The driver of the balancers. Once per second it gossips the state of the ranges that this store leads, runs the
  * balancers, and executes their proposals for those ranges.
  */
-export class Keeper {
-  readonly #options: KeeperOptions
+export class BalanceController {
+  readonly #options: BalanceControllerOptions
   readonly #loads = new Map<string, Load>()
   /** The start time of the action in flight, by range. */
   readonly #acting = new Map<string, number>()
-  readonly #unknownStores = new Forgotten()
+  readonly #unknownStores = new UnknownStores()
   #draining = false
   #stopTimer: (() => void) | null = null
   #nextMs = 0
   readonly #unwatch: () => void
   #stopped = false
 
-  constructor(options: KeeperOptions) {
+  constructor(options: BalanceControllerOptions) {
     this.#options = options
-    this.#unwatch = options.tidings.watch(() => this.#scheduleEarlyRound())
+    this.#unwatch = options.storeReports.watch(() => this.#scheduleEarlyRound())
   }
 
   start(): void {
@@ -97,7 +97,7 @@ export class Keeper {
   }
 
   /** The number of ranges that this store leads and could transfer to another voter. */
-  get leadersToGive(): number {
+  get leadersToTransfer(): number {
     return this.#transferable().length
   }
 
@@ -139,8 +139,8 @@ export class Keeper {
    * Builds the cluster state that the balancers plan from.
    * @param self this store, or null for a dry run of the whole plan
    */
-  landscape(self: string | null): Landscape {
-    const { underlay, tidings, clock } = this.#options
+  clusterState(self: string | null): ClusterState {
+    const { underlay, storeReports: tidings, clock } = this.#options
     const hosts: { record: HostRecord; state: string; ageMs: number }[] = [
       { record: underlay.self, state: 'alive', ageMs: 0 },
       ...underlay.members().map((host) => ({
@@ -159,7 +159,7 @@ export class Keeper {
     const leaderless = this.#options.leaderless()
     ranges.push(...leaderless.ranges.map(leaderlessView))
     const descriptors = ranges.map(({ descriptor }) => descriptor)
-    for (const [id, forMs] of this.#unknownStores.look(this.#referencedStores(descriptors), known, clock.monotonic()))
+    for (const [id, forMs] of this.#unknownStores.update(this.#referencedStores(descriptors), known, clock.monotonic()))
       stores.push(this.#unknownStoreView(id, forMs, descriptors))
     return { self, stores, ranges, gaps: leaderless.gaps }
   }
@@ -183,7 +183,7 @@ export class Keeper {
   }
 
   #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
-    const { tidings, underlay, zoneOf, rolesOf, storeTiding, meta, isApart } = this.#options
+    const { storeReports: tidings, underlay, zoneOf, rolesOf, storeReport: storeTiding, meta, isApart } = this.#options
     const alive = state === 'alive' || state === 'suspect'
     const report = record.id === underlay.self.id ? storeTiding() : tidings.store(record.id)
     return {
@@ -235,15 +235,15 @@ export class Keeper {
   }
 
   #publishReports(): void {
-    const { tidings, storeTiding } = this.#options
-    tidings.tellStore({ ...storeTiding(), draining: this.#draining })
+    const { storeReports: tidings, storeReport: storeTiding } = this.#options
+    tidings.publishStore({ ...storeTiding(), draining: this.#draining })
     const led = this.#led()
     const ids = new Set(led.map(({ descriptor }) => descriptor.id))
     for (const id of this.#loads.keys()) if (!ids.has(id)) this.#loads.delete(id)
-    tidings.tell(led.map((range) => this.#reportOf(range)))
+    tidings.publishRanges(led.map((range) => this.#reportOf(range)))
   }
 
-  #reportOf(range: RangeStats): RangeTiding {
+  #reportOf(range: RangeStats): RangeLeaderReport {
     const { writeLoad, queryLoad } = this.#loadOf(range)
     const { bytes, middle } = this.#options.sizeOf(range)
     const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
@@ -274,7 +274,7 @@ export class Keeper {
     for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
     let plan: Proposal[]
     try {
-      plan = balance(this.landscape(underlay.self.id), clock.now(), rules())
+      plan = balance(this.clusterState(underlay.self.id), clock.now(), rules())
     } catch (error) {
       log.error({ err: error }, 'Range balancing failed')
       return

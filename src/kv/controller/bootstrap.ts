@@ -4,11 +4,11 @@ import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { RangeClient } from '../client/client.ts'
-import type { MetaAnswer, MetaCommand, MetaQuery, MetaResponse, MetaState } from '../meta/index.ts'
+import type { MetaCommand, MetaQuery, MetaQueryResult, MetaResponse, MetaState } from '../meta/index.ts'
 
-export type MetaRanges = RangeClient<MetaCommand, MetaResponse, MetaQuery, MetaAnswer>
+export type MetaRanges = RangeClient<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult>
 
-export interface FoundingOptions {
+export interface MetaBootstrapOptions {
   underlay: UnderlayPort
   meta: MetaRanges
   /** Returns this node's copy of the cluster metadata. */
@@ -36,8 +36,8 @@ const ANY_KEY = new Uint8Array(1)
  * and every node registers its new incarnation. It retries until it succeeds, because a node cannot work without the
  * meta range.
  */
-export class Founding {
-  readonly #options: FoundingOptions
+export class MetaBootstrap {
+  readonly #options: MetaBootstrapOptions
   readonly #founds: () => boolean
   #done = false
   #running = false
@@ -45,7 +45,7 @@ export class Founding {
   #stopTimer: (() => void) | null = null
 
   /** @param founds returns true if this node created the first ranges */
-  constructor(options: FoundingOptions, founds: () => boolean) {
+  constructor(options: MetaBootstrapOptions, founds: () => boolean) {
     this.#options = options
     this.#founds = founds
   }

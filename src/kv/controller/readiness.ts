@@ -13,14 +13,14 @@ import type { Store } from '../store/store.ts'
 import { Availability, type FailureTolerance, type NodeView, type RangeState } from './availability.ts'
 import type { RangeCatalog } from './catalog.ts'
 import { decodeReport, encodeReport, NO_FAULTS, type NodeReport } from './node-report.ts'
-import type { Tidings } from './store-reports.ts'
+import type { StoreReports } from './store-reports.ts'
 
 export interface ReadinessOptions {
   underlay: Pick<UnderlayPort, 'self' | 'members'>
   keys: Pick<Keys, 'set' | 'delete' | 'get'>
   peers: Pick<Peers, 'linkState' | 'clocks'>
   store: Pick<Store, 'health' | 'ranges'>
-  tidings: Pick<Tidings, 'ranges' | 'store'>
+  storeReports: Pick<StoreReports, 'ranges' | 'store'>
   catalog: RangeCatalog
   meta(): MetaState
   clock: Clock
@@ -135,7 +135,7 @@ export class Readiness implements MetricSource {
   }
 
   #availability(): Availability {
-    const { underlay, tidings, catalog, meta } = this.#options
+    const { underlay, storeReports: tidings, catalog, meta } = this.#options
     const { members, gone } = meta()
     const others = underlay.members().filter(({ id, state }) => state !== 'left' && !gone.has(id))
     const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
@@ -171,7 +171,7 @@ export class Readiness implements MetricSource {
 
   #viewOf(host: HostRecord, up: boolean, report: NodeReport): NodeView {
     const { name, roles } = identityOf(host)
-    const store = this.#options.tidings.store(host.id)
+    const store = this.#options.storeReports.store(host.id)
     return {
       id: host.id,
       name,

@@ -41,7 +41,7 @@ const MARKS_MAX = 256
  * families, so large ranges are scanned. A scan runs in short slices, each with its own cursor, so that it blocks
  * nothing.
  */
-export class Sizes {
+export class SizeEstimator {
   readonly #engine: Engine
   readonly #clock: Clock
   readonly #cutNear: (service: ServiceName, key: Uint8Array) => Uint8Array | null

@@ -4,7 +4,7 @@ import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { ByteReader, ByteWriter } from '../range/wire.ts'
 
 /** A leader's report on its range: the fields of {@link RangeView} that the leader knows. */
-export interface RangeTiding
+export interface RangeLeaderReport
   extends Pick<
     RangeView,
     'descriptor' | 'sizeBytes' | 'writeLoad' | 'queryLoad' | 'splitHint' | 'middleKey' | 'lag' | 'busy'
@@ -13,7 +13,7 @@ export interface RangeTiding
 }
 
 /** A store's report on its own disk and state. */
-export interface StoreTiding {
+export interface StoreStateReport {
   freeBytes: number
   /** 0 if the report comes from a release that does not send it. */
   diskBytes: number
@@ -25,7 +25,7 @@ const VERSION = 1
 /** Maximum number of replicas in a report. A report with more is malformed. */
 const ITEMS_MAX = 256
 
-export function encodeRangeTiding(report: RangeTiding): Uint8Array {
+export function encodeRangeReport(report: RangeLeaderReport): Uint8Array {
   const writer = new ByteWriter(256)
   writer.u8(VERSION)
   writer.bytes(encodeDescriptor(report.descriptor))
@@ -44,7 +44,7 @@ export function encodeRangeTiding(report: RangeTiding): Uint8Array {
 }
 
 /** Returns null if the report is malformed or has another format version. */
-export function decodeRangeTiding(bytes: Uint8Array): RangeTiding | null {
+export function decodeRangeReport(bytes: Uint8Array): RangeLeaderReport | null {
   return attempt(bytes, (reader) => {
     const descriptor = decodeDescriptor(new Uint8Array(reader.bytes()))
     const [term, sizeBytes, writeLoad, queryLoad] = [reader.varint(), reader.varint(), reader.varint(), reader.varint()]
@@ -56,7 +56,7 @@ export function decodeRangeTiding(bytes: Uint8Array): RangeTiding | null {
   })
 }
 
-export function encodeStoreTiding({ freeBytes, diskBytes, full, draining }: StoreTiding): Uint8Array {
+export function encodeStoreReport({ freeBytes, diskBytes, full, draining }: StoreStateReport): Uint8Array {
   const writer = new ByteWriter(64)
   writer.u8(VERSION)
   writer.varint(Math.min(Number.MAX_SAFE_INTEGER, Math.floor(freeBytes)))
@@ -66,7 +66,7 @@ export function encodeStoreTiding({ freeBytes, diskBytes, full, draining }: Stor
 }
 
 /** Returns null if the report is malformed or has another format version. */
-export function decodeStoreTiding(bytes: Uint8Array): StoreTiding | null {
+export function decodeStoreReport(bytes: Uint8Array): StoreStateReport | null {
   return attempt(bytes, (reader) => {
     const freeBytes = reader.varint()
     const flags = reader.u8()

@@ -3,16 +3,16 @@ import type { HostId } from '../../base/ids.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import {
-  decodeRangeTiding,
-  decodeStoreTiding,
-  encodeRangeTiding,
-  encodeStoreTiding,
-  type RangeTiding,
-  type StoreTiding,
+  decodeRangeReport,
+  decodeStoreReport,
+  encodeRangeReport,
+  encodeStoreReport,
+  type RangeLeaderReport,
+  type StoreStateReport,
 } from './store-report-codec.ts'
 
 /** A leader's report on its range, with the time since this node saw its descriptor and its leader change. */
-export interface HeardRange extends RangeTiding {
+export interface ReportedRange extends RangeLeaderReport {
   leader: HostId
   changedForMs: number
   ledForMs: number
@@ -26,7 +26,7 @@ interface ChangeTimes {
 }
 
 interface PublishedReport {
-  report: RangeTiding
+  report: RangeLeaderReport
   publishedMs: number
 }
 
@@ -41,7 +41,7 @@ export const LAG_SMALL = 1_000
  * Publishes and collects, over the gossip overlay, the reports of all stores about themselves and the ranges they lead.
  * The reports are only hints and may be stale.
  */
-export class Tidings {
+export class StoreReports {
   readonly #keys: Keys
   readonly #clock: Clock
   readonly #own = new Map<string, PublishedReport>()
@@ -50,7 +50,7 @@ export class Tidings {
   #ownStore = ''
   #watcher = () => {}
   /** The latest report of each range, cached. Null after a change. */
-  #latest: Map<string, { leader: HostId; report: RangeTiding }> | null = null
+  #latest: Map<string, { leader: HostId; report: RangeLeaderReport }> | null = null
   readonly #rangesByService = new Map<ServiceName, RangeDescriptor[]>()
 
   constructor(keys: Keys, clock: Clock) {
@@ -72,7 +72,7 @@ export class Tidings {
   }
 
   /** Publishes reports for the ranges that this store leads, and withdraws those for any other range. */
-  tell(ranges: readonly RangeTiding[]): void {
+  publishRanges(ranges: readonly RangeLeaderReport[]): void {
     const nowMs = this.#clock.monotonic()
     const led = new Set<string>()
     for (const report of ranges) {
@@ -81,7 +81,7 @@ export class Tidings {
       const published = this.#own.get(id)
       if (published !== undefined && !needsPublishing(published.report, report, nowMs - published.publishedMs)) continue
       this.#own.set(id, { report, publishedMs: nowMs })
-      this.#keys.set(RANGE + id, encodeRangeTiding(report))
+      this.#keys.set(RANGE + id, encodeRangeReport(report))
     }
     for (const id of [...this.#own.keys()]) {
       if (led.has(id)) continue
@@ -90,19 +90,19 @@ export class Tidings {
     }
   }
 
-  tellStore(store: StoreTiding): void {
+  publishStore(store: StoreStateReport): void {
     // Round free space to 64 MiB, or a store that is being written to would publish a new report every second.
     const rounded = { ...store, freeBytes: Math.floor(store.freeBytes / 2 ** 26) * 2 ** 26 }
     const serialized = JSON.stringify(rounded)
     if (serialized === this.#ownStore) return
     this.#ownStore = serialized
-    this.#keys.set(STORE, encodeStoreTiding(rounded))
+    this.#keys.set(STORE, encodeStoreReport(rounded))
   }
 
   /** Returns a node's store report, or null if it has none or the format is unknown. */
-  store(host: HostId): StoreTiding | null {
+  store(host: HostId): StoreStateReport | null {
     const bytes = this.#keys.get(host, STORE)
-    return bytes === null ? null : decodeStoreTiding(bytes)
+    return bytes === null ? null : decodeStoreReport(bytes)
   }
 
   /** Returns the nodes that have published a store report. */
@@ -111,7 +111,7 @@ export class Tidings {
   }
 
   /** Returns all ranges of a service that have a leader. The array stays the same until something changes. */
-  landscape(service: ServiceName): readonly RangeDescriptor[] {
+  rangesOf(service: ServiceName): readonly RangeDescriptor[] {
     let known = this.#rangesByService.get(service)
     if (known === undefined) {
       known = [...this.#ranges().values()]
@@ -126,7 +126,7 @@ export class Tidings {
    * Returns the ranges for the balancers. Call it regularly, because changes are timestamped when this method first
    * sees them.
    */
-  ranges(): HeardRange[] {
+  ranges(): ReportedRange[] {
     const nowMs = this.#clock.monotonic()
     const reported = [...this.#ranges().entries()].map(([id, { leader, report }]) => {
       const { changedMs, ledMs } = this.#trackChanges(id, report, nowMs)
@@ -140,11 +140,11 @@ export class Tidings {
     this.#unwatch()
   }
 
-  #ranges(): Map<string, { leader: HostId; report: RangeTiding }> {
+  #ranges(): Map<string, { leader: HostId; report: RangeLeaderReport }> {
     if (this.#latest !== null) return this.#latest
-    const reported = new Map<string, { leader: HostId; report: RangeTiding }>()
+    const reported = new Map<string, { leader: HostId; report: RangeLeaderReport }>()
     for (const { host, value } of this.#keys.entries(RANGE)) {
-      const report = decodeRangeTiding(value)
+      const report = decodeRangeReport(value)
       if (report === null) continue
       const { id } = report.descriptor
       const known = reported.get(id)
@@ -155,7 +155,7 @@ export class Tidings {
     return reported
   }
 
-  #trackChanges(id: string, { descriptor, term }: RangeTiding, nowMs: number): ChangeTimes {
+  #trackChanges(id: string, { descriptor, term }: RangeLeaderReport, nowMs: number): ChangeTimes {
     const { version, confVersion } = descriptor.epoch
     const epoch = `${version}/${confVersion}`
     let memory = this.#changeTimes.get(id)
@@ -173,8 +173,8 @@ export class Tidings {
  * True if a report should be published now. Changes that affect replica placement always are; size and load are rate
  * limited.
  */
-function needsPublishing(before: RangeTiding, now: RangeTiding, ageMs: number): boolean {
-  const epoch = ({ descriptor: { epoch } }: RangeTiding) => `${epoch.version}/${epoch.confVersion}`
+function needsPublishing(before: RangeLeaderReport, now: RangeLeaderReport, ageMs: number): boolean {
+  const epoch = ({ descriptor: { epoch } }: RangeLeaderReport) => `${epoch.version}/${epoch.confVersion}`
   if (epoch(before) !== epoch(now) || before.term !== now.term || before.busy !== now.busy) return true
   if (caughtUp(before) !== caughtUp(now)) return true
   if (ageMs < REPORT_INTERVAL_MS) return false
@@ -187,7 +187,7 @@ function needsPublishing(before: RangeTiding, now: RangeTiding, ageMs: number): 
   )
 }
 
-function caughtUp({ lag }: RangeTiding): string {
+function caughtUp({ lag }: RangeLeaderReport): string {
   return Object.entries(lag)
     .map(([store, entries]) => `${store} ${entries <= LAG_SMALL}`)
     .sort()

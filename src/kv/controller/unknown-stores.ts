@@ -3,7 +3,7 @@
  * before all other nodes restarted. Their replicas still count towards quorums, so the balancers must see them as dead
  * in order to replace them.
  */
-export class Forgotten {
+export class UnknownStores {
   /** When each store was first found missing. */
   readonly #sinceMs = new Map<string, number>()
 
@@ -14,7 +14,7 @@ export class Forgotten {
    * @param known stores that gossip knows
    * @param nowMs monotonic time
    */
-  look(named: Iterable<string>, known: ReadonlySet<string>, nowMs: number): Map<string, number> {
+  update(named: Iterable<string>, known: ReadonlySet<string>, nowMs: number): Map<string, number> {
     const missed = new Map<string, number>()
     for (const store of named) {
       if (!known.has(store)) missed.set(store, nowMs - (this.#sinceMs.get(store) ?? nowMs))

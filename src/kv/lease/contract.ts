@@ -2,7 +2,7 @@
  * A lease request from a holder to its range's leader. Like all lease messages, it may be lost, delayed, duplicated or
  * reordered.
  */
-export interface Ask {
+export interface LeaseRequest {
   /** The requesting node or replica. */
   holder: string
   /** The holder's incarnation, which changes with every start of its process. */
@@ -15,7 +15,7 @@ export interface Ask {
   version: number
 }
 
-export interface Granted {
+export interface LeaseGranted {
   type: 'granted'
   holder: string
   incarnation: number
@@ -26,7 +26,7 @@ export interface Granted {
   forMs: number
 }
 
-export interface Refused {
+export interface LeaseRefused {
   type: 'refused'
   holder: string
   incarnation: number
@@ -39,7 +39,7 @@ export interface Refused {
   reason: 'not-ready' | 'version' | 'fenced'
 }
 
-export type Answer = Granted | Refused
+export type LeaseResponse = LeaseGranted | LeaseRefused
 
 /** Sent by a match lease holder to the leader when its applied index advances. */
 export interface AppliedReport {

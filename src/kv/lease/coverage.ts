@@ -13,7 +13,7 @@ export interface Span {
  * True if the leased ranges cover every key of [start, end), such as all routes of a tenant. Only then does a match
  * against the local table give the same result as one against the whole cluster's.
  */
-export function tiles(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
+export function leasesCover(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   let at = start
   // Each pass advances by at least one span, so the spans need not be sorted.
   for (let passes = 0; passes <= spans.length; passes++) {

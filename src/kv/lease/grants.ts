@@ -18,7 +18,7 @@ const GRANTS_MAX = 16
  * leader needs a vote from that quorum, cast after the acknowledgement. So `leaseMs` after its election, on its own
  * clock, all leases of earlier leaders have expired.
  */
-export class Grants {
+export class LeaseGrants {
   readonly options: LeaseOptions
   /** Other leaders may have granted leases up to this time. */
   #othersMs: number
@@ -52,7 +52,7 @@ export class Grants {
    * Call this when the clock may have stalled. Heartbeats sent up to `nowMs` no longer count, even if they are
    * acknowledged later. Existing leases appear to last longer than they really do, which is safe for the leader.
    */
-  doubt(nowMs: number): void {
+  clockStalled(nowMs: number): void {
     this.#confirmedMs = Number.NEGATIVE_INFINITY
     this.#stalledMs = nowMs
   }
@@ -93,12 +93,12 @@ export class Grants {
   /** Returns the next time at which a lease or the wait for earlier leaders' leases ends, or null if there is none. */
   nextMs(nowMs: number): number | null {
     const ends = this.holders(nowMs).flatMap((holder) => this.#unexpired(holder, nowMs).map(({ endMs }) => endMs))
-    if (this.isYoung(nowMs)) ends.push(this.oldEndMs)
+    if (this.mayHaveEarlierLeases(nowMs)) ends.push(this.oldEndMs)
     return ends.length === 0 ? null : Math.min(...ends)
   }
 
   /** True while leases granted by an earlier leader, or by a merged range, may still be valid. */
-  isYoung(nowMs: number): boolean {
+  mayHaveEarlierLeases(nowMs: number): boolean {
     return nowMs < this.oldEndMs
   }
 

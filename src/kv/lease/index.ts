@@ -1,5 +1,5 @@
 export type * from './contract.ts'
-export { type Span, tiles } from './coverage.ts'
+export { leasesCover, type Span } from './coverage.ts'
 export { MatchHolder } from './match-holder.ts'
 export { MatchLeader } from './match-leader.ts'
 export { type MatchMessage, type MatchReady, MatchReplica, type MatchReplicaOptions } from './match-replica.ts'

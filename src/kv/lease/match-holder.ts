@@ -1,6 +1,6 @@
-import type { Answer, AppliedReport, Ask } from './contract.ts'
+import type { AppliedReport, LeaseRequest, LeaseResponse } from './contract.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
-import { Asks } from './pending-requests.ts'
+import { PendingLeaseRequests } from './pending-requests.ts'
 
 /**
  * The holder's side of match leases for one range. It decides whether QoS 1 and 2 messages may be matched against the
@@ -10,19 +10,19 @@ import { Asks } from './pending-requests.ts'
  * iteration. A process stall in between is then harmless.
  */
 export class MatchHolder {
-  readonly #requests: Asks
+  readonly #requests: PendingLeaseRequests
   #applied: number
   /** Leases that are granted but not yet valid, because their index is not applied. */
   #pending: { index: number; untilMs: number }[] = []
   #untilMs = Number.NEGATIVE_INFINITY
 
   constructor(holder: string, incarnation: number, applied: number, options: LeaseOptions = MATCH_LEASE) {
-    this.#requests = new Asks(holder, incarnation, options)
+    this.#requests = new PendingLeaseRequests(holder, incarnation, options)
     this.#applied = applied
   }
 
-  /** Returns the lease request to send to the leader, or null if none is due before {@link Asks.nextMs}. */
-  tick(nowMs: number): Ask | null {
+  /** Returns the lease request to send to the leader, or null if none is due before {@link PendingLeaseRequests.nextMs}. */
+  tick(nowMs: number): LeaseRequest | null {
     return this.#requests.tick(nowMs, this.#applied)
   }
 
@@ -31,12 +31,12 @@ export class MatchHolder {
   }
 
   /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
-  soon(): void {
-    this.#requests.soon()
+  requestNow(): void {
+    this.#requests.requestNow()
   }
 
-  answered(answer: Answer, nowMs: number): void {
-    const askedMs = this.#requests.answered(answer, nowMs)
+  handleResponse(answer: LeaseResponse, nowMs: number): void {
+    const askedMs = this.#requests.handleResponse(answer, nowMs)
     if (askedMs === null || answer.type === 'refused') return
     const untilMs = askedMs + answer.forMs
     if (answer.index <= this.#applied) this.#untilMs = Math.max(this.#untilMs, untilMs)
@@ -67,7 +67,7 @@ export class MatchHolder {
   }
 
   /** Drops all leases because the clock may have stalled, as after a machine suspend. */
-  doubt(): void {
+  clockStalled(): void {
     this.#untilMs = Number.NEGATIVE_INFINITY
     this.#pending = []
     this.#requests.forget()

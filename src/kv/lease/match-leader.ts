@@ -1,5 +1,5 @@
-import type { Answer, AppliedReport, Ask } from './contract.ts'
-import { Grants } from './grants.ts'
+import type { AppliedReport, LeaseRequest, LeaseResponse } from './contract.ts'
+import { LeaseGrants } from './grants.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /**
@@ -10,13 +10,13 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
  * SUBACK is sent, no node matches against a table that lacks the route.
  */
 export class MatchLeader {
-  readonly #grants: Grants
+  readonly #grants: LeaseGrants
   /** The highest index that any incarnation of each holder has applied. */
   readonly #applied = new Map<string, number>()
 
-  /** @param electedMs see {@link Grants} */
+  /** @param electedMs see {@link LeaseGrants} */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
-    this.#grants = new Grants(electedMs, options)
+    this.#grants = new LeaseGrants(electedMs, options)
   }
 
   confirmed(sentMs: number): void {
@@ -28,11 +28,11 @@ export class MatchLeader {
   }
 
   /** Call this when the monotonic clock may have stalled, as after a machine suspend. */
-  doubt(nowMs: number): void {
-    this.#grants.doubt(nowMs)
+  clockStalled(nowMs: number): void {
+    this.#grants.clockStalled(nowMs)
   }
 
-  /** See {@link Grants.adopt}. */
+  /** See {@link LeaseGrants.adopt}. */
   adopt(nowMs: number): void {
     this.#grants.adopt(nowMs)
   }
@@ -41,7 +41,7 @@ export class MatchLeader {
    * Handles a lease request.
    * @param commit the leader's commit index
    */
-  ask(ask: Ask, commit: number, nowMs: number): Answer {
+  handleRequest(ask: LeaseRequest, commit: number, nowMs: number): LeaseResponse {
     const { holder, incarnation } = ask
     const forMs = this.#grants.grant(holder, commit, nowMs)
     if (forMs === null) return { type: 'refused', holder, incarnation, ask: ask.ask, reason: 'not-ready' }
@@ -63,7 +63,7 @@ export class MatchLeader {
    * Returns the highest index up to which committed route mutations may be acknowledged: -1 for none, Infinity for all.
    */
   releasable(nowMs: number): number {
-    if (this.#grants.isYoung(nowMs)) return -1
+    if (this.#grants.mayHaveEarlierLeases(nowMs)) return -1
     let least = Number.POSITIVE_INFINITY
     for (const holder of [...this.#applied.keys()]) {
       const from = this.#grants.countsFrom(holder, nowMs)

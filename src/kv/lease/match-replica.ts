@@ -1,14 +1,14 @@
 import { assert } from '../../base/assert.ts'
 import { Fifo } from '../../base/fifo.ts'
-import type { Answer, AppliedReport, Ask } from './contract.ts'
+import type { AppliedReport, LeaseRequest, LeaseResponse } from './contract.ts'
 import { MatchHolder } from './match-holder.ts'
 import { MatchLeader } from './match-leader.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /** A lease message between replicas of one range. It may be lost, delayed, duplicated or reordered. */
 export type MatchMessage =
-  | { type: 'ask'; ask: Ask }
-  | { type: 'answer'; answer: Answer }
+  | { type: 'ask'; ask: LeaseRequest }
+  | { type: 'answer'; answer: LeaseResponse }
   | { type: 'applied'; report: AppliedReport }
 
 export interface MatchReplicaOptions {
@@ -74,7 +74,7 @@ export class MatchReplica<Held> {
     return this.#holder.untilMs
   }
 
-  get heldAnswers(): number {
+  get withheldAcks(): number {
     return this.#held.length
   }
 
@@ -108,7 +108,7 @@ export class MatchReplica<Held> {
   follows(leader: string | null): void {
     if (leader === this.#leaderName) return
     this.#leaderName = leader
-    this.#holder.soon()
+    this.#holder.requestNow()
   }
 
   /** On the leader: records that a quorum has acknowledged a heartbeat sent at `sentMs`. */
@@ -131,8 +131,8 @@ export class MatchReplica<Held> {
   }
 
   /** Makes the next {@link tick} request a lease, regardless of when it last did. */
-  want(): void {
-    this.#holder.soon()
+  requestNow(): void {
+    this.#holder.requestNow()
   }
 
   /** Records this replica's commit index. */
@@ -184,9 +184,9 @@ export class MatchReplica<Held> {
   }
 
   /** Call this before anything else when the monotonic clock may have stalled, as after a machine suspend. */
-  doubt(nowMs: number): void {
-    this.#holder.doubt()
-    this.#leader?.doubt(nowMs)
+  clockStalled(nowMs: number): void {
+    this.#holder.clockStalled()
+    this.#leader?.clockStalled(nowMs)
   }
 
   ready(): MatchReady<Held> {
@@ -196,11 +196,11 @@ export class MatchReplica<Held> {
   }
 
   #handle(from: string, message: MatchMessage, nowMs: number): void {
-    if (message.type === 'answer') this.#holder.answered(message.answer, nowMs)
+    if (message.type === 'answer') this.#holder.handleResponse(message.answer, nowMs)
     else if (this.#leader === null) return
     else if (message.type === 'applied') this.#leader.applied(message.report)
     else {
-      const answer = this.#leader.ask(message.ask, this.#commit, nowMs)
+      const answer = this.#leader.handleRequest(message.ask, this.#commit, nowMs)
       this.#send(from, { type: 'answer', answer }, nowMs)
     }
   }

@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
-import type { Answer, Ask } from './contract.ts'
+import type { LeaseRequest, LeaseResponse } from './contract.ts'
 import { grantMaxMs, type LeaseOptions, NODE_LEASE } from './options.ts'
-import { Asks } from './pending-requests.ts'
+import { PendingLeaseRequests } from './pending-requests.ts'
 import { ACTIVE_MS } from './takeover.ts'
 
 export type NodeState =
@@ -13,13 +13,13 @@ export type NodeState =
   | 'registering'
 
 export interface NodeEffects {
-  asks: { range: string; ask: Ask }[]
+  asks: { range: string; ask: LeaseRequest }[]
   /** The driver must immediately close the connections that have a persistent session or a will in these ranges. */
   close: string[]
 }
 
 interface RangeLease {
-  asks: Asks
+  asks: PendingLeaseRequests
   version: number
   /** When the lease expires. */
   untilMs: number
@@ -87,8 +87,8 @@ export class NodeHolder {
   }
 
   /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
-  soon(range: string): void {
-    this.#ranges.get(range)?.asks.soon()
+  requestNow(range: string): void {
+    this.#ranges.get(range)?.asks.requestNow()
   }
 
   tick(nowMs: number): NodeEffects {
@@ -127,10 +127,10 @@ export class NodeHolder {
    * Handles a lease response and returns the ranges whose connections must close. Check {@link state} afterwards for a
    * fence.
    */
-  answered(range: string, answer: Answer, nowMs: number): string[] {
+  handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
     if (held === undefined || this.#state === 'fenced') return []
-    const askedMs = held.asks.answered(answer, nowMs)
+    const askedMs = held.asks.handleResponse(answer, nowMs)
     if (askedMs === null) return []
     if (answer.type === 'refused') return answer.reason === 'fenced' ? this.fence(answer.incarnation) : []
     held.untilMs = Math.max(held.untilMs, askedMs + answer.forMs)
@@ -188,7 +188,7 @@ export class NodeHolder {
    * Drops all leases because the clock may have stalled, as after a suspend. Returns the ranges whose connections must
    * close.
    */
-  doubt(): string[] {
+  clockStalled(): string[] {
     const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)
     for (const held of this.#ranges.values()) {
       held.open = false
@@ -202,7 +202,7 @@ export class NodeHolder {
     return nowMs < held.untilMs - this.#options.closeMs
   }
 
-  #newRequests(): Asks {
-    return new Asks(this.#host, this.#incarnation, this.#options)
+  #newRequests(): PendingLeaseRequests {
+    return new PendingLeaseRequests(this.#host, this.#incarnation, this.#options)
   }
 }

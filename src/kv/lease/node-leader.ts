@@ -1,5 +1,5 @@
-import type { Answer, Ask, NodeIncarnation, Refused } from './contract.ts'
-import { Grants } from './grants.ts'
+import type { LeaseRefused, LeaseRequest, LeaseResponse, NodeIncarnation } from './contract.ts'
+import { LeaseGrants } from './grants.ts'
 import { type LeaseOptions, NODE_LEASE } from './options.ts'
 
 interface Tracked {
@@ -23,7 +23,7 @@ interface Tracked {
  */
 export class NodeLeader {
   readonly #options: LeaseOptions
-  readonly #grants: Grants
+  readonly #grants: LeaseGrants
   readonly #electedMs: number
   readonly #nodes = new Map<string, Tracked>()
   /** Old incarnations of restarted nodes that still have sessions here. */
@@ -33,11 +33,11 @@ export class NodeLeader {
   #ready = false
   #version = 0
 
-  /** @param electedMs see {@link Grants} */
+  /** @param electedMs see {@link LeaseGrants} */
   constructor(electedMs: number, options: LeaseOptions = NODE_LEASE) {
     this.#options = options
     this.#electedMs = electedMs
-    this.#grants = new Grants(electedMs, options)
+    this.#grants = new LeaseGrants(electedMs, options)
   }
 
   /**
@@ -63,8 +63,8 @@ export class NodeLeader {
    * Call this when the clock may have stalled or requests may be unread. Every node gets a full lease period, as after
    * an election.
    */
-  doubt(nowMs: number): void {
-    this.#grants.doubt(nowMs)
+  clockStalled(nowMs: number): void {
+    this.#grants.clockStalled(nowMs)
     for (const node of this.#nodes.values()) node.untilMs = nowMs + this.#options.leaseMs
   }
 
@@ -83,9 +83,9 @@ export class NodeLeader {
     this.#version = version
   }
 
-  ask(ask: Ask, nowMs: number): Answer {
+  handleRequest(ask: LeaseRequest, nowMs: number): LeaseResponse {
     const { holder, incarnation } = ask
-    const refuse = (reason: Refused['reason']): Refused => ({
+    const refuse = (reason: LeaseRefused['reason']): LeaseRefused => ({
       type: 'refused',
       holder,
       incarnation,

@@ -1,12 +1,12 @@
 import { assert } from '../../base/assert.ts'
-import type { Answer, Ask } from './contract.ts'
+import type { LeaseRequest, LeaseResponse } from './contract.ts'
 import { checkOptions, type LeaseOptions } from './options.ts'
 
 /**
  * Tracks a holder's pending lease requests. A lease is counted from when its request was sent, so that time is
  * recorded.
  */
-export class Asks {
+export class PendingLeaseRequests {
   readonly holder: string
   readonly incarnation: number
   readonly #options: LeaseOptions
@@ -24,7 +24,7 @@ export class Asks {
     this.#options = checkOptions(options)
   }
 
-  tick(nowMs: number, applied: number, version = 0): Ask | null {
+  tick(nowMs: number, applied: number, version = 0): LeaseRequest | null {
     if (nowMs < this.#nextMs) return null
     this.#nextMs = nowMs + this.#options.askMs
     for (const [ask, sentMs] of this.#sentMs) {
@@ -44,7 +44,7 @@ export class Asks {
    * Consumes a response and returns the send time of its request. Null if it is a duplicate, too old or for another
    * incarnation.
    */
-  answered({ holder, incarnation, ask }: Answer, nowMs: number): number | null {
+  handleResponse({ holder, incarnation, ask }: LeaseResponse, nowMs: number): number | null {
     if (holder !== this.holder || incarnation !== this.incarnation) return null
     const sentMs = this.#sentMs.get(ask)
     if (sentMs === undefined) return null
@@ -54,12 +54,12 @@ export class Asks {
   }
 
   /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
-  soon(): void {
+  requestNow(): void {
     this.#nextMs = Number.NEGATIVE_INFINITY
   }
 
   forget(): void {
     this.#sentMs.clear()
-    this.soon()
+    this.requestNow()
   }
 }

@@ -28,7 +28,7 @@ export interface Setting {
 }
 
 /** A node that belongs to the cluster. */
-export interface Member {
+export interface MetaMember {
   host: HostId
   /** The latest registered incarnation. All earlier ones are fenced. */
   incarnation: number
@@ -54,7 +54,7 @@ export type MetaChange =
   | { type: 'setting'; setting: Setting }
   | { type: 'setting-removed'; section: string; name: string }
   | { type: 'gate'; gate: string }
-  | { type: 'member'; member: Member }
+  | { type: 'member'; member: MetaMember }
   | { type: 'gone'; gone: GoneHost }
 
 export interface SettingChange {
@@ -111,7 +111,7 @@ export type MetaQuery =
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }
 
-export type MetaAnswer =
+export type MetaQueryResult =
   | { type: 'same'; revision: number }
   /**
    * All pages of a snapshot must have the same revision, or the caller starts again. `next` is null on the last page.

@@ -2,15 +2,15 @@ import { unreachable } from '../../base/assert.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'
-import { Overlay } from '../range/pending-writes-reader.ts'
+import { PendingWritesReader } from '../range/pending-writes-reader.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type {
   GoneHost,
-  Member,
-  MetaAnswer,
   MetaChange,
   MetaCommand,
+  MetaMember,
   MetaQuery,
+  MetaQueryResult,
   MetaRefusal,
   MetaResponse,
   Origin,
@@ -18,9 +18,6 @@ import type {
 } from './contract.ts'
 import { META_LIMITS } from './limits.ts'
 import {
-  type Books,
-  booksKey,
-  booksValue,
   clusterKey,
   clusterValue,
   GATES,
@@ -29,19 +26,22 @@ import {
   goneKey,
   goneValue,
   MEMBERS,
+  type MetaTotals,
   memberKey,
   memberValue,
   originKey,
   originValue,
-  readBooks,
   readRecord,
+  readTotals,
   recordsEnd,
   recordsStart,
   settingKey,
   settingValue,
+  totalsKey,
+  totalsValue,
 } from './schema.ts'
 
-export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaAnswer, MetaChange>
+export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
 
 /** While this setting exists, no feature gate is enabled automatically. */
 export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
@@ -74,19 +74,19 @@ export const metaCoprocessor: MetaCoprocessor = {
 
 /** Applies the commands of one Raft entry. Each command sees the writes of those before it. */
 class Entry {
-  readonly #overlay: Overlay
+  readonly #overlay: PendingWritesReader
   readonly #context: MutateContext
   readonly #writes: Write[] = []
   readonly #effects: MetaChange[] = []
-  readonly #totals: Books
+  readonly #totals: MetaTotals
   readonly #revision: number
   /** The writes of the current command. */
   #pending: Write[] = []
 
   constructor(reader: Reader, context: MutateContext) {
-    this.#overlay = new Overlay(reader)
+    this.#overlay = new PendingWritesReader(reader)
     this.#context = context
-    this.#totals = readBooks(reader.get(booksKey))
+    this.#totals = readTotals(reader.get(totalsKey))
     this.#revision = this.#totals.revision
   }
 
@@ -100,7 +100,7 @@ class Entry {
     })
     if (this.#writes.length > 0) {
       this.#totals.revision = this.#revision + 1
-      this.#writes.push({ type: 'put', key: booksKey, value: booksValue(this.#totals) })
+      this.#writes.push({ type: 'put', key: totalsKey, value: totalsValue(this.#totals) })
     }
     const { revision } = this.#totals
     const answers = responses.map((refused) => refused ?? ({ type: 'done', revision } as const))
@@ -267,7 +267,7 @@ class Entry {
     }
   }
 
-  #members(): Member[] {
+  #members(): MetaMember[] {
     return this.#records(MEMBERS).flatMap((change) => (change.type === 'member' ? [change.member] : []))
   }
 
@@ -275,7 +275,7 @@ class Entry {
     return this.#records(GATES).flatMap((change) => (change.type === 'gate' ? [change.gate] : []))
   }
 
-  #member(host: string): Member | null {
+  #member(host: string): MetaMember | null {
     const change = this.#get(memberKey(host))
     return change?.type === 'member' ? change.member : null
   }
@@ -289,7 +289,7 @@ class Entry {
     this.#put(originKey(origin.service), originValue(origin), { type: 'origin', origin })
   }
 
-  #putMember(member: Member): void {
+  #putMember(member: MetaMember): void {
     this.#put(memberKey(member.host), memberValue(member), { type: 'member', member })
   }
 
@@ -325,7 +325,7 @@ class Entry {
 
   #view(): Reader {
     if (this.#pending.length === 0) return this.#overlay
-    const view = new Overlay(this.#overlay)
+    const view = new PendingWritesReader(this.#overlay)
     view.add(1, this.#pending)
     return view
   }
@@ -335,12 +335,12 @@ class Entry {
   }
 }
 
-function isSame(a: Member, b: Member): boolean {
+function isSame(a: MetaMember, b: MetaMember): boolean {
   return a.incarnation === b.incarnation && a.fenced === b.fenced && a.features.join('\0') === b.features.join('\0')
 }
 
-function query(query: MetaQuery, reader: Reader): MetaAnswer {
-  const { revision } = readBooks(reader.get(booksKey))
+function query(query: MetaQuery, reader: Reader): MetaQueryResult {
+  const { revision } = readTotals(reader.get(totalsKey))
   if (query.type === 'setting') {
     const key = settingKey(query.section, query.name)
     const value = reader.get(key)

@@ -1,6 +1,6 @@
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../range/coprocessor.ts'
 import type { MetaChange } from './contract.ts'
-import { booksKey, readBooks, readRecord, recordsEnd, recordsStart } from './schema.ts'
+import { readRecord, readTotals, recordsEnd, recordsStart, totalsKey } from './schema.ts'
 import { difference, MetaState } from './state.ts'
 
 export type MetaListener = (change: MetaChange, state: MetaState) => void
@@ -33,7 +33,7 @@ export class MetaObserver implements RangeObserver<MetaChange> {
 
   applied(_range: RangeDescriptor, { effects, reader }: Applied<MetaChange>): void {
     if (effects.length === 0) return
-    this.#state.revision = readBooks(reader.get(booksKey)).revision
+    this.#state.revision = readTotals(reader.get(totalsKey)).revision
     for (const change of effects) {
       this.#state.apply(change)
       this.#notify(change)
@@ -49,7 +49,7 @@ export class MetaObserver implements RangeObserver<MetaChange> {
 
 function readState(reader: Reader): MetaState {
   const state = new MetaState()
-  state.revision = readBooks(reader.get(booksKey)).revision
+  state.revision = readTotals(reader.get(totalsKey)).revision
   const cursor = reader.cursor({ start: recordsStart, end: recordsEnd })
   while (cursor.next()) state.apply(readRecord(cursor.key, cursor.value))
   cursor.close()

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import { ByteReader, ByteWriter } from '../range/wire.ts'
-import type { ClusterRecord, GoneHost, Member, MetaChange, Origin, Setting } from './contract.ts'
+import type { ClusterRecord, GoneHost, MetaChange, MetaMember, Origin, Setting } from './contract.ts'
 
 /**
  * The key layout of the cluster metadata. Names are UTF-8 and never contain U+0000:
@@ -28,7 +28,7 @@ const FENCED = 1
 const LEAVING = 2
 
 export const clusterKey = Buffer.from([CLUSTER])
-export const booksKey = Buffer.from([TOTALS])
+export const totalsKey = Buffer.from([TOTALS])
 /** The bounds of the records that a snapshot includes. */
 export const recordsStart = Buffer.from([CLUSTER])
 export const recordsEnd = Buffer.from([TOTALS])
@@ -91,7 +91,7 @@ export function gateValue(): Uint8Array {
   return begin().finish()
 }
 
-export function memberValue({ incarnation, fenced, leaving, features }: Member): Uint8Array {
+export function memberValue({ incarnation, fenced, leaving, features }: MetaMember): Uint8Array {
   const writer = begin()
   writer.varint(incarnation)
   writer.u8((fenced ? FENCED : 0) | (leaving ? LEAVING : 0))
@@ -106,7 +106,7 @@ export function goneValue({ goneMs }: GoneHost): Uint8Array {
   return writer.finish()
 }
 
-export interface Books {
+export interface MetaTotals {
   /** The number of Raft entries that have changed something. */
   revision: number
   settings: number
@@ -114,7 +114,7 @@ export interface Books {
   bytes: number
 }
 
-export function booksValue({ revision, settings, bytes }: Books): Uint8Array {
+export function totalsValue({ revision, settings, bytes }: MetaTotals): Uint8Array {
   const writer = begin()
   writer.varint(revision)
   writer.varint(settings)
@@ -122,7 +122,7 @@ export function booksValue({ revision, settings, bytes }: Books): Uint8Array {
   return writer.finish()
 }
 
-export function readBooks(value: Uint8Array | undefined): Books {
+export function readTotals(value: Uint8Array | undefined): MetaTotals {
   if (value === undefined) return { revision: 0, settings: 0, bytes: 0 }
   return read(value, (reader) => ({ revision: reader.varint(), settings: reader.varint(), bytes: reader.varint() }))
 }
@@ -164,7 +164,7 @@ function readSetting(path: string, reader: ByteReader): Setting {
   return { section: path.slice(0, cut), name: path.slice(cut + 1), value: reader.bytes().slice(), version }
 }
 
-function readMember(host: HostId, reader: ByteReader): Member {
+function readMember(host: HostId, reader: ByteReader): MetaMember {
   const incarnation = reader.varint()
   const flags = reader.u8()
   const features = Array.from({ length: reader.varint() }, () => reader.text())

@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { ClusterRecord, GoneHost, Member, MetaChange, Origin, Setting } from './contract.ts'
+import type { ClusterRecord, GoneHost, MetaChange, MetaMember, Origin, Setting } from './contract.ts'
 
 /** An in-memory copy of the cluster metadata at one revision. */
 export class MetaState {
@@ -9,7 +9,7 @@ export class MetaState {
   /** Settings by section and name. */
   readonly settings = new Map<string, Map<string, Setting>>()
   readonly gates = new Set<string>()
-  readonly members = new Map<string, Member>()
+  readonly members = new Map<string, MetaMember>()
   readonly gone = new Map<string, GoneHost>()
 
   apply(change: MetaChange): void {

@@ -1,15 +1,15 @@
 import { compareBytes } from '../engine/bytes.ts'
 import type { Reader } from '../range/coprocessor.ts'
 import { demand, type VerifyReport, visitRecords } from '../range/verify.ts'
-import { booksKey, readBooks, readRecord, recordsStart } from './schema.ts'
+import { readRecord, readTotals, recordsStart, totalsKey } from './schema.ts'
 
 /**
  * Checks that every record of the meta range can be decoded, and that no setting is newer than the range's revision.
  */
 export function verifyMeta(reader: Reader, report: VerifyReport): void {
-  const { revision } = readBooks(reader.get(booksKey))
+  const { revision } = readTotals(reader.get(totalsKey))
   visitRecords(reader, report, (key, value) => {
-    if (compareBytes(key, booksKey) === 0) return
+    if (compareBytes(key, totalsKey) === 0) return
     demand(compareBytes(key, recordsStart) >= 0, 'The key is not a valid record key')
     const change = readRecord(key, value)
     if (change.type === 'setting')

@@ -1,4 +1,4 @@
-import type { MetaAnswer, MetaChange, MetaQuery } from './contract.ts'
+import type { MetaChange, MetaQuery, MetaQueryResult } from './contract.ts'
 import { difference, MetaState } from './state.ts'
 
 /** The requested size of a snapshot page. */
@@ -31,7 +31,7 @@ export class MetaWatch {
   }
 
   /** Handles a response. Returns the changes once a snapshot is complete, and an empty array before that. */
-  answered(answer: MetaAnswer): MetaChange[] {
+  handleResponse(answer: MetaQueryResult): MetaChange[] {
     if (answer.type !== 'page') return []
     // This replica may lag behind the one that was queried before.
     if (answer.revision < this.#state.revision || (this.#from !== null && answer.revision !== this.#revision)) {

@@ -4,7 +4,7 @@
 const TICKS_KEPT_MAX = 64
 
 /** Tracks how long this replica's disk writes have been in flight, in ticks. */
-export class Writes {
+export class DiskStallTracker {
   #tick = 0
   /** The last write started in each tick, oldest first. */
   #pending: { tick: number; write: number }[] = []

@@ -1,6 +1,6 @@
 import type { ReplicaId, VoteAnswer, VoteRequest } from './contract.ts'
-import type { Outcome, Quorum } from './quorum.ts'
-import type { Replica } from './state.ts'
+import type { Quorum, VoteOutcome } from './quorum.ts'
+import type { RaftState } from './state.ts'
 
 /**
  * One election or pre-vote round. A pre-vote changes no term, so a replica that cannot win, because it was offline or
@@ -30,7 +30,7 @@ export class Campaign {
     return this.#votes.get(id) === false
   }
 
-  outcome(quorum: Quorum): Outcome {
+  outcome(quorum: Quorum): VoteOutcome {
     return quorum.outcome(this.#votes)
   }
 }
@@ -39,7 +39,7 @@ export class Campaign {
  * Sends vote requests to all voters. A real request waits until the candidate's state is on disk. Otherwise a candidate
  * that lost its term and log tail in a crash could use votes that were granted for the longer log.
  */
-export function requestVotes(replica: Replica, { pre, term, transfer }: Campaign): void {
+export function requestVotes(replica: RaftState, { pre, term, transfer }: Campaign): void {
   const { id: from, log, membership, out } = replica
   for (const to of membership.members) {
     if (to === from || !membership.isVoter(to)) continue
@@ -55,12 +55,12 @@ export function requestVotes(replica: Replica, { pre, term, transfer }: Campaign
  * Whether to consider a vote request. A replica with a live leader considers it only for a leadership transfer. Source:
  * thesis, 4.2.3.
  */
-export function isHeeded(replica: Replica, request: VoteRequest): boolean {
+export function shouldConsiderVote(replica: RaftState, request: VoteRequest): boolean {
   return request.term >= replica.term && (request.transfer || !replica.hearsLeader)
 }
 
 /** Rejects a pre-vote immediately. A real candidate gets no response, because the leader will contact it. */
-export function refuseVote(replica: Replica, request: VoteRequest): void {
+export function refuseVote(replica: RaftState, request: VoteRequest): void {
   if (request.pre) answer(replica, request, false)
 }
 
@@ -68,7 +68,7 @@ export function refuseVote(replica: Replica, request: VoteRequest): void {
  * Grants at most one vote per term, to a candidate whose log is at least as up to date. Source: Raft paper, 5.2 and
  * 5.4.1.
  */
-export function answerVote(replica: Replica, request: VoteRequest): void {
+export function answerVote(replica: RaftState, request: VoteRequest): void {
   const free = replica.vote === request.from || (replica.vote === null && replica.leader === null)
   const mayVote = free || request.term > replica.term
   const granted = mayVote && isCandidateUpToDate(replica, request)
@@ -83,7 +83,7 @@ export function answerVote(replica: Replica, request: VoteRequest): void {
  * Whether a pre-candidate yields to a simultaneous rival. The longer log wins, then the lower id. Otherwise the two
  * survivors of three replicas would grant each other's pre-vote, each vote for itself, and split the vote.
  */
-export function givesWay(replica: Replica, rival: VoteRequest): boolean {
+export function yieldsToRival(replica: RaftState, rival: VoteRequest): boolean {
   const { id, term, log } = replica
   if (rival.term <= term || !isCandidateUpToDate(replica, rival)) return false
   return rival.from < id || rival.lastTerm > log.lastTerm || rival.lastIndex > log.lastIndex
@@ -93,13 +93,13 @@ export function givesWay(replica: Replica, rival: VoteRequest): boolean {
  * Whether the candidate's log is at least as up to date as this replica's, also counting the log it had before it was
  * cleared for a snapshot. Source: Raft paper, 5.4.1.
  */
-function isCandidateUpToDate({ log, floor }: Replica, { lastIndex, lastTerm }: VoteRequest): boolean {
+function isCandidateUpToDate({ log, floor }: RaftState, { lastIndex, lastTerm }: VoteRequest): boolean {
   const aboveFloor = lastTerm > floor.term || (lastTerm === floor.term && lastIndex >= floor.index)
   return aboveFloor && log.isUpToDate(lastIndex, lastTerm)
 }
 
 /** Sends a vote response. A pre-vote response goes immediately; a real one waits until the vote is on disk. */
-function answer(replica: Replica, { from: to, term, pre }: VoteRequest, granted: boolean): void {
+function answer(replica: RaftState, { from: to, term, pre }: VoteRequest, granted: boolean): void {
   const { id: from, out, term: own } = replica
   const what = { term: granted ? term : own, pre, granted }
   const answer: VoteAnswer = { type: 'vote-answer', from, to, ...what, ...committed(replica) }
@@ -109,7 +109,7 @@ function answer(replica: Replica, { from: to, term, pre }: VoteRequest, granted:
 
 /** Adopts another replica's commit index if the logs match at that index. Returns true if the commit index advanced. */
 export function learnCommit(
-  { log }: Replica,
+  { log }: RaftState,
   { commit, commitTerm }: Pick<VoteRequest, 'commit' | 'commitTerm'>,
 ): boolean {
   if (commit <= log.commit || !log.matches(commit, commitTerm)) return false
@@ -121,7 +121,7 @@ export function learnCommit(
  * Reports this replica's floor to the leader as committed. A replica cleared for a snapshot accepts no snapshot before
  * its floor, and a leader that needs it for a quorum could not commit that far by itself.
  */
-export function tellFloor(replica: Replica, to: ReplicaId): void {
+export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica
   out.send({ type: 'vote-answer', from, to, term, pre: false, granted: false, ...committed(replica) })
 }
@@ -129,7 +129,7 @@ export function tellFloor(replica: Replica, to: ReplicaId): void {
 /**
  * Returns the highest known committed position. The floor counts, because a snapshot contains only committed entries.
  */
-function committed({ log, floor }: Replica): { commit: number; commitTerm: number } {
+function committed({ log, floor }: RaftState): { commit: number; commitTerm: number } {
   if (floor.index > log.commit) return { commit: floor.index, commitTerm: floor.term }
   return { commit: log.commit, commitTerm: log.term(log.commit) ?? 0 }
 }

@@ -1,10 +1,10 @@
 import { Membership } from './conf-change.ts'
 import type { AppendMessage, HeartbeatMessage, SnapshotMessage } from './contract.ts'
-import { tellFloor } from './election.ts'
-import type { Replica } from './state.ts'
+import { reportFloor } from './election.ts'
+import type { RaftState } from './state.ts'
 
 /** Handles an append from the leader. The acknowledgement is sent once the entries are on disk. */
-export function takeAppend(replica: Replica, message: AppendMessage): void {
+export function takeAppend(replica: RaftState, message: AppendMessage): void {
   const { log } = replica
   const { previousIndex, previousTerm, entries } = message
   if (!inSequence(message)) return
@@ -21,7 +21,7 @@ export function takeAppend(replica: Replica, message: AppendMessage): void {
 }
 
 /** Handles a heartbeat. The response needs no disk write and is sent immediately, unless the replica quiesces. */
-export function takeHeartbeat(replica: Replica, message: HeartbeatMessage): void {
+export function takeHeartbeat(replica: RaftState, message: HeartbeatMessage): void {
   const { log, id, term } = replica
   if (message.commit <= log.lastIndex) log.commitTo(message.commit)
   else answerEmpty(replica, message)
@@ -33,7 +33,7 @@ export function takeHeartbeat(replica: Replica, message: HeartbeatMessage): void
 /**
  * Handles a snapshot whose data the driver has ready. It is installed only if the log lacks the snapshot's last entry.
  */
-export function takeSnapshot(replica: Replica, message: SnapshotMessage): void {
+export function takeSnapshot(replica: RaftState, message: SnapshotMessage): void {
   const { log, floor } = replica
   const { snapshot } = message
   if (snapshot.index < floor.index) return
@@ -48,13 +48,13 @@ export function takeSnapshot(replica: Replica, message: SnapshotMessage): void {
 }
 
 /** Rejects a message from an earlier term, so that the sender learns the current term. */
-export function refuseOld(replica: Replica, to: number): void {
+export function rejectStaleTerm(replica: RaftState, to: number): void {
   const { id, term } = replica
   const nothing = { accepted: false, index: 0, hintIndex: 0, hintTerm: 0 }
   replica.out.promise({ type: 'append-answer', from: id, to, term, ...nothing })
 }
 
-function accept(replica: Replica, to: number, index: number): void {
+function accept(replica: RaftState, to: number, index: number): void {
   const { id, term } = replica
   replica.out.promise({
     type: 'append-answer',
@@ -69,7 +69,7 @@ function accept(replica: Replica, to: number, index: number): void {
 }
 
 /** Notifies a leader whose commit index assumes entries here that this replica has been cleared for a snapshot. */
-function answerEmpty(replica: Replica, { from: to, commit: index }: HeartbeatMessage): void {
+function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatMessage): void {
   const { id: from, term, log } = replica
   if (log.lastIndex > 0) return
   const hint = { hintIndex: 0, hintTerm: 0 }
@@ -80,9 +80,9 @@ function answerEmpty(replica: Replica, { from: to, commit: index }: HeartbeatMes
  * Rejects an append, with a hint that lets the leader skip a whole term of conflicting entries. Source: Raft paper, end
  * of 5.3.
  */
-function refuse(replica: Replica, message: AppendMessage): void {
+function refuse(replica: RaftState, message: AppendMessage): void {
   const { id, term, log, floor } = replica
-  if (floor.index > Math.max(message.commit, log.commit)) tellFloor(replica, message.from)
+  if (floor.index > Math.max(message.commit, log.commit)) reportFloor(replica, message.from)
   const hint = log.lastNotAbove(message.previousIndex, message.previousTerm)
   replica.out.promise({
     type: 'append-answer',

@@ -10,10 +10,10 @@ import type {
   ReplicaId,
 } from './contract.ts'
 import { entryBytes } from './log.ts'
-import { Idleness } from './quiesce.ts'
+import { QuiesceTimer } from './quiesce.ts'
 import { ReadIndex } from './read-index.ts'
 import { Replication } from './replication.ts'
-import type { Replica } from './state.ts'
+import type { RaftState } from './state.ts'
 import { Transfer } from './transfer.ts'
 
 const NO_BYTES = new Uint8Array(0)
@@ -27,11 +27,11 @@ const LEAVE_JOINT: ConfigChange = { members: [], leave: 'auto' }
  * Source: Raft paper, 5.3 and 5.4.2 (commit rule); thesis, 6.2 (stepping down without a quorum).
  */
 export class Leader {
-  readonly #replica: Replica
+  readonly #replica: RaftState
   readonly #replication: Replication
   readonly #reads = new ReadIndex()
   readonly #transfer: Transfer
-  readonly #idleness: Idleness
+  readonly #idleness: QuiesceTimer
   /** The size of this term's entries that have not yet been returned as committed. */
   #uncommittedBytes = 0
   /**
@@ -43,12 +43,12 @@ export class Leader {
   /** Whether a leadership transfer was attempted because the local disk is slow. */
   #triedTransfer = false
 
-  constructor(replica: Replica) {
+  constructor(replica: RaftState) {
     const { limits } = replica
     this.#replica = replica
     this.#replication = new Replication(replica)
     this.#transfer = new Transfer(limits.electionTicks, (context, why) => replica.out.refuse(context, 'CONFLICT', why))
-    this.#idleness = new Idleness(limits.quiesceTicks, replica.leaseHeld)
+    this.#idleness = new QuiesceTimer(limits.quiesceTicks, replica.leaseHeld)
     this.#configIndex = this.#push('empty', NO_BYTES, null)
   }
 
@@ -88,7 +88,7 @@ export class Leader {
   }
 
   /** Sends an immediate heartbeat to one replica that asked for it, or to all (null) when the group wakes up. */
-  showLife(to: ReplicaId | null): void {
+  sendHeartbeat(to: ReplicaId | null): void {
     if (to !== null) this.#replication.heartbeatTo(to, this.#reads.round)
     else this.#broadcastHeartbeat()
   }
@@ -172,8 +172,8 @@ export class Leader {
     return false
   }
 
-  hasNews(): boolean {
-    return this.#replication.hasNews()
+  needsCommitBroadcast(): boolean {
+    return this.#replication.needsCommitBroadcast()
   }
 
   /**

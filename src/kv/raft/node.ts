@@ -18,11 +18,19 @@ import type {
   VoteAnswer,
   VoteRequest,
 } from './contract.ts'
-import { answerVote, Campaign, givesWay, isHeeded, learnCommit, refuseVote, requestVotes } from './election.ts'
-import { refuseOld, takeAppend, takeHeartbeat, takeSnapshot } from './follower.ts'
+import {
+  answerVote,
+  Campaign,
+  learnCommit,
+  refuseVote,
+  requestVotes,
+  shouldConsiderVote,
+  yieldsToRival,
+} from './election.ts'
+import { rejectStaleTerm, takeAppend, takeHeartbeat, takeSnapshot } from './follower.ts'
 import { Leader } from './leader.ts'
 import type { RaftOptions } from './options.ts'
-import { Replica } from './state.ts'
+import { RaftState } from './state.ts'
 
 /**
  * One replica of one Raft group, as a pure state machine.
@@ -33,7 +41,7 @@ import { Replica } from './state.ts'
  * Source: Ongaro, "Consensus: Bridging Theory and Practice", 3.4 (election), 3.5 (replication), 9.6 (pre-vote).
  */
 export class RaftNode {
-  readonly #replica: Replica
+  readonly #replica: RaftState
   /** The pre-vote in progress, if any. */
   #preVote: Campaign | null = null
   /**
@@ -49,7 +57,7 @@ export class RaftNode {
   #reportedLeadership: Leadership
 
   constructor(options: RaftOptions) {
-    this.#replica = new Replica(options)
+    this.#replica = new RaftState(options)
     this.#writtenState = { ...options.hardState }
     this.#reportedLeadership = { role: 'follower', term: options.hardState.term, leader: null }
   }
@@ -94,8 +102,8 @@ export class RaftNode {
   }
 
   /** Whether a follower has not yet been sent the current commit index. */
-  get hasNews(): boolean {
-    return this.#leader?.hasNews() ?? false
+  get needsCommitBroadcast(): boolean {
+    return this.#leader?.needsCommitBroadcast() ?? false
   }
 
   /**
@@ -232,7 +240,7 @@ export class RaftNode {
     if (input.type === 'suspect' && (this.#leader !== null || input.id !== replica.leader)) return
     replica.quiescent = false
     this.#leader?.wake()
-    if (this.#leader !== null) this.#leader.showLife(null)
+    if (this.#leader !== null) this.#leader.sendHeartbeat(null)
     else if (input.type !== 'message' || input.message.from !== replica.leader) this.#requestHeartbeat()
   }
 
@@ -250,7 +258,7 @@ export class RaftNode {
     if (message.term > replica.term && !promised) {
       this.#becomeFollower(message.term, isFromLeader(message) ? message.from : null)
     } else if (message.term < replica.term) {
-      if (isFromLeader(message)) refuseOld(replica, message.from)
+      if (isFromLeader(message)) rejectStaleTerm(replica, message.from)
       return
     }
     switch (message.type) {
@@ -271,7 +279,7 @@ export class RaftNode {
       case 'heartbeat-answer':
         return this.#leader?.takeHeartbeatAnswer(message)
       case 'wake':
-        return this.#leader?.showLife(message.from)
+        return this.#leader?.sendHeartbeat(message.from)
       default:
         // This is network input, so an unknown message type is ignored rather than asserted.
         return
@@ -302,7 +310,7 @@ export class RaftNode {
 
   #takeVoteRequest(request: VoteRequest): void {
     const replica = this.#replica
-    if (!isHeeded(replica, request)) return refuseVote(replica, request)
+    if (!shouldConsiderVote(replica, request)) return refuseVote(replica, request)
     // Ignore pre-votes while a vote is being written. That vote may decide the election, and one in a new term could
     // not be persisted sooner.
     if (request.pre && replica.writes.hasVote) return
@@ -313,7 +321,7 @@ export class RaftNode {
 
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
-    if (givesWay(this.#replica, rival)) this.#preVote = null
+    if (yieldsToRival(this.#replica, rival)) this.#preVote = null
     // The rival refused while it still had a leader. Now that it is campaigning itself, it would grant the pre-vote.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }

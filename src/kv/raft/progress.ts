@@ -83,7 +83,7 @@ export class Progress {
   }
 
   /** Whether another append may be sent. */
-  hasRoom(): boolean {
+  canSend(): boolean {
     if (this.state === 'replicate') return !this.inflights.isFull()
     return this.state === 'probe' && !this.waiting
   }

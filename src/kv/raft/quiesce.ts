@@ -3,7 +3,7 @@
  * been idle for some time and all followers are up to date. A quiesced follower relies on its driver to report a
  * suspected leader.
  */
-export class Idleness {
+export class QuiesceTimer {
   readonly #ticksMin: number
   #ticks = 0
   /** Whether the driver has leases outstanding. Renewing them needs heartbeats. */

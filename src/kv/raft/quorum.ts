@@ -1,6 +1,6 @@
 import type { ConfState, ReplicaId } from './contract.ts'
 
-export type Outcome = 'won' | 'lost' | 'open'
+export type VoteOutcome = 'won' | 'lost' | 'open'
 
 /**
  * Computes the majorities of a configuration. A joint configuration needs a majority of both halves.
@@ -27,7 +27,7 @@ export class Quorum {
     return this.agreed((id) => (holds(id) ? 1 : 0)) === 1
   }
 
-  outcome(votes: ReadonlyMap<ReplicaId, boolean>): Outcome {
+  outcome(votes: ReadonlyMap<ReplicaId, boolean>): VoteOutcome {
     if (this.has((id) => votes.get(id) === true)) return 'won'
     return this.has((id) => votes.get(id) !== false) ? 'open' : 'lost'
   }

@@ -6,7 +6,7 @@ import type { Quorum } from './quorum.ts'
  *
  * The result is only reported to the driver. It never affects what is persisted, committed or resent.
  */
-export class Receipts {
+export class ReceivedIndexTracker {
   /** The first and last index of the entries that want an early acknowledgement. */
   #from = 0
   #to = 0

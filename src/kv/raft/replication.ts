@@ -1,7 +1,7 @@
 import type { AppendAnswer, AppendMessage, Entry, HeartbeatAnswer, PeerStatus, ReplicaId } from './contract.ts'
 import { Inflights, Progress } from './progress.ts'
-import { Receipts } from './received-index.ts'
-import type { Replica } from './state.ts'
+import { ReceivedIndexTracker } from './received-index.ts'
+import type { RaftState } from './state.ts'
 
 /** A follower is late if persisting an entry takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
@@ -16,13 +16,13 @@ const FAST_TIMEOUTS = 2
  */
 export class Replication {
   readonly peers = new Map<ReplicaId, Progress>()
-  readonly receipts = new Receipts()
-  readonly #replica: Replica
+  readonly receipts = new ReceivedIndexTracker()
+  readonly #replica: RaftState
   #tick = 0
   /** The last log index at each recent tick, oldest first. */
   readonly #ends: number[] = []
 
-  constructor(replica: Replica) {
+  constructor(replica: RaftState) {
     this.#replica = replica
     this.configure()
   }
@@ -167,7 +167,7 @@ export class Replication {
   }
 
   /** Whether a follower can be sent a newer commit index than it has. */
-  hasNews(): boolean {
+  needsCommitBroadcast(): boolean {
     for (const peer of this.peers.values()) {
       if (this.#needsCommitUpdate(peer) && this.#replica.log.term(peer.next - 1) !== null) return true
     }
@@ -193,9 +193,9 @@ export class Replication {
   #fill(id: ReplicaId, peer: Progress, deferCommitBroadcast: boolean): void {
     const { log } = this.#replica
     if (peer.state === 'snapshot') return
-    while (peer.hasRoom() && peer.next <= log.lastIndex) if (!this.#append(id, peer)) return
+    while (peer.canSend() && peer.next <= log.lastIndex) if (!this.#append(id, peer)) return
     if (peer.next > log.lastIndex) peer.catchesUp = false
-    if (!peer.hasRoom() && peer.state !== 'replicate') return
+    if (!peer.canSend() && peer.state !== 'replicate') return
     const probes = peer.state === 'probe'
     const sendsCommit = !deferCommitBroadcast && this.#needsCommitUpdate(peer)
     if (probes || sendsCommit || peer.due) this.#append(id, peer)
@@ -210,8 +210,8 @@ export class Replication {
       this.#snapshot(id, peer)
       return false
     }
-    const entries = peer.hasRoom() ? log.slice(peer.next, log.lastIndex, limits.appendBytesMax) : []
-    if (entries.length === 0 && peer.hasRoom() && peer.next <= log.lastIndex) return false
+    const entries = peer.canSend() ? log.slice(peer.next, log.lastIndex, limits.appendBytesMax) : []
+    if (entries.length === 0 && peer.canSend() && peer.next <= log.lastIndex) return false
     const { commit } = log
     const answer = this.#answerTo(entries, peer)
     out.send({ type: 'append', from, to: id, term, previousIndex, previousTerm, entries, commit, answer })

@@ -1,18 +1,18 @@
 import { Membership } from './conf-change.ts'
 import type { HardState, ReplicaId, Role } from './contract.ts'
-import { Writes } from './disk-stall.ts'
+import { DiskStallTracker } from './disk-stall.ts'
 import { ElectionTimer } from './election-timer.ts'
 import { RaftLog } from './log.ts'
 import { checkedLimits, type RaftLimits, type RaftOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
 
 /** The Raft state that a replica has in every role. {@link RaftNode} adds the role-specific state. */
-export class Replica {
+export class RaftState {
   readonly id: ReplicaId
   readonly limits: RaftLimits
   readonly log: RaftLog
   readonly timer: ElectionTimer
-  readonly writes = new Writes()
+  readonly writes = new DiskStallTracker()
   readonly out = new Outbox()
   term: number
   vote: ReplicaId | null

@@ -1,12 +1,12 @@
 import type { BrokerError } from '../../base/errors.ts'
 import type { Write } from '../engine/engine.ts'
-import type { LOST, Streams } from './client-sessions.ts'
+import type { ClientSessions, LOST } from './client-sessions.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeState } from './merge.ts'
 import type { AppliedState } from './schema.ts'
 
 /** The result of applying one run (one client's consecutive commands) of an entry. */
-export interface RunOutcome<Response> {
+export interface RunResult<Response> {
   error: BrokerError | null
   /** One response per command. */
   responses: readonly (Response | typeof LOST)[]
@@ -15,7 +15,7 @@ export interface RunOutcome<Response> {
 /**
  * Everything that applying one entry produces. The replica acts on the fields in the order in which they are declared.
  */
-export interface Outcome<Response, Effect> {
+export interface ApplyResult<Response, Effect> {
   index: number
   nowMs: number
   /** The descriptor as of this entry. Later entries may have changed it by the time observers are notified. */
@@ -26,7 +26,7 @@ export interface Outcome<Response, Effect> {
   /** Passed to the observer once the writes are readable. */
   effects: readonly Effect[]
   /** One result per run, in order. Clients get these responses after the observer has been notified. */
-  runs: RunOutcome<Response>[]
+  runs: RunResult<Response>[]
   /** Why a split or merge entry was rejected; null if it took effect. */
   error: BrokerError | null
   /** The new range, if the entry was a split. */
@@ -40,5 +40,5 @@ export interface Outcome<Response, Effect> {
 export interface RangeChild {
   descriptor: RangeDescriptor
   applied: AppliedState
-  streams: Streams
+  streams: ClientSessions
 }

@@ -5,7 +5,7 @@ import { holds, type Interval, type Intervals, intersect, join, NO_INTERVALS, wi
 import { answersKey, encodeMark, type Mark, markKey } from './schema.ts'
 
 /** Serializes responses, so that a command retried after a restart still gets its original response. */
-export interface AnswerCodec {
+export interface ResponseCodec {
   encode(responses: readonly unknown[]): Uint8Array
   decode(bytes: Uint8Array): unknown[]
 }
@@ -30,7 +30,7 @@ export const STREAM_LIMITS: StreamLimits = { answersMax: 65_536, streamsMax: 256
 export const LOST = Symbol('lost response')
 
 /** The responses to commands with consecutive sequence numbers, starting at `first`. */
-export interface Answers {
+export interface CachedResponses {
   first: number
   responses: readonly unknown[]
 }
@@ -39,12 +39,12 @@ interface Stream {
   /** Storage key of the stream's mark. */
   readonly key: Uint8Array
   mark: Mark
-  answers: Answers[]
+  answers: CachedResponses[]
   count: number
 }
 
 /** The deduplication verdict on a run: how many of its commands are duplicates, or why the whole run is rejected. */
-export type Admission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
+export type RunAdmission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
 
 /**
  * The client session table of a range (Raft thesis, section 6.3): records which commands of which client stream have
@@ -58,15 +58,15 @@ export type Admission = { repeated: number; error: null } | { repeated: 0; error
  * range records the numbers that went to the other as `open` intervals below its mark. A merge can therefore take the
  * union of both tables, however the boundaries have changed in between.
  */
-export class Streams {
+export class ClientSessions {
   readonly #service: string
   readonly #range: string
-  readonly #codec: AnswerCodec | null
+  readonly #codec: ResponseCodec | null
   readonly #limits: StreamLimits
   readonly #streams = new Map<string, Stream>()
 
   /** Without a codec, responses are cached in memory only. */
-  constructor(owner: { service: string; range: string }, codec: AnswerCodec | null, limits: StreamLimits) {
+  constructor(owner: { service: string; range: string }, codec: ResponseCodec | null, limits: StreamLimits) {
     this.#service = owner.service
     this.#range = owner.range
     this.#codec = codec
@@ -98,7 +98,7 @@ export class Streams {
   }
 
   /** Checks a run for duplicates and gaps, and advances the stream's mark past its new commands. */
-  admit(run: Run, nowMs: number, writes: Write[]): Admission {
+  admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
     const applied = known?.mark.number ?? 0
     // A rejected run must not change the table: nothing is written for it, so a restarted replica would differ.
@@ -150,7 +150,7 @@ export class Streams {
   }
 
   /** Copies all marks and cached responses to the new range of a split. */
-  copyTo(child: Streams, writes: Write[]): void {
+  copyTo(child: ClientSessions, writes: Write[]): void {
     for (const [name, { mark, answers, count }] of this.#streams) {
       const key = child.#key(name)
       child.#streams.set(name, { key, mark, answers: answers.slice(), count })
@@ -164,7 +164,7 @@ export class Streams {
   }
 
   /** Merges in the table of the right range of a merge. */
-  absorb(right: Streams, writes: Write[]): void {
+  absorb(right: ClientSessions, writes: Write[]): void {
     for (const [name, { mark, answers }] of right.#streams) {
       const known = this.#streams.get(name)
       const stream: Stream = known ?? { key: this.#key(name), mark, answers: [], count: 0 }
@@ -247,7 +247,7 @@ function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Interval
 }
 
 /** Inserts responses in sequence order. The position is nearly always the end. */
-function insert(answers: Answers[], added: Answers): void {
+function insert(answers: CachedResponses[], added: CachedResponses): void {
   let at = answers.length
   while (at > 0 && answers[at - 1]!.first > added.first) at--
   answers.splice(at, 0, added)

@@ -134,7 +134,7 @@ export interface Epoch {
   confVersion: number
 }
 
-export interface Replica {
+export interface ReplicaDescriptor {
   store: string
   /** The replica id. It is never reused within a range. */
   replica: number
@@ -149,5 +149,5 @@ export interface RangeDescriptor {
   start?: Uint8Array | undefined
   /** Exclusive; undefined = to the last key. */
   end?: Uint8Array | undefined
-  replicas: readonly Replica[]
+  replicas: readonly ReplicaDescriptor[]
 }

@@ -10,7 +10,7 @@ import type { Reader } from './coprocessor.ts'
  * previous head, or at an earlier key {@link wrote written} since. While the head key exists, it is returned without
  * opening an engine cursor, because under load each range is polled 50 times a second.
  */
-export class FrontReader implements Reader {
+export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
   /** No key exists between `#start` and this key. Undefined if unknown. */

@@ -17,12 +17,12 @@ import { ByteReader, ByteWriter } from './wire.ts'
  * the attempt only after the right range's version has increased, so a delayed message cannot freeze it again.
  */
 export interface MergeState {
-  taking: Taking | null
+  taking: MergeAttempt | null
   frozen: Frozen | null
 }
 
 /** The left range's record of an attempt to absorb its right neighbour. */
-export interface Taking {
+export interface MergeAttempt {
   right: string
   /** The right range's boundary version. Together with the two range ids, it identifies the attempt. */
   version: number
@@ -37,7 +37,7 @@ export interface Frozen {
   index: number
 }
 
-export const takesPart = ({ taking, frozen }: MergeState): boolean => taking !== null || frozen !== null
+export const isMerging = ({ taking, frozen }: MergeState): boolean => taking !== null || frozen !== null
 
 export const NO_MERGE: MergeState = { taking: null, frozen: null }
 
@@ -68,7 +68,7 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
   }
   const bits = reader.u8()
   const cancelled = (bits & 4) !== 0
-  let taking: Taking | null = null
+  let taking: MergeAttempt | null = null
   let frozen: Frozen | null = null
   if ((bits & 1) !== 0) {
     const head = { right: reader.text(), version: reader.varint() }
@@ -127,16 +127,16 @@ export function applyMerge(
 }
 
 /** Returns the reason why the merge with `right` cannot be committed, or null if it can. */
-function commitObjection(left: RangeDescriptor, taking: Taking | null, right: RangeDescriptor): string | null {
+function commitObjection(left: RangeDescriptor, taking: MergeAttempt | null, right: RangeDescriptor): string | null {
   if (!isAttempt(taking, { right: right.id, version: right.epoch.version }) || taking.cancelled) {
     return 'the merge was already committed or cancelled'
   }
-  if (!meet(left, right)) return 'the ranges are not adjacent'
+  if (!areAdjacent(left, right)) return 'the ranges are not adjacent'
   return sameStores(left, right) ? null : 'their replicas are not on the same stores'
 }
 
 /** Whether `right` begins where `left` ends. */
-export function meet(left: RangeDescriptor, right: RangeDescriptor): boolean {
+export function areAdjacent(left: RangeDescriptor, right: RangeDescriptor): boolean {
   return left.end !== undefined && right.start !== undefined && compareBytes(left.end, right.start) === 0
 }
 
@@ -148,6 +148,9 @@ export function storesOf({ replicas }: RangeDescriptor): string[] {
   return replicas.map(({ store }) => store).sort()
 }
 
-function isAttempt(taking: Taking | null, { right, version }: { right: string; version: number }): taking is Taking {
+function isAttempt(
+  taking: MergeAttempt | null,
+  { right, version }: { right: string; version: number },
+): taking is MergeAttempt {
   return taking !== null && taking.right === right && taking.version === version
 }

@@ -16,7 +16,7 @@ interface Pending {
  * Usually one entry is applied and written before the next is applied. Then no index is built and reads go straight to
  * the engine.
  */
-export class Overlay implements Reader {
+export class PendingWritesReader implements Reader {
   readonly #below: Reader
   /** Writes by entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
@@ -37,7 +37,7 @@ export class Overlay implements Reader {
   }
 
   /** Drops the writes of entries up to `index`, which the engine now has. */
-  landed(index: number): void {
+  persisted(index: number): void {
     const kept = this.#entries.filter((entry) => entry.index > index)
     if (kept.length === this.#entries.length) return
     this.#entries = kept

@@ -2,11 +2,11 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareBytes, within } from '../engine/bytes.ts'
 import type { Write } from '../engine/engine.ts'
-import type { Outcome } from './apply-result.ts'
+import type { ApplyResult } from './apply-result.ts'
 import { BoundedReader, writeWithin } from './boundary.ts'
 import { hashWrites, joinHashes } from './checksum.ts'
-import { type AnswerCodec, STREAM_LIMITS, type StreamLimits, Streams } from './client-sessions.ts'
-import type { Coprocessor, RangeDescriptor, Reader, Replica } from './coprocessor.ts'
+import { ClientSessions, type ResponseCodec, STREAM_LIMITS, type StreamLimits } from './client-sessions.ts'
+import type { Coprocessor, RangeDescriptor, Reader, ReplicaDescriptor } from './coprocessor.ts'
 import {
   type CommandsEntry,
   type Entry,
@@ -16,9 +16,9 @@ import {
   type Run,
   type SplitEntry,
 } from './entry.ts'
-import { FrontReader } from './head-cached-reader.ts'
+import { HeadCachedReader } from './head-cached-reader.ts'
 import { applyMerge, encodeMergeState, type MergeState, NO_MERGE } from './merge.ts'
-import { Overlay } from './pending-writes-reader.ts'
+import { PendingWritesReader } from './pending-writes-reader.ts'
 import { type AppliedState, appliedKey, descriptorKey, encodeApplied, encodeDescriptor, mergeKey } from './schema.ts'
 
 export interface RangeOptions<Command, Response, Query, Answer, Effect> {
@@ -26,9 +26,9 @@ export interface RangeOptions<Command, Response, Query, Answer, Effect> {
   descriptor: RangeDescriptor
   applied: AppliedState
   /** Reads the service's whole column family from the engine, without pending writes. */
-  landed: Reader
+  stored: Reader
   /** If null, responses are not persisted, so a command retried after a restart may not get its original response. */
-  codec: AnswerCodec | null
+  codec: ResponseCodec | null
   limits?: Partial<StreamLimits>
   /** The stored merge state. Default: no merge in progress. */
   merge?: MergeState
@@ -37,7 +37,7 @@ export interface RangeOptions<Command, Response, Query, Answer, Effect> {
 /** The local replica of the right range of a merge, with its log applied and written up to the `freeze` entry. */
 export interface FrozenRange {
   readonly applied: AppliedState
-  readonly streams: Streams
+  readonly streams: ClientSessions
 }
 
 /** A merge entry without its header fields. */
@@ -61,17 +61,17 @@ const CHILDREN_MAX = 16
  *
  *     check -> propose -> (Raft commits the entry) -> apply -> (the store writes the batch) -> persisted
  *
- * It reads from the engine but never writes; an {@link Outcome} lists the writes. Until the engine has them, an overlay
+ * It reads from the engine but never writes; an {@link ApplyResult} lists the writes. Until the engine has them, an overlay
  * makes them visible to later entries and, if the entry is committed, to queries.
  *
  * A single voter may apply an entry before it is committed, because persisting the entry commits it and its writes are
  * in the same batch. Queries do not see those writes until the batch is written.
  */
 export class Range<Command, Response, Query, Answer, Effect> {
-  readonly streams: Streams
+  readonly streams: ClientSessions
   readonly #coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
   readonly #options: RangeOptions<Command, Response, Query, Answer, Effect>
-  readonly #overlay: Overlay
+  readonly #overlay: PendingWritesReader
   readonly #appliedKey: Uint8Array
   #descriptor: RangeDescriptor
   #applied: AppliedState
@@ -87,7 +87,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
   #unpublished: { index: number; shown: Published }[] = []
   /** Reads the keys inside the boundary, including the writes of all applied entries. */
   #reader: Reader
-  #headCache: FrontReader
+  #headCache: HeadCachedReader
   /** Readers limited to the published boundary, with and without pending writes. */
   #publishedReaders: { over: Reader; landed: Reader }
   #persistedIndex: number
@@ -98,15 +98,15 @@ export class Range<Command, Response, Query, Answer, Effect> {
     cursor: (bounds) => this.#visibleReader().cursor(bounds),
   }
 
-  constructor(options: RangeOptions<Command, Response, Query, Answer, Effect>, streams?: Streams) {
+  constructor(options: RangeOptions<Command, Response, Query, Answer, Effect>, streams?: ClientSessions) {
     this.#options = options
     this.#coprocessor = options.coprocessor
-    this.#overlay = new Overlay(options.landed)
+    this.#overlay = new PendingWritesReader(options.stored)
     this.#descriptor = options.descriptor
     this.#merge = options.merge ?? NO_MERGE
     this.#published = { descriptor: options.descriptor, children: [] }
     this.#reader = new BoundedReader(this.#overlay, options.descriptor)
-    this.#headCache = new FrontReader(this.#reader)
+    this.#headCache = new HeadCachedReader(this.#reader)
     this.#publishedReaders = this.#readersWithin(options.descriptor)
     this.#applied = options.applied
     this.#persistedIndex = options.applied.index
@@ -119,7 +119,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
    * Whether the next entry may be applied before it is committed. False if that would hide pending writes that queries
    * can already see.
    */
-  get mayGoAhead(): boolean {
+  get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
   }
 
@@ -215,10 +215,10 @@ export class Range<Command, Response, Query, Answer, Effect> {
   /**
    * Applies an entry. Each entry must be applied once, in log order.
    *
-   * @param ahead the entry is not committed yet; see {@link mayGoAhead}
+   * @param ahead the entry is not committed yet; see {@link mayApplyAhead}
    * @param right the right range, for a `merge-commit` that {@link takes} effect
    */
-  apply(entry: Entry<Command>, ahead = false, right: FrozenRange | null = null): Outcome<Response, Effect> {
+  apply(entry: Entry<Command>, ahead = false, right: FrozenRange | null = null): ApplyResult<Response, Effect> {
     if (ahead) this.#markAppliedAhead()
     const runs = entry.type === 'commands' ? entry.runs : []
     if (this.#halted === null && entry.logic > this.#coprocessor.version) {
@@ -243,13 +243,13 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   /** Applies the empty entry that each leader appends at the start of its term. */
-  applyNothing(ahead = false): Outcome<Response, Effect> {
+  applyNothing(ahead = false): ApplyResult<Response, Effect> {
     if (ahead) this.#markAppliedAhead()
     return this.#advance(this.#emptyOutcome([], null), this.#applied.nowMs)
   }
 
   /** Applies a change of the replica set. */
-  applyReplicas(replicas: readonly Replica[]): Outcome<Response, Effect> {
+  applyReplicas(replicas: readonly ReplicaDescriptor[]): ApplyResult<Response, Effect> {
     const { epoch } = this.#descriptor
     const outcome = this.#emptyOutcome([], null)
     this.#descriptor = { ...this.#descriptor, epoch: { ...epoch, confVersion: epoch.confVersion + 1 }, replicas }
@@ -264,8 +264,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   /** Records that the writes of all entries up to `index` are in the engine. */
-  landed(index: number): void {
-    this.#overlay.landed(index)
+  persisted(index: number): void {
+    this.#overlay.persisted(index)
     this.#persistedIndex = Math.max(this.#persistedIndex, index)
     while (this.#unpublished.length > 0 && this.#unpublished[0]!.index <= index) {
       this.#published = this.#unpublished.shift()!.shown
@@ -301,11 +301,11 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #dueReader(): Reader {
-    if (this.#headCache.below !== this.#reader) this.#headCache = new FrontReader(this.#reader)
+    if (this.#headCache.below !== this.#reader) this.#headCache = new HeadCachedReader(this.#reader)
     return this.#headCache
   }
 
-  #mutate(entry: CommandsEntry<Command>, nowMs: number): Outcome<Response, Effect> {
+  #mutate(entry: CommandsEntry<Command>, nowMs: number): ApplyResult<Response, Effect> {
     const outcome = this.#emptyOutcome([], null)
     const { metaWrites } = outcome
     const admissions = entry.runs.map((run) =>
@@ -344,7 +344,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return this.#advance(outcome, nowMs)
   }
 
-  #split(entry: SplitEntry, nowMs: number): Outcome<Response, Effect> {
+  #split(entry: SplitEntry, nowMs: number): ApplyResult<Response, Effect> {
     const objection = this.#splitObjection()
     if (objection !== null) return this.#advance(this.#emptyOutcome([], objection), nowMs)
     const { epoch, end, ...rest } = this.#descriptor
@@ -368,7 +368,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   /** Applies an entry of the merge protocol. */
-  #applyMergeEntry(entry: MergeEntry, nowMs: number, right: FrozenRange | null): Outcome<Response, Effect> {
+  #applyMergeEntry(entry: MergeEntry, nowMs: number, right: FrozenRange | null): ApplyResult<Response, Effect> {
     const before = this.#descriptor
     const next = applyMerge(before, this.#merge, entry, this.#applied.index + 1)
     if (typeof next === 'string') {
@@ -398,7 +398,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return this.#advance(outcome, Math.max(nowMs, right.applied.nowMs))
   }
 
-  #setMerge(state: MergeState, outcome: Outcome<Response, Effect>): void {
+  #setMerge(state: MergeState, outcome: ApplyResult<Response, Effect>): void {
     this.#merge = state
     outcome.merge = state
     const key = mergeKey(this.#descriptor.service, this.#descriptor.id)
@@ -419,7 +419,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #markAppliedAhead(): void {
-    assert(this.mayGoAhead, 'Applying ahead must not hide committed writes')
+    assert(this.mayApplyAhead, 'Applying ahead must not hide committed writes')
     this.#aheadIndex = this.#applied.index + 1
   }
 
@@ -428,11 +428,11 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #readersWithin(bounds: RangeDescriptor): { over: Reader; landed: Reader } {
-    return { over: new BoundedReader(this.#overlay, bounds), landed: new BoundedReader(this.#options.landed, bounds) }
+    return { over: new BoundedReader(this.#overlay, bounds), landed: new BoundedReader(this.#options.stored, bounds) }
   }
 
   /** Advances the applied state past the entry and completes its outcome. */
-  #advance(outcome: Outcome<Response, Effect>, nowMs: number): Outcome<Response, Effect> {
+  #advance(outcome: ApplyResult<Response, Effect>, nowMs: number): ApplyResult<Response, Effect> {
     const index = this.#applied.index + 1
     this.#applied = { index, nowMs, hash: hashWrites(this.#applied.hash, outcome.writes) }
     this.#overlay.add(index, outcome.writes)
@@ -445,7 +445,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   /** Returns an outcome without writes, in which every run gets `error`. */
-  #emptyOutcome(runs: readonly Run[], error: BrokerError | null): Outcome<Response, Effect> {
+  #emptyOutcome(runs: readonly Run[], error: BrokerError | null): ApplyResult<Response, Effect> {
     const { index, nowMs } = this.#applied
     const answers = runs.map(() => ({ error, responses: [] }))
     return {
@@ -471,9 +471,9 @@ export class Range<Command, Response, Query, Answer, Effect> {
     }
   }
 
-  #newStreams(range: string): Streams {
+  #newStreams(range: string): ClientSessions {
     const limits = { ...STREAM_LIMITS, ...this.#options.limits }
-    return new Streams({ service: this.#coprocessor.service, range }, this.#options.codec, limits)
+    return new ClientSessions({ service: this.#coprocessor.service, range }, this.#options.codec, limits)
   }
 
   #haltedError(cause?: unknown): BrokerError {

@@ -1,4 +1,4 @@
-import type { RangeDescriptor, Replica, ServiceName } from './coprocessor.ts'
+import type { RangeDescriptor, ReplicaDescriptor, ServiceName } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
 import { ByteReader, ByteWriter, numberedKey } from './wire.ts'
 
@@ -39,7 +39,7 @@ export function mergeKey(service: string, range: string): Uint8Array {
   return encoder.encode(`${service}\0${range}\0m`)
 }
 
-export function newcomerKey(service: string, range: string): Uint8Array {
+export function uninitializedKey(service: string, range: string): Uint8Array {
   return encoder.encode(`${service}\0${range}\0n`)
 }
 
@@ -160,7 +160,7 @@ export function decodeDescriptor(bytes: Uint8Array): RangeDescriptor {
   const epoch = { version: reader.varint(), confVersion: reader.varint() }
   const start = reader.u8() === 1 ? reader.bytes() : undefined
   const end = reader.u8() === 1 ? reader.bytes() : undefined
-  const replicas: Replica[] = []
+  const replicas: ReplicaDescriptor[] = []
   for (let left = reader.varint(); left > 0; left--) {
     replicas.push({ store: reader.text(), replica: reader.varint(), role: reader.u8() === 1 ? 'voter' : 'learner' })
   }

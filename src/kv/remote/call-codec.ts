@@ -1,6 +1,6 @@
 import type { CommandBatch, QueryRequest } from '../client/transport.ts'
 import { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
-import { type AnswerCodec, LOST } from '../range/client-sessions.ts'
+import { LOST, type ResponseCodec } from '../range/client-sessions.ts'
 import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { type Interval, NO_INTERVALS } from '../range/intervals.ts'
 
@@ -8,7 +8,7 @@ import { type Interval, NO_INTERVALS } from '../range/intervals.ts'
 export interface CallCodec<Command> {
   encode(commands: readonly Command[]): Uint8Array
   decode(bytes: Uint8Array): Command[]
-  values: AnswerCodec
+  values: ResponseCodec
 }
 
 const VERSION = 1
@@ -87,7 +87,7 @@ export function decodeBatch<Command>(
 export function encodeRequest<Query>(
   service: ServiceName,
   request: QueryRequest<Query>,
-  values: AnswerCodec,
+  values: ResponseCodec,
 ): Uint8Array {
   const bytes = begin(service, request)
   bytes.data(request.key)
@@ -96,7 +96,7 @@ export function encodeRequest<Query>(
   return bytes.take()
 }
 
-export function decodeRequest<Query>(cursor: FrameCursor, values: AnswerCodec): QueryRequest<Query> {
+export function decodeRequest<Query>(cursor: FrameCursor, values: ResponseCodec): QueryRequest<Query> {
   const range = cursor.text(NAME_BYTES_MAX)
   const epochVersion = cursor.varint()
   const key = cursor.data()
@@ -107,7 +107,7 @@ export function decodeRequest<Query>(cursor: FrameCursor, values: AnswerCodec): 
 }
 
 /** Encodes the responses to a batch. `LOST` responses are listed by position. */
-export function encodeAnswers(responses: readonly unknown[], values: AnswerCodec): Uint8Array {
+export function encodeResponses(responses: readonly unknown[], values: ResponseCodec): Uint8Array {
   const lost: number[] = []
   for (let at = 0; at < responses.length; at++) if (responses[at] === LOST) lost.push(at)
   const bytes = new FrameBytes()
@@ -117,7 +117,7 @@ export function encodeAnswers(responses: readonly unknown[], values: AnswerCodec
   return bytes.written
 }
 
-export function decodeAnswers<Response>(frame: Uint8Array, values: AnswerCodec): (Response | typeof LOST)[] {
+export function decodeResponses<Response>(frame: Uint8Array, values: ResponseCodec): (Response | typeof LOST)[] {
   const cursor = new FrameCursor(frame, 'range responses')
   const lost = Array.from({ length: Math.min(cursor.varint(), KEYS_MAX) }, () => cursor.varint())
   const responses = values.decode(cursor.data()) as (Response | typeof LOST)[]

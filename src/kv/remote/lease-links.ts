@@ -1,7 +1,7 @@
 import type { HostId } from '../../base/ids.ts'
 import { ByteFieldReader, ByteFieldWriter } from '../../cluster/binary.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
-import type { Answer, MatchMessage } from '../lease/index.ts'
+import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
 
 /** Lease messages share the Raft connection, because leases depend on its heartbeats anyway. */
@@ -41,7 +41,7 @@ export class LeaseLinks {
     this.#peers = peers
     peers.handleMessages(LEASE, {
       received: (from, frame) => {
-        const envelopes = decodeLetters(Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength))
+        const envelopes = decodeLeaseMessages(Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength))
         if (envelopes === null) this.malformed++
         else for (const { kind, range, message } of envelopes) this.#receivers.get(kind)?.(from, range, message)
       },
@@ -65,7 +65,7 @@ export class LeaseLinks {
     const all = this.#outgoing
     this.#outgoing = new Map()
     for (const [to, envelopes] of all) {
-      if (this.#peers.send(to, LEASE, encodeLetters(envelopes)) !== 'accepted') this.refused += envelopes.length
+      if (this.#peers.send(to, LEASE, encodeLeaseMessages(envelopes)) !== 'accepted') this.refused += envelopes.length
     }
   }
 }
@@ -94,7 +94,7 @@ class Reader extends ByteFieldReader {
  * Encodes lease messages as `format u8 | (kind u8 | range | type u8 | holder | incarnation f64 | fields) ...`, big
  * endian.
  */
-export function encodeLetters(envelopes: readonly LeaseEnvelope[]): Uint8Array {
+export function encodeLeaseMessages(envelopes: readonly LeaseEnvelope[]): Uint8Array {
   const writer = new ByteFieldWriter()
   writer.uint8(FORMAT)
   for (const { kind, range, message } of envelopes) {
@@ -123,7 +123,7 @@ function flat(message: MatchMessage) {
 }
 
 /** Decodes lease messages. Returns null if the frame is malformed. */
-export function decodeLetters(bytes: Buffer): LeaseEnvelope[] | null {
+export function decodeLeaseMessages(bytes: Buffer): LeaseEnvelope[] | null {
   const reader = new Reader(bytes)
   if (reader.uint8() !== FORMAT) return null
   const envelopes: LeaseEnvelope[] = []
@@ -148,7 +148,11 @@ function readMessage(reader: Reader): MatchMessage {
   }
 }
 
-function readAnswer(reader: Reader, type: Answer['type'], who: { holder: string; incarnation: number }): Answer {
+function readAnswer(
+  reader: Reader,
+  type: LeaseResponse['type'],
+  who: { holder: string; incarnation: number },
+): LeaseResponse {
   const ask = reader.whole()
   if (type === 'refused') return { type, ...who, ask, reason: reader.one(REASONS) }
   const index = reader.whole()

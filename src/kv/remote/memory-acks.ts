@@ -33,7 +33,7 @@ const RECEIVED: MessageChannel<Receipt> = {
  * Delivers early acknowledgements, which report that a quorum has received a batch in memory. An RPC request has only
  * one response, so they travel as separate messages. If one is late or lost, the response replaces it.
  */
-export class Receipts {
+export class MemoryAcks {
   readonly #peers: Peers
   readonly #expected = new Map<number, { stream: string; received: () => void }>()
   #last = 0

@@ -1,7 +1,7 @@
 import type { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { encodeDescriptor } from '../range/schema.ts'
-import type { MergeAnswer, MergeAsk } from '../store/transport/packet.ts'
+import type { MergeRequest, MergeResponse } from '../store/transport/packet.ts'
 
 /** The states of a merge response, in wire order. */
 const STATES = ['frozen', 'thawed', 'refused'] as const
@@ -10,7 +10,7 @@ const REASON_BYTES_MAX = 4_096
 /** Maximum stores per range. */
 const STORES_MAX = 256
 
-export function encodeAsk(bytes: FrameBytes, { left, version, stores, thaw }: MergeAsk): void {
+export function encodeMergeRequest(bytes: FrameBytes, { left, version, stores, thaw }: MergeRequest): void {
   bytes.text(left)
   bytes.varint(version)
   bytes.u8(thaw ? 1 : 0)
@@ -18,14 +18,14 @@ export function encodeAsk(bytes: FrameBytes, { left, version, stores, thaw }: Me
   for (const store of stores) bytes.text(store)
 }
 
-export function decodeAsk(cursor: FrameCursor, range: string): MergeAsk {
+export function decodeMergeRequest(cursor: FrameCursor, range: string): MergeRequest {
   const head = { range, left: cursor.text(NAME_BYTES_MAX), version: cursor.varint(), thaw: cursor.flag() }
   const count = cursor.varint()
   if (count > STORES_MAX) throw cursor.malformed(`it names ${count} stores`)
   return { type: 'merge-ask', ...head, stores: Array.from({ length: count }, () => cursor.text(NAME_BYTES_MAX)) }
 }
 
-export function encodeAnswer(bytes: FrameBytes, answer: MergeAnswer): void {
+export function encodeMergeResponse(bytes: FrameBytes, answer: MergeResponse): void {
   const { right, version, state, descriptor, index, term, reason } = answer
   bytes.text(right)
   bytes.varint(version)
@@ -37,11 +37,11 @@ export function encodeAnswer(bytes: FrameBytes, answer: MergeAnswer): void {
   if (state === 'refused') bytes.text(reason)
 }
 
-export function decodeAnswer(
+export function decodeMergeResponse(
   cursor: FrameCursor,
   range: string,
   readDescriptor: (cursor: FrameCursor) => RangeDescriptor,
-): MergeAnswer {
+): MergeResponse {
   const head = { range, right: cursor.text(NAME_BYTES_MAX), version: cursor.varint() }
   const state = STATES[cursor.u8()]
   if (state === undefined) throw cursor.malformed('unknown merge state')

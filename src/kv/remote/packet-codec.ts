@@ -4,7 +4,7 @@ import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../snapshot/index.ts'
 import type { Packet } from '../store/transport/packet.ts'
-import { decodeAnswer, decodeAsk, encodeAnswer, encodeAsk } from './merge-codec.ts'
+import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMergeResponse } from './merge-codec.ts'
 
 /**
  * Wire format of the packets that one store sends to another in a loop iteration:
@@ -74,8 +74,8 @@ function encodeOther(bytes: FrameBytes, packet: Exclude<Packet, { type: 'raft' }
     bytes.data(encodeSnapshotMessage(packet.message))
   } else {
     bytes.text(packet.range)
-    if (packet.type === 'merge-ask') encodeAsk(bytes, packet)
-    else if (packet.type === 'merge-answer') encodeAnswer(bytes, packet)
+    if (packet.type === 'merge-ask') encodeMergeRequest(bytes, packet)
+    else if (packet.type === 'merge-answer') encodeMergeResponse(bytes, packet)
     else if (packet.type === 'merged') {
       bytes.text(packet.into)
       bytes.varint(packet.version)
@@ -98,9 +98,9 @@ function decodeOther(cursor: FrameCursor): Packet {
       return { type: 'merged', range, into, version: cursor.positive() }
     }
     case KINDS['merge-ask']:
-      return decodeAsk(cursor, cursor.text(NAME_BYTES_MAX))
+      return decodeMergeRequest(cursor, cursor.text(NAME_BYTES_MAX))
     case KINDS['merge-answer']:
-      return decodeAnswer(cursor, cursor.text(NAME_BYTES_MAX), readDescriptor)
+      return decodeMergeResponse(cursor, cursor.text(NAME_BYTES_MAX), readDescriptor)
     case KINDS.damaged:
       return { type: 'damaged', range: cursor.text(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS.everywhere:

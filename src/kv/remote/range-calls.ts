@@ -1,22 +1,22 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../../rpc/index.ts'
-import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest, RangeTransport } from '../client/transport.ts'
+import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { FrameCursor } from '../raft/frame-bytes.ts'
-import type { AnswerCodec } from '../range/client-sessions.ts'
+import type { ResponseCodec } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { BYTES } from './bytes-codec.ts'
 import {
   type CallCodec,
-  decodeAnswers,
   decodeBatch,
   decodeRequest,
-  encodeAnswers,
+  decodeResponses,
   encodeBatch,
   encodeRequest,
+  encodeResponses,
   serviceOf,
 } from './call-codec.ts'
-import { Receipts } from './memory-acks.ts'
+import { MemoryAcks } from './memory-acks.ts'
 
 const PROPOSE: RequestChannel<Uint8Array, Uint8Array> = {
   ...{ type: 'request', number: CHANNEL.propose, name: 'propose', kind: 'deliveries', lapses: true },
@@ -46,7 +46,7 @@ export class RangeCalls {
   readonly #peers: Peers
   readonly #defer: (callback: () => void) => void
   readonly #served = new Map<ServiceName, Served>()
-  readonly #receipts: Receipts
+  readonly #receipts: MemoryAcks
   /** The abort callbacks of pending calls, by store. */
   readonly #waiting = new Map<string, Set<() => void>>()
 
@@ -54,7 +54,7 @@ export class RangeCalls {
   constructor(peers: Peers, defer: (callback: () => void) => void) {
     this.#peers = peers
     this.#defer = defer
-    this.#receipts = new Receipts(peers)
+    this.#receipts = new MemoryAcks(peers)
     peers.watchLinks((node, kind, state) => {
       if (kind === PROPOSE.kind && state === 'waiting') this.#abortCallsTo(node)
     })
@@ -88,7 +88,7 @@ export class RangeCalls {
       abandon: ({ replicas }) => {
         for (const { store } of replicas) this.#peers.lapse(store as HostId, PROPOSE.kind)
       },
-      landscape: () => [...knownRanges(), ...local.landscape()],
+      knownRanges: () => [...knownRanges(), ...local.knownRanges()],
       schedule: (flush) => local.schedule(flush),
     }
   }
@@ -98,11 +98,11 @@ export class RangeCalls {
     store: string,
     batch: CommandBatch<Command>,
     codec: CallCodec<Command>,
-    answer: BatchAnswer<Response>,
+    answer: BatchCallback<Response>,
   ): void {
     const receipt = batch.early ? this.#receipts.expect(batch.run.stream, () => answer(null, null)) : 0
     const frame = encodeBatch(service, batch, codec, receipt)
-    const decode = (bytes: Uint8Array) => decodeAnswers<Response>(bytes, codec.values)
+    const decode = (bytes: Uint8Array) => decodeResponses<Response>(bytes, codec.values)
     this.#call(store, PROPOSE, frame, decode, (error, responses) => {
       if (receipt > 0) this.#receipts.forget(receipt)
       answer(error, responses ?? [])
@@ -113,8 +113,8 @@ export class RangeCalls {
     service: ServiceName,
     store: string,
     request: QueryRequest<Query>,
-    values: AnswerCodec,
-    answer: QueryAnswer<Answer>,
+    values: ResponseCodec,
+    answer: QueryCallback<Answer>,
   ): void {
     const frame = encodeRequest(service, request, values)
     this.#call(store, QUERY, frame, (bytes) => values.decode(bytes)[0] as Answer, answer)
@@ -177,7 +177,7 @@ export class RangeCalls {
     transport.propose(this.#peers.node, batch, (error, responses) => {
       if (error !== null) call.fail(error)
       else if (responses === null) this.#receipts.send(call.from, batch.run.stream, batch.receipt)
-      else call.answer(encodeAnswers(responses, codec.values))
+      else call.answer(encodeResponses(responses, codec.values))
     })
   }
 

@@ -116,7 +116,7 @@ export class SnapshotReceiver {
   }
 
   /** Reports that the last batch from {@link next} is in the engine, and durable if it was synced. */
-  landed(nowMs: number): void {
+  persisted(nowMs: number): void {
     assert(this.#inFlight, 'A batch completed although none was in flight')
     this.#inFlight = false
     this.#heardMs = nowMs

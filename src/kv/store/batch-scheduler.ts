@@ -2,7 +2,7 @@ import type { Clock } from '../../base/clock.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type { Engine } from '../engine/engine.ts'
 import { BatchMeter } from './health/batch-metrics.ts'
-import { type Gathered, hasWrites, mayWait, nothingGathered } from './write-batch.ts'
+import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-batch.ts'
 
 /**
  * How long the writes of committed entries, which are already visible from memory, may wait to share a more urgent
@@ -10,12 +10,12 @@ import { type Gathered, hasWrites, mayWait, nothingGathered } from './write-batc
  */
 const LAZY_MS = 20
 
-export interface BatchesOptions {
+export interface BatchSchedulerOptions {
   engine: Engine
   clock: Clock
   /** Schedules an iteration of the store loop. */
   wake(): void
-  landed(landings: readonly (() => void)[]): void
+  onPersisted(landings: readonly (() => void)[]): void
   failed(error: Error): void
 }
 
@@ -23,12 +23,12 @@ export interface BatchesOptions {
  * Collects writes and decides when to send them to the engine. Only one batch is in flight, so a slower disk gets
  * larger batches.
  */
-export class Batches {
+export class BatchScheduler {
   /** The writes collected for the next batch. */
-  gathered: Gathered = nothingGathered()
+  writeBatch: WriteBatch = emptyWriteBatch()
   /** Whether a batch is in flight. */
   writing = false
-  readonly #options: BatchesOptions
+  readonly #options: BatchSchedulerOptions
   readonly #meter = new BatchMeter()
   /** Whether the next batch is ready and waits only for the one in flight. */
   #due = false
@@ -37,31 +37,31 @@ export class Batches {
   #stopTimer: (() => void) | null = null
   #timerMs = 0
 
-  constructor(options: BatchesOptions) {
+  constructor(options: BatchSchedulerOptions) {
     this.#options = options
   }
 
   get pending(): boolean {
-    return hasWrites(this.gathered)
+    return hasWrites(this.writeBatch)
   }
 
   /**
    * Called at the end of a loop iteration. Writes the batch unless it can be deferred. `ends` means that the store is
    * closing.
    */
-  turned(ends: boolean): void {
-    if (!hasWrites(this.gathered)) return
-    if (mayWait(this.gathered) && this.#lazyWaitMs(this.#options.clock.monotonic()) > 0 && !ends) return
+  endIteration(ends: boolean): void {
+    if (!hasWrites(this.writeBatch)) return
+    if (mayWait(this.writeBatch) && this.#lazyWaitMs(this.#options.clock.monotonic()) > 0 && !ends) return
     this.#due = true
     this.write()
   }
 
   /** Writes the collected batch, unless one is already in flight. */
   write(): void {
-    const { gathered } = this
+    const { writeBatch: gathered } = this
     if (this.writing || !hasWrites(gathered)) return
-    const { engine, clock, landed, failed } = this.#options
-    this.gathered = nothingGathered()
+    const { engine, clock, onPersisted: landed, failed } = this.#options
+    this.writeBatch = emptyWriteBatch()
     this.#due = false
     this.#lazyMs = 0
     this.writing = true
@@ -69,8 +69,8 @@ export class Batches {
     engine.write(this.#meter.begun(gathered, clock.monotonic())).then(
       () => {
         this.writing = false
-        this.#meter.landed(clock.monotonic())
-        landed(gathered.landings)
+        this.#meter.persisted(clock.monotonic())
+        landed(gathered.onPersisted)
       },
       (error: Error) => {
         this.writing = false
@@ -81,7 +81,7 @@ export class Batches {
 
   /** Called when a batch completes. Starts the next one if it was waiting only for that. */
   follow(): void {
-    if (this.#due || this.gathered.ample) this.write()
+    if (this.#due || this.writeBatch.batchFull) this.write()
   }
 
   /**
@@ -89,10 +89,10 @@ export class Batches {
    * batch.
    */
   plan(others: boolean): void {
-    const pending = hasWrites(this.gathered) && !this.#due
+    const pending = hasWrites(this.writeBatch) && !this.#due
     if (!pending && !others) return
     const nowMs = this.#options.clock.monotonic()
-    const lazy = !others && mayWait(this.gathered)
+    const lazy = !others && mayWait(this.writeBatch)
     const waitMs = lazy ? this.#lazyWaitMs(nowMs) : 0
     if (waitMs > 0) this.#wakeIn(waitMs, nowMs)
     else if (!this.writing) this.#options.wake()

@@ -4,7 +4,7 @@ import type { Clock } from '../../base/clock.ts'
 const WAIT_MS_MAX = 60_000
 
 /** A single timer for the scheduled commands of all ranges. It may fire early, but never late. */
-export class DueTimer {
+export class ScheduledCommandTimer {
   readonly #clock: Clock
   readonly #onDue: () => void
   #stop: (() => void) | null = null

@@ -2,11 +2,11 @@ import { BrokerError } from '../../base/errors.ts'
 import { type LeaseOptions, type MatchMessage, MatchReplica } from '../lease/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Frozen } from '../range/merge.ts'
-import type { Group } from './replica/raft-group.ts'
-import type { HeldAnswer, ReplicaWatcher, WatchedReplica } from './replica-observer.ts'
+import type { RaftGroup } from './replica/raft-group.ts'
+import type { HeldResponse, ReplicaWatcher, WatchedReplica } from './replica-observer.ts'
 
 /** What {@link MatchLeases} provides to the leased replicas of one store. */
-export interface LeaseHome {
+export interface LeasedReplicaContext {
   /** The store id, which identifies its replicas in the lease protocol. */
   readonly name: string
   readonly lease: LeaseOptions
@@ -22,7 +22,7 @@ export interface LeaseHome {
 }
 
 interface Held {
-  answer: HeldAnswer
+  answer: HeldResponse
   sinceMs: number
 }
 
@@ -34,7 +34,7 @@ const PENDING_REQUESTS_MAX = 1_024
 /** Drives the match lease state machine of one replica: feeds it Raft events and carries out its effects. */
 export class LeasedReplica implements ReplicaWatcher {
   readonly #replica: WatchedReplica
-  readonly #context: LeaseHome
+  readonly #context: LeasedReplicaContext
   readonly #machine: MatchReplica<Held>
   /** The term in which this replica leads, or null if it is not the leader. */
   #ledTerm: number | null = null
@@ -49,7 +49,7 @@ export class LeasedReplica implements ReplicaWatcher {
   #closed = false
 
   /** @param incarnation a number that no replica on this store has used before */
-  constructor(replica: WatchedReplica, home: LeaseHome, incarnation: number) {
+  constructor(replica: WatchedReplica, home: LeasedReplicaContext, incarnation: number) {
     const { range } = replica
     this.#replica = replica
     this.#context = home
@@ -81,7 +81,7 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   get heldAnswers(): number {
-    return this.#machine.heldAnswers
+    return this.#machine.withheldAcks
   }
 
   /**
@@ -122,7 +122,7 @@ export class LeasedReplica implements ReplicaWatcher {
     if (isOther) this.#context.changed()
   }
 
-  answers(index: number, answer: HeldAnswer): void {
+  answers(index: number, answer: HeldResponse): void {
     const nowMs = this.#context.now()
     this.#machine.hold(index, { answer, sinceMs: nowMs }, nowMs)
     this.#perform(nowMs)
@@ -159,14 +159,14 @@ export class LeasedReplica implements ReplicaWatcher {
 
   /** Requests a lease immediately. */
   want(nowMs: number): void {
-    this.#machine.want()
+    this.#machine.requestNow()
     this.tick(nowMs)
   }
 
   doubt(nowMs: number): void {
     this.#invalidatedMs = nowMs
     this.#confirmedMs = Number.NEGATIVE_INFINITY
-    this.#machine.doubt(nowMs)
+    this.#machine.clockStalled(nowMs)
     this.#holds = false
   }
 
@@ -199,7 +199,7 @@ export class LeasedReplica implements ReplicaWatcher {
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
       for (const ask of this.#pendingRequests.splice(0)) ask(nowMs)
-      if (!this.#machine.holds(nowMs)) this.#machine.want()
+      if (!this.#machine.holds(nowMs)) this.#machine.requestNow()
       this.#machine.tick(nowMs)
       this.#perform(nowMs)
     })
@@ -227,6 +227,6 @@ export class LeasedReplica implements ReplicaWatcher {
 }
 
 /** Whether this is the only replica that the range has ever had, so that no other node can hold a lease. */
-function isOnlyReplicaEver({ alone, nextReplica, replica }: Group): boolean {
+function isOnlyReplicaEver({ singleReplica: alone, nextReplica, replica }: RaftGroup): boolean {
   return alone && replica === 1 && nextReplica === 2
 }

@@ -2,7 +2,7 @@ import type { Clock, Random } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { Histogram, type MetricSink, type MetricSource } from '../../base/metrics.ts'
 import { type LeaseOptions, MATCH_LEASE, type MatchMessage } from '../lease/index.ts'
-import { LeasedReplica, type LeaseHome } from './leased-replica.ts'
+import { LeasedReplica, type LeasedReplicaContext } from './leased-replica.ts'
 import type { WatchReplicas } from './replica-observer.ts'
 
 export interface MatchLeasesOptions {
@@ -45,7 +45,7 @@ const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1
  */
 export class MatchLeases implements MetricSource {
   readonly #options: MatchLeasesOptions
-  readonly #context: LeaseHome
+  readonly #context: LeasedReplicaContext
   readonly #replicas = new Map<string, LeasedReplica>()
   readonly #listeners: (() => void)[] = []
   readonly #held = new Histogram(HELD_SECONDS)

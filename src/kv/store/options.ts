@@ -5,7 +5,7 @@ import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits } from '../raft/index.ts'
 import type { StreamLimits } from '../range/client-sessions.ts'
 import type { PressureLimits } from './health/admission.ts'
-import type { Beginning } from './lifecycle/bootstrap.ts'
+import type { InitialRanges } from './lifecycle/bootstrap.ts'
 import type { StoreLimits } from './limits.ts'
 import type { WatchReplicas } from './replica-observer.ts'
 import type { Packet } from './transport/packet.ts'
@@ -48,7 +48,7 @@ export interface StoreOptions {
 }
 
 /** Options for opening a service's ranges. */
-export interface OpenOptions extends Partial<Beginning> {
+export interface OpenOptions extends Partial<InitialRanges> {
   /** Called for each local replica when it opens, to attach a watcher. Default: none. */
   watch?: WatchReplicas | undefined
 }

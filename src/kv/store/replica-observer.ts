@@ -1,14 +1,14 @@
 import type { BrokerError } from '../../base/errors.ts'
-import type { BatchAnswer, CommandBatch } from '../client/transport.ts'
+import type { BatchCallback, CommandBatch } from '../client/transport.ts'
 import type { Entry } from '../raft/index.ts'
 import type { RangeDescriptor, Reader } from '../range/coprocessor.ts'
 import type { MergeState } from '../range/merge.ts'
-import type { Group } from './replica/raft-group.ts'
+import type { RaftGroup } from './replica/raft-group.ts'
 
 /** The view of a replica that lease grantors and holders get; see `kv/lease`. */
 export interface WatchedReplica {
   readonly id: string
-  readonly group: Group
+  readonly group: RaftGroup
   readonly range: {
     /** The descriptor that clients currently see. */
     readonly descriptor: RangeDescriptor
@@ -34,7 +34,7 @@ export interface WatchedReplica {
 /**
  * A held-back response to commands that are committed and applied. Exactly one of the two methods must be called, once.
  */
-export interface HeldAnswer {
+export interface HeldResponse {
   release(): void
   /** Fails the request. The client will retry it, so its commands must be idempotent. */
   giveUp(error: BrokerError): void
@@ -53,7 +53,7 @@ export interface ReplicaWatcher {
   /** The service's observer has been notified of all entries up to `index`. */
   applied(index: number): void
   /** Takes control of when the responses for entry `index` are sent. If omitted, they are sent immediately. */
-  answers?(index: number, held: HeldAnswer): void
+  answers?(index: number, held: HeldResponse): void
   /** The replica was closed. */
   closed(): void
 }
@@ -62,7 +62,7 @@ export interface ReplicaWatcher {
 export type WatchReplicas = (replica: WatchedReplica) => ReplicaWatcher
 
 interface ServedReplica<Command> extends Pick<WatchedReplica, 'id' | 'group' | 'range'> {
-  enqueue(batch: CommandBatch<Command>, answer: BatchAnswer<unknown>): BrokerError | null
+  enqueue(batch: CommandBatch<Command>, answer: BatchCallback<unknown>): BrokerError | null
 }
 
 /** Wraps a replica for its watcher. `wake` schedules the replica in the store loop. */
@@ -70,8 +70,8 @@ export function watched<Command>(replica: ServedReplica<Command>, wake: () => vo
   const { id, group, range } = replica
   const confirm: WatchedReplica['confirm'] = (done) => {
     if (!group.leads) return done(false)
-    if (group.sole && group.established) return done(true)
-    group.ask({ type: 'read' }, ({ type }) => done(type === 'granted' && group.leads))
+    if (group.singleVoter && group.established) return done(true)
+    group.submit({ type: 'read' }, ({ type }) => done(type === 'granted' && group.leads))
     wake()
   }
   const propose: WatchedReplica['propose'] = (command, done) => {

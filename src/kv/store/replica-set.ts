@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest, RangeTransport } from '../client/transport.ts'
+import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { overlaps, subtract, within } from '../engine/bytes.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { type Message, NO_CONFIG, type ReplicaId } from '../raft/index.ts'
@@ -10,35 +10,41 @@ import type { Coprocessor, RangeDescriptor, RangeObserver } from '../range/copro
 import type { MergeCommitEntry } from '../range/entry.ts'
 import { type FrozenRange, Range } from '../range/range.ts'
 import { emptyRange, type FamilyWrite, FIRST_KEY, findMarker, LATE_KEY, type SnapshotOffer } from '../snapshot/index.ts'
-import { lackOfSpace } from './health/admission.ts'
+import { rejectIfNeedsSpace } from './health/admission.ts'
 import { queryFailed } from './health/corruption.ts'
 import {
-  type Beginning,
   beginRanges,
   FIRST_TERM,
   hadFirst,
   hasLost,
   hasOthers,
+  type InitialRanges,
   loadRange,
   loadRanges,
   loadStreams,
   type StoredRange,
   storedConfig,
-  storedGone,
   storedMerge,
+  storedTombstone,
 } from './lifecycle/bootstrap.ts'
 import { absorbedBy, isNeeded, isOutgrown } from './lifecycle/overlap.ts'
-import { forgetting, receiverOf } from './lifecycle/replica-lifecycle.ts'
-import type { Admission } from './lifecycle/snapshots.ts'
+import { destroyReplicaWrites, receiverOf } from './lifecycle/replica-lifecycle.ts'
+import type { SnapshotAdmission } from './lifecycle/snapshots.ts'
 import { whenPrefetched } from './replica/prefetch.ts'
-import { Group } from './replica/raft-group.ts'
-import { type Absorption, encodeGone, type Gone, LOSS_KEY, type NewcomerRecord } from './replica/raft-schema.ts'
+import { RaftGroup } from './replica/raft-group.ts'
+import {
+  type Absorption,
+  encodeTombstone,
+  LOSS_KEY,
+  type ReplicaTombstone,
+  type UninitializedRecord,
+} from './replica/raft-schema.ts'
 import { RangeLog } from './replica/range-log.ts'
-import { RangeHost } from './replica/replica.ts'
-import type { Hosted } from './replica/replica-handle.ts'
-import { NewcomerHost, newcomerRecord } from './replica/uninitialized-replica.ts'
+import { Replica } from './replica/replica.ts'
+import type { ReplicaHandle } from './replica/replica-handle.ts'
+import { UninitializedReplica, uninitializedRecord } from './replica/uninitialized-replica.ts'
 import { watched } from './replica-observer.ts'
-import type { ServiceContext } from './store-context.ts'
+import type { StoreContext } from './store-context.ts'
 
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
@@ -49,24 +55,24 @@ const BOUNDARIES_KEPT_MAX = 3
  * The replicas of one service on this store. It also serves as the transport for clients in this process, which call it
  * directly without serialization.
  */
-export class Service<Command, Response, Query, Answer, Effect>
+export class ReplicaSet<Command, Response, Query, Answer, Effect>
   implements RangeTransport<Command, Response, Query, Answer>
 {
   readonly coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
   readonly observer: RangeObserver<Effect>
-  readonly #context: ServiceContext
-  readonly #initialized = new Map<string, RangeHost<Command, Response, Query, Answer, Effect>>()
-  readonly #uninitialized = new Map<string, NewcomerHost>()
+  readonly #context: StoreContext
+  readonly #initialized = new Map<string, Replica<Command, Response, Query, Answer, Effect>>()
+  readonly #uninitialized = new Map<string, UninitializedReplica>()
   /**
    * Tombstones created since startup, which may not be on disk yet. Recreating a replica under a removed id could let
    * it vote twice.
    */
-  readonly #gone = new Map<string, Gone>()
+  readonly #gone = new Map<string, ReplicaTombstone>()
 
   constructor(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
-    context: ServiceContext,
+    context: StoreContext,
   ) {
     this.coprocessor = coprocessor
     this.observer = observer
@@ -77,25 +83,25 @@ export class Service<Command, Response, Query, Answer, Effect>
     return this.#context.decodeAlways
   }
 
-  get hosts(): Iterable<RangeHost<Command, Response, Query, Answer, Effect>> {
+  get initializedReplicas(): Iterable<Replica<Command, Response, Query, Answer, Effect>> {
     return this.#initialized.values()
   }
 
   /** Iterates over all replicas, including uninitialized ones. */
-  *replicas(): Iterable<Hosted> {
+  *replicas(): Iterable<ReplicaHandle> {
     yield* this.#initialized.values()
     yield* this.#uninitialized.values()
   }
 
-  replica(range: string): Hosted | undefined {
+  replica(range: string): ReplicaHandle | undefined {
     return this.#initialized.get(range) ?? this.#uninitialized.get(range)
   }
 
-  host(range: string): RangeHost<Command, Response, Query, Answer, Effect> | undefined {
+  initializedReplica(range: string): Replica<Command, Response, Query, Answer, Effect> | undefined {
     return this.#initialized.get(range)
   }
 
-  wake(localReplica: Hosted): void {
+  wake(localReplica: ReplicaHandle): void {
     this.#context.wake(localReplica)
   }
 
@@ -103,7 +109,7 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Opens the stored ranges, or creates the initial ones, split at `splits`. Appends the necessary writes to `meta` and
    * `raft`.
    */
-  open({ splits, stores }: Beginning, meta: Write[], raft: Write[]): void {
+  open({ splits, stores }: InitialRanges, meta: Write[], raft: Write[]): void {
     const { engine, storeId } = this.#context
     const { service } = this.coprocessor
     const { ranges, newcomers, damaged } = loadRanges(engine, service, storeId, meta, raft)
@@ -111,7 +117,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     const begins = isEmpty && !hadFirst(engine, service, splits.length + 1)
     if (begins) ranges.push(...beginRanges(engine, service, { splits, stores }, meta, raft))
     const lossy = this.#context.lossy && !begins
-    if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeGone(0, null) })
+    if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeTombstone(0, null) })
     const isHere = ({ descriptor }: StoredRange) => descriptor.replicas.some(({ store }) => store === storeId)
     for (const each of ranges) {
       // The replica applied its own removal but the process stopped before destroying it. Tombstone every id used so
@@ -144,7 +150,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /** Opens the child of a split once its records are written. */
-  openChild(child: RangeChild, leads: boolean): RangeHost<Command, Response, Query, Answer, Effect> {
+  openChild(child: RangeChild, leads: boolean): Replica<Command, Response, Query, Answer, Effect> {
     const { id } = child.descriptor
     const log = RangeLog.open(this.#context.engine, id)
     assert(log !== null, `The split must have created the log of range "${id}"`)
@@ -160,7 +166,7 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Sends a Raft message to the recipient's store. If that store is unknown the message is dropped, which Raft
    * tolerates.
    */
-  send(localReplica: RangeHost<Command, Response, Query, Answer, Effect>, message: Message): void {
+  send(localReplica: Replica<Command, Response, Query, Answer, Effect>, message: Message): void {
     const store = localReplica.group.storeOf(message.to)
     if (store === undefined) return
     if (message.type === 'snapshot') this.#context.requestSnapshot(localReplica as never, message.to, store)
@@ -171,7 +177,7 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Handles a descriptor sent by another store, and creates an uninitialized replica if the descriptor places one here.
    * Returns the replica's id if it has been destroyed although the group still counts on it, and otherwise 0.
    */
-  meet(descriptor: RangeDescriptor): ReplicaId | 0 {
+  handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
     const own = descriptor.replicas.find(({ store }) => store === storeId)
     if (own === undefined) return 0
@@ -198,12 +204,12 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /** Returns the tombstone of the range's destroyed local replica, if there is one. */
-  gone(range: string): Gone | null {
-    return this.#gone.get(range) ?? storedGone(this.#context.engine, range)
+  gone(range: string): ReplicaTombstone | null {
+    return this.#gone.get(range) ?? storedTombstone(this.#context.engine, range)
   }
 
   /** Creates a service's initial ranges. Only the node that bootstraps the cluster does this, once. */
-  begin(beginning: Beginning, meta: Write[], raft: Write[]): void {
+  begin(beginning: InitialRanges, meta: Write[], raft: Write[]): void {
     assert(
       this.#initialized.size === 0 && this.#uninitialized.size === 0,
       'Cannot bootstrap a service that already has replicas',
@@ -216,10 +222,10 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /** Destroys a replica that was removed from its group, or whose range was merged into another. */
-  remove(localReplica: Hosted, absorption: Absorption | null = null): void {
+  remove(localReplica: ReplicaHandle, absorption: Absorption | null = null): void {
     const { id } = localReplica
     if (this.replica(id) !== localReplica) return
-    if (localReplica instanceof RangeHost && !localReplica.settled) {
+    if (localReplica instanceof Replica && !localReplica.settled) {
       localReplica.leave()
       return this.wake(localReplica)
     }
@@ -245,7 +251,7 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Returns the local replica of the range that `by` is merging, once it has applied its `freeze` entry. Until then,
    * returns 'waits' and wakes `by` on each step. Returns null if there is no such replica.
    */
-  rightOf(by: Hosted, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
+  rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
     if (localReplica === undefined)
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
@@ -265,12 +271,12 @@ export class Service<Command, Response, Query, Answer, Effect>
     this.#closeReplica(localReplica, `was merged into range "${by.id}"`, false)
     const gone = { replica: localReplica.group.replica, absorption: { into: by.id, version: by.epoch.version } }
     this.#gone.set(range, gone)
-    const record = encodeGone(gone.replica, gone.absorption)
-    this.#context.writeLast(forgetting(localReplica.service, range, localReplica.group.log, record))
+    const record = encodeTombstone(gone.replica, gone.absorption)
+    this.#context.writeLast(destroyReplicaWrites(localReplica.service, range, localReplica.group.log, record))
   }
 
   /** Notifies the merge loop that the replica's merge state changed or that it became leader. */
-  merging(localReplica: RangeHost<Command, Response, Query, Answer, Effect>): void {
+  merging(localReplica: Replica<Command, Response, Query, Answer, Effect>): void {
     this.#context.merging(localReplica as never)
   }
 
@@ -283,7 +289,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /** Decides whether to accept a snapshot offer. If so, closes the replica and returns the receiver. */
-  admit(offer: SnapshotOffer): Admission | 'needless' | { refused: string } {
+  admit(offer: SnapshotOffer): SnapshotAdmission | 'needless' | { refused: string } {
     const { descriptor, snapshot, to, term } = offer
     const localReplica = this.replica(descriptor.id)
     if (localReplica === undefined || localReplica.group.replica !== to)
@@ -293,9 +299,9 @@ export class Service<Command, Response, Query, Answer, Effect>
     }
     if (!localReplica.group.wants(snapshot, term)) {
       // A replica that was cleared for a newer snapshot still needs one, but cannot use this one.
-      return localReplica instanceof NewcomerHost ? { refused: 'the snapshot is too old' } : 'needless'
+      return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
-    if (localReplica instanceof RangeHost && !localReplica.settled)
+    if (localReplica instanceof Replica && !localReplica.settled)
       return { refused: 'the replica is still writing applied entries' }
     // The snapshot includes the data of ranges that were merged into this one, so their local replicas are obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
@@ -333,11 +339,11 @@ export class Service<Command, Response, Query, Answer, Effect>
     this.#context.wake(localReplica)
   }
 
-  propose(_store: string, batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void {
+  propose(_store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void {
     const localReplica = this.#initialized.get(batch.range)
     const error =
       this.#context.refusal() ??
-      lackOfSpace(this.#context.pressure(), this.coprocessor, batch.commands) ??
+      rejectIfNeedsSpace(this.#context.pressure(), this.coprocessor, batch.commands) ??
       (localReplica === undefined
         ? this.#notFound(`"${batch.range}"`, batch.keys[0])
         : localReplica.enqueue(batch, answer))
@@ -345,12 +351,12 @@ export class Service<Command, Response, Query, Answer, Effect>
     else this.#context.schedule(() => answer(error, []))
   }
 
-  query(_store: string, request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void {
+  query(_store: string, request: QueryRequest<Query>, answer: QueryCallback<Answer>): void {
     const read = () => this.schedule(() => this.#query(request, answer))
     whenPrefetched(this.#context.engine, this.coprocessor, request.query, read)
   }
 
-  landscape(): readonly RangeDescriptor[] {
+  knownRanges(): readonly RangeDescriptor[] {
     return [...this.#initialized.values()].map((localReplica) => localReplica.descriptor)
   }
 
@@ -358,7 +364,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     this.#context.schedule(flush)
   }
 
-  #query(request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void {
+  #query(request: QueryRequest<Query>, answer: QueryCallback<Answer>): void {
     const localReplica = this.#initialized.get(request.range)
     const refusal =
       this.#context.refusal() ?? (localReplica === undefined ? this.#notFound(`"${request.range}"`, request.key) : null)
@@ -370,9 +376,9 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   #read(
-    localReplica: RangeHost<Command, Response, Query, Answer, Effect>,
+    localReplica: Replica<Command, Response, Query, Answer, Effect>,
     request: QueryRequest<Query>,
-    answer: QueryAnswer<Answer>,
+    answer: QueryCallback<Answer>,
   ): void {
     const { range, traffic } = localReplica
     const error = range.checkQuery(request.epochVersion, request.key, request.linearizable)
@@ -395,7 +401,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     const landed = engineReader(engine, service)
     const range = new Range(
       {
-        ...{ coprocessor: this.coprocessor, descriptor, applied, landed, codec, limits: streamLimits },
+        ...{ coprocessor: this.coprocessor, descriptor, applied, stored: landed, codec, limits: streamLimits },
         merge: storedMerge(engine, descriptor),
       },
       streams,
@@ -404,11 +410,11 @@ export class Service<Command, Response, Query, Answer, Effect>
     const own = descriptor.replicas.find(({ store }) => store === storeId)
     assert(own !== undefined, `Range "${id}" is in the data directory, but has no replica on store "${storeId}"`)
     const { config, next } = storedConfig(engine, descriptor)
-    const group = new Group({
+    const group = new RaftGroup({
       ...{ replica: own.replica, replicas: descriptor.replicas, log, config, nextReplica: next },
       ...{ applied: applied.index, random, limits: raftLimits },
     })
-    const localReplica = new RangeHost(this, range, group, limits)
+    const localReplica = new Replica(this, range, group, limits)
     this.#initialized.set(id, localReplica)
     group.watcher = this.#context.watch?.(watched(localReplica, () => this.wake(localReplica))) ?? null
     return localReplica
@@ -428,7 +434,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     known: boolean,
   ): void {
     const { random, raftLimits } = this.#context
-    const group = new Group({
+    const group = new RaftGroup({
       ...{ replica, replicas: descriptor.replicas, log, config: NO_CONFIG, nextReplica: 0, emptiedFor },
       ...{ applied: 0, random, limits: raftLimits },
     })
@@ -436,7 +442,7 @@ export class Service<Command, Response, Query, Answer, Effect>
       const store = group.storeOf(message.to)
       if (store !== undefined) this.#context.send(store, { type: 'raft', range: descriptor.id, message })
     }
-    const localReplica = new NewcomerHost(
+    const localReplica = new UninitializedReplica(
       { descriptor, group, emptiedFor, send, wake: (each) => this.wake(each) },
       known,
     )
@@ -455,7 +461,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /** Deletes a replica's data, metadata and log, leaving the tombstone `gone` (none if null). */
-  #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: Gone | null): void {
+  #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: ReplicaTombstone | null): void {
     if (gone !== null) this.#gone.set(id, gone)
     const writes: FamilyWrite[] = []
     const bounds = { start: from, end: to }
@@ -463,18 +469,18 @@ export class Service<Command, Response, Query, Answer, Effect>
     for (const { start = FIRST_KEY, end = LATE_KEY } of subtract(bounds, this.#covering(bounds))) {
       writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end } })
     }
-    const record = gone === null ? null : encodeGone(gone.replica, gone.absorption)
-    this.#context.writeLast([...writes, ...forgetting(this.coprocessor.service, id, log, record)])
+    const record = gone === null ? null : encodeTombstone(gone.replica, gone.absorption)
+    this.#context.writeLast([...writes, ...destroyReplicaWrites(this.coprocessor.service, id, log, record)])
   }
 
   /** Closes a replica: cancels its snapshots, fails its pending requests and stops routing to it. */
-  #closeReplica(localReplica: Hosted, why: string, notifyObserver = true): void {
+  #closeReplica(localReplica: ReplicaHandle, why: string, notifyObserver = true): void {
     this.#context.cancelSnapshots(localReplica, `the replica ${why}`)
     localReplica.abort(
       new BrokerError('REPLICA_GONE', `The replica of range "${localReplica.id}" on this store ${why}`),
     )
     const wasOpen = this.#initialized.delete(localReplica.id)
-    if (wasOpen && notifyObserver && localReplica instanceof RangeHost) this.observer.closed(localReplica.descriptor)
+    if (wasOpen && notifyObserver && localReplica instanceof Replica) this.observer.closed(localReplica.descriptor)
     this.#uninitialized.delete(localReplica.id)
   }
 
@@ -487,16 +493,16 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Returns the key spans to clear before a snapshot install: the replica's own, or those left by an interrupted
    * install.
    */
-  #spansToClear(localReplica: Hosted, descriptor: RangeDescriptor): Bounds[] {
-    if (localReplica instanceof RangeHost) return [this.#boundsOf(localReplica)]
+  #spansToClear(localReplica: ReplicaHandle, descriptor: RangeDescriptor): Bounds[] {
+    if (localReplica instanceof Replica) return [this.#boundsOf(localReplica)]
     const marker = findMarker(this.#context.engine, descriptor.service, descriptor.id)
     const covering = this.#covering(FULL, [localReplica])
     return (marker?.boundaries ?? []).flatMap((each) => subtract(each, covering)).slice(0, BOUNDARIES_KEPT_MAX)
   }
 
-  #boundsOf(localReplica: Hosted): Bounds {
+  #boundsOf(localReplica: ReplicaHandle): Bounds {
     const { start, end } =
-      localReplica instanceof RangeHost ? localReplica.range.latest : (localReplica as NewcomerHost).descriptor
+      localReplica instanceof Replica ? localReplica.range.latest : (localReplica as UninitializedReplica).descriptor
     return { start, end }
   }
 
@@ -504,7 +510,7 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Returns the boundaries of local replicas and incoming snapshots that overlap `bounds`, ignoring the replicas in
    * `but`.
    */
-  #covering(bounds: Bounds, but: readonly Hosted[] = []): Bounds[] {
+  #covering(bounds: Bounds, but: readonly ReplicaHandle[] = []): Bounds[] {
     const covering: Bounds[] = []
     for (const localReplica of this.#initialized.values()) {
       if (!but.includes(localReplica))
@@ -516,14 +522,17 @@ export class Service<Command, Response, Query, Answer, Effect>
     return covering
   }
 
-  #openUninitialized({ replica, emptiedFor, descriptor }: NewcomerRecord): void {
+  #openUninitialized({ replica, emptiedFor, descriptor }: UninitializedRecord): void {
     const { engine } = this.#context
     const { id, service } = descriptor
     const marker = findMarker(engine, service, id)
     // A snapshot install was interrupted. Delete the partial data, but keep the uninitialized replica's record.
     if (marker !== null) {
       const own = marker.boundaries.flatMap((each) => subtract(each, this.#covering(FULL)))
-      this.#context.writeLast([...emptyRange(descriptor, marker, own), newcomerRecord(descriptor, replica, emptiedFor)])
+      this.#context.writeLast([
+        ...emptyRange(descriptor, marker, own),
+        uninitializedRecord(descriptor, replica, emptiedFor),
+      ])
     }
     const log = RangeLog.open(engine, id)
     assert(log !== null, `The uninitialized replica of range "${id}" has no log`)
@@ -532,7 +541,7 @@ export class Service<Command, Response, Query, Answer, Effect>
 
   /** Builds a RANGE_NOT_FOUND error, with the local range that now contains `key` as a hint. */
   #notFound(which: string, key: Uint8Array = FIRST_KEY): BrokerError {
-    const descriptors = this.landscape().filter((each) => within(key, each))
+    const descriptors = this.knownRanges().filter((each) => within(key, each))
     const hint = descriptors.length === 0 ? null : { descriptors }
     return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#context.storeId}" has no range ${which}`, { hint })
   }

@@ -3,24 +3,24 @@ import type { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits, ReplicaId } from '../raft/index.ts'
-import type { AnswerCodec, StreamLimits } from '../range/client-sessions.ts'
+import type { ResponseCodec, StreamLimits } from '../range/client-sessions.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
-import type { MergingHost } from './lifecycle/merge.ts'
+import type { MergingReplica } from './lifecycle/merge.ts'
 import type { StoreLimits } from './limits.ts'
-import type { RangeHost } from './replica/replica.ts'
-import type { Hosted } from './replica/replica-handle.ts'
+import type { Replica } from './replica/replica.ts'
+import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { WatchReplicas } from './replica-observer.ts'
 import type { Packet } from './transport/packet.ts'
 
 /** What the store provides to a service's replicas. */
-export interface ServiceContext {
+export interface StoreContext {
   engine: Engine
   storeId: string
   limits: StoreLimits
   streamLimits: Partial<StreamLimits>
   raftLimits: Partial<RaftLimits>
-  codec: AnswerCodec | null
+  codec: ResponseCodec | null
   log: Logger
   /**
    * Whether the disk has lost acknowledged writes. If so, only ranges without other voters may keep their remaining
@@ -34,8 +34,8 @@ export interface ServiceContext {
   monotonic(): number
   send(store: string, packet: Packet): void
   /** Queues a snapshot from the local leader to replica `to`. */
-  requestSnapshot(replica: RangeHost<never, never, never, never, never>, to: ReplicaId, store: string): void
-  cancelSnapshots(replica: Hosted, reason: string): void
+  requestSnapshot(replica: Replica<never, never, never, never, never>, to: ReplicaId, store: string): void
+  cancelSnapshots(replica: ReplicaHandle, reason: string): void
   /** Returns the descriptors of the snapshots being installed on this store. */
   arriving(): Iterable<RangeDescriptor>
   /** Adds writes to the end of the next batch. */
@@ -43,11 +43,11 @@ export interface ServiceContext {
   /** Attaches a watcher to each replica when it opens. */
   watch: WatchReplicas | undefined
   /** Reports that the range may have a merge to complete. */
-  merging(replica: MergingHost): void
+  merging(replica: MergingReplica): void
   /** Schedules the replica in the store loop. */
-  wake(replica: Hosted): void
+  wake(replica: ReplicaHandle): void
   /** Reports that a replica was created, or reopened after a snapshot install. */
-  opened(replica: Hosted): void
+  opened(replica: ReplicaHandle): void
   schedule(callback: () => void): void
   /** Returns the error for all requests once the store is closing or has failed; otherwise null. */
   refusal(): BrokerError | null

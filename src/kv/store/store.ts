@@ -8,28 +8,28 @@ import type { RangeTransport } from '../client/transport.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../range/coprocessor.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
-import { Batches } from './batch-scheduler.ts'
+import { BatchScheduler } from './batch-scheduler.ts'
 import { makeClient } from './client.ts'
-import { DueTimer } from './deadline-timer.ts'
-import { SpaceWatch } from './health/free-space-monitor.ts'
+import { ScheduledCommandTimer } from './deadline-timer.ts'
+import { FreeSpaceMonitor } from './health/free-space-monitor.ts'
 import { collectStore, healthOf, type RangeStats, statsOf } from './health/metrics.ts'
-import type { Beginning } from './lifecycle/bootstrap.ts'
+import type { InitialRanges } from './lifecycle/bootstrap.ts'
 import { MergeLoop } from './lifecycle/merge-loop.ts'
 import { memberChanges, type ReplicaChange } from './lifecycle/replica-change.ts'
 import { Snapshots } from './lifecycle/snapshots.ts'
 import { STORE_LIMITS, type StoreLimits } from './limits.ts'
 import type { OpenOptions, ServeOptions, StoreOptions } from './options.ts'
-import type { Gone } from './replica/raft-schema.ts'
-import type { Hosted } from './replica/replica-handle.ts'
-import { GroupTime } from './replica/ticker.ts'
-import { Service } from './replica-set.ts'
+import type { ReplicaTombstone } from './replica/raft-schema.ts'
+import type { ReplicaHandle } from './replica/replica-handle.ts'
+import { RaftTicker } from './replica/ticker.ts'
+import { ReplicaSet } from './replica-set.ts'
 import type { Packet } from './transport/packet.ts'
-import { Correspondence } from './transport/raft-router.ts'
-import { ANSWERS } from './transport/response-codec.ts'
+import { RaftRouter } from './transport/raft-router.ts'
+import { RESPONSE_CODEC } from './transport/response-codec.ts'
 
 export type { ServeOptions, StoreOptions } from './options.ts'
 
-type AnyService = Service<never, unknown, never, unknown, unknown>
+type AnyService = ReplicaSet<never, unknown, never, unknown, unknown>
 
 /**
  * Runs all replicas of one node, for all services, in a single loop.
@@ -52,19 +52,19 @@ export class Store implements MetricSource {
   readonly #services = new Map<string, AnyService>()
   readonly #clients: RangeClient<never, unknown, never, unknown>[] = []
   #calls: (() => void)[] = []
-  #ready = new Set<Hosted>()
-  readonly #batches: Batches
-  readonly #router: Correspondence
+  #ready = new Set<ReplicaHandle>()
+  readonly #batches: BatchScheduler
+  readonly #router: RaftRouter
   readonly #snapshots: Snapshots
   readonly #merges: MergeLoop
   #stopPump: (() => void) | null = null
-  readonly #ticker: GroupTime
+  readonly #ticker: RaftTicker
   #scheduled = false
   #state: 'open' | 'closing' | 'closed' | 'failed' = 'open'
   #failure: BrokerError | null = null
-  readonly #space: SpaceWatch
+  readonly #space: FreeSpaceMonitor
   #idle: (() => void)[] = []
-  readonly #due: DueTimer
+  readonly #due: ScheduledCommandTimer
   #dueFired = false
 
   constructor(options: StoreOptions) {
@@ -72,13 +72,13 @@ export class Store implements MetricSource {
     this.#engine = options.engine
     this.#clock = options.clock
     this.#limits = { ...STORE_LIMITS, ...options.limits }
-    this.#batches = new Batches({
+    this.#batches = new BatchScheduler({
       ...{ engine: options.engine, clock: options.clock },
       wake: () => this.#schedule(),
-      landed: (landings) => this.#onBatchWritten(landings),
+      onPersisted: (landings) => this.#onBatchWritten(landings),
       failed: (error) => this.#fail(error),
     })
-    this.#due = new DueTimer(options.clock, () => {
+    this.#due = new ScheduledCommandTimer(options.clock, () => {
       this.#dueFired = true
       this.#schedule()
     })
@@ -94,13 +94,13 @@ export class Store implements MetricSource {
       bytesPerSecond: options.snapshotBytesPerSecond,
     })
     const replace = (range: string, store: string) => void this.change(range, [{ store, role: 'none' }]).catch(() => {})
-    this.#router = new Correspondence({
+    this.#router = new RaftRouter({
       snapshots: this.#snapshots,
       send: options.send ?? (() => {}),
       replica: (range) => this.#serviceOf(range)?.replica(range),
       informed: (range) => this.#replicaOf(range),
       wake: (host) => this.#wake(host),
-      meet: (descriptor) => this.#services.get(descriptor.service)?.meet(descriptor) ?? 0,
+      meet: (descriptor) => this.#services.get(descriptor.service)?.handleDescriptor(descriptor) ?? 0,
       remove: (host) => this.#services.get(host.service)?.remove(host),
       absorption: (range) => this.#tombstoneOf(range)?.absorption ?? null,
       absorbed: (range, proof) => this.#serviceOf(range)?.wasAbsorbed(range, proof),
@@ -115,16 +115,16 @@ export class Store implements MetricSource {
       isAbsorbed: (range) => (this.#tombstoneOf(range)?.absorption ?? null) !== null,
       schedule: () => this.#schedule(),
     })
-    this.#ticker = new GroupTime({
+    this.#ticker = new RaftTicker({
       ...{ clock: options.clock, storeId: options.storeId, wake: (host) => this.#wake(host) },
       replicas: () => this.#each((service) => service.replicas()),
-      hosts: () => this.#each((service) => service.hosts),
+      hosts: () => this.#each((service) => service.initializedReplicas),
       send: (store, packet) => this.#router.send(store, packet),
       transfer: (range, store) => void this.transfer(range, store).catch(() => {}),
       replace,
       flush: () => this.#router.flush(),
     })
-    this.#space = new SpaceWatch(options)
+    this.#space = new FreeSpaceMonitor(options)
   }
 
   /** Opens or creates the ranges of a service, and returns an in-process client. */
@@ -155,7 +155,7 @@ export class Store implements MetricSource {
     { watch, ...beginning }: OpenOptions = {},
   ): RangeTransport<Command, Response, Query, Answer> {
     assert(!this.#services.has(coprocessor.service), `Service "${coprocessor.service}" is opened twice`)
-    const service = new Service(coprocessor, observer, {
+    const service = new ReplicaSet(coprocessor, observer, {
       engine: this.#engine,
       storeId: this.#options.storeId,
       limits: this.#limits,
@@ -168,7 +168,7 @@ export class Store implements MetricSource {
       cancelSnapshots: (host, reason) => this.#snapshots.cancel(host, reason),
       arriving: () => this.#snapshots.arriving(),
       writeLast: (writes) => this.#writeLast(writes),
-      codec: this.#engine.persistent ? ANSWERS : null,
+      codec: this.#engine.persistent ? RESPONSE_CODEC : null,
       log: this.#options.log,
       lossy: this.#options.lossy ?? false,
       decodeAlways: this.#options.decodeAlways ?? false,
@@ -180,17 +180,17 @@ export class Store implements MetricSource {
       pressure: () => this.#space.refusal,
     })
     this.#services.set(coprocessor.service, service as unknown as AnyService)
-    const { meta, raft } = this.#batches.gathered
+    const { meta, raft } = this.#batches.writeBatch
     service.open({ splits: [], stores: [this.#options.storeId], ...beginning }, meta, raft)
     this.#schedule()
     return service
   }
 
   /** Creates the initial ranges of an open service that has none. Only one node in a cluster may ever do this. */
-  begin(service: ServiceName, beginning: Partial<Beginning> = {}): void {
+  begin(service: ServiceName, beginning: Partial<InitialRanges> = {}): void {
     const found = this.#services.get(service)
     assert(found !== undefined, `Service "${service}" is not open`)
-    const { meta, raft } = this.#batches.gathered
+    const { meta, raft } = this.#batches.writeBatch
     found.begin({ splits: [], stores: [this.#options.storeId], ...beginning }, meta, raft)
     this.#schedule()
   }
@@ -204,8 +204,8 @@ export class Store implements MetricSource {
   /** Resolves when all writes collected so far are on disk. */
   flushed(): Promise<void> {
     return new Promise((resolve) => {
-      this.#batches.gathered.landings.push(resolve)
-      this.#batches.gathered.sync = true
+      this.#batches.writeBatch.onPersisted.push(resolve)
+      this.#batches.writeBatch.sync = true
       this.#schedule()
     })
   }
@@ -239,21 +239,21 @@ export class Store implements MetricSource {
 
   ranges(): RangeStats[] {
     return Array.from(
-      this.#each((service) => service.hosts),
+      this.#each((service) => service.initializedReplicas),
       (host) => statsOf(host),
     )
   }
 
   /** The ranges of a service that this store leads. */
   led(service: ServiceName): RangeDescriptor[] {
-    return [...(this.#services.get(service)?.hosts ?? [])].flatMap((host) =>
+    return [...(this.#services.get(service)?.initializedReplicas ?? [])].flatMap((host) =>
       host.group.leads ? [host.descriptor] : [],
     )
   }
 
   /** Returns the problems that currently prevent ranges from serving requests. */
   health(): HealthReason[] {
-    const hosts = this.#each((service) => service.hosts)
+    const hosts = this.#each((service) => service.initializedReplicas)
     return healthOf(this.#space.lack, this.#failure, hosts)
   }
 
@@ -326,8 +326,8 @@ export class Store implements MetricSource {
   }
 
   #writeLast(writes: readonly FamilyWrite[]): void {
-    for (const write of writes) this.#batches.gathered.last.push(write)
-    this.#batches.gathered.sync = true
+    for (const write of writes) this.#batches.writeBatch.last.push(write)
+    this.#batches.writeBatch.sync = true
     this.#schedule()
   }
 
@@ -336,7 +336,7 @@ export class Store implements MetricSource {
     this.#schedule()
   }
 
-  #wake(host: Hosted): void {
+  #wake(host: ReplicaHandle): void {
     this.#ready.add(host)
     this.#schedule()
   }
@@ -359,7 +359,7 @@ export class Store implements MetricSource {
     if (this.#dueFired && !this.#batches.writing) this.#wakeDue(nowMs)
     this.#advance(nowMs, true)
     if (this.#snapshots.busy) this.#pump()
-    this.#batches.turned(ends)
+    this.#batches.endIteration(ends)
     this.#afterIteration()
   }
 
@@ -369,25 +369,25 @@ export class Store implements MetricSource {
     this.#ready = new Set()
     for (const host of ready) {
       // A single replica waits only for the disk, so let its commands accumulate until the batch in flight completes.
-      if (proposes && this.#batches.writing && host.group.alone && !host.ample) this.#ready.add(host)
+      if (proposes && this.#batches.writing && host.group.singleReplica && !host.batchFull) this.#ready.add(host)
       else this.#advanceRange(host, nowMs, proposes)
     }
-    const { gathered } = this.#batches
-    const { shows } = gathered
+    const { writeBatch: gathered } = this.#batches
+    const { completions: shows } = gathered
     if (shows.length > 0) {
-      gathered.shows = []
+      gathered.completions = []
       for (const show of shows) show.observe()
       for (const show of shows) show.answer()
     }
     this.#router.flush()
   }
 
-  #advanceRange(host: Hosted, nowMs: number, proposes: boolean): void {
+  #advanceRange(host: ReplicaHandle, nowMs: number, proposes: boolean): void {
     const wasHalted = host.halted !== null
-    const { gathered, writing } = this.#batches
+    const { writeBatch: gathered, writing } = this.#batches
     const { data } = gathered
     const from = data.length
-    if (writing && host.ample) gathered.ample = true
+    if (writing && host.batchFull) gathered.batchFull = true
     host.advance(nowMs, gathered, proposes)
     this.#options.observeTime?.(host.appliedMs)
     if (data.length > from) gathered.families.push({ family: host.service, until: data.length, from })
@@ -400,7 +400,7 @@ export class Store implements MetricSource {
 
   #pump(): void {
     if (!this.#batches.writing) this.#snapshots.begin()
-    this.#snapshots.pump(this.#batches.gathered)
+    this.#snapshots.pump(this.#batches.writeBatch)
     this.#router.flush()
     this.#stopPump?.()
     const waitMs = this.#snapshots.waitMs()
@@ -425,7 +425,7 @@ export class Store implements MetricSource {
   }
 
   #hasFullBatch(): boolean {
-    for (const host of this.#ready) if (host.ample && host.group.alone) return true
+    for (const host of this.#ready) if (host.batchFull && host.group.singleReplica) return true
     return false
   }
 
@@ -459,13 +459,13 @@ export class Store implements MetricSource {
     this.#dueFired = false
     if (this.#state !== 'open') return
     for (const service of this.#services.values()) {
-      for (const host of service.hosts) if (host.isDue(nowMs)) this.#ready.add(host)
+      for (const host of service.initializedReplicas) if (host.isDue(nowMs)) this.#ready.add(host)
     }
   }
 
   #setDueTimer(): void {
     let next = Number.POSITIVE_INFINITY
-    for (const { dueMs } of this.#each((service) => service.hosts)) next = Math.min(next, dueMs)
+    for (const { dueMs } of this.#each((service) => service.initializedReplicas)) next = Math.min(next, dueMs)
     if (this.#state === 'open') this.#due.set(next)
   }
 
@@ -478,10 +478,10 @@ export class Store implements MetricSource {
   }
 
   #replicaOf(range: string) {
-    return this.#first((service) => service.host(range))
+    return this.#first((service) => service.initializedReplica(range))
   }
 
-  #tombstoneOf(range: string): Gone | undefined {
+  #tombstoneOf(range: string): ReplicaTombstone | undefined {
     return this.#first((service) => service.gone(range) ?? undefined)
   }
 

@@ -5,7 +5,7 @@ import type { FamilyWrite } from '../snapshot/index.ts'
 const LAZY_WRITES_MAX = 4_096
 
 /** The writes collected for the next engine batch, and the callbacks that depend on it. */
-export interface Gathered {
+export interface WriteBatch {
   raft: Write[]
   meta: Write[]
   data: Write[]
@@ -18,19 +18,19 @@ export interface Gathered {
   /** Whether something is waiting for the batch to become readable. */
   urgent: boolean
   /** Whether the batch is large enough to start as soon as the one in flight completes. */
-  ample: boolean
+  batchFull: boolean
   /** Called in order once the batch is readable and, if it was synced, durable. */
-  landings: (() => void)[]
+  onPersisted: (() => void)[]
   /** Completions of entries that are now visible. All observers are notified before any response is sent. */
-  shows: Show[]
+  completions: Completion[]
 }
 
-export interface Show {
+export interface Completion {
   observe(): void
   answer(): void
 }
 
-export function nothingGathered(): Gathered {
+export function emptyWriteBatch(): WriteBatch {
   return {
     raft: [],
     meta: [],
@@ -39,13 +39,13 @@ export function nothingGathered(): Gathered {
     last: [],
     sync: false,
     urgent: false,
-    ample: false,
-    landings: [],
-    shows: [],
+    batchFull: false,
+    onPersisted: [],
+    completions: [],
   }
 }
 
-export function hasWrites({ raft, meta, data, last, landings }: Gathered): boolean {
+export function hasWrites({ raft, meta, data, last, onPersisted: landings }: WriteBatch): boolean {
   return raft.length > 0 || meta.length > 0 || data.length > 0 || last.length > 0 || landings.length > 0
 }
 
@@ -53,12 +53,12 @@ export function hasWrites({ raft, meta, data, last, landings }: Gathered): boole
  * Whether the batch can be deferred: it holds only the writes of committed entries, which are already visible from
  * memory.
  */
-export function mayWait({ sync, urgent, last, data }: Gathered): boolean {
+export function mayWait({ sync, urgent, last, data }: WriteBatch): boolean {
   return !sync && !urgent && last.length === 0 && data.length < LAZY_WRITES_MAX
 }
 
 /** Flattens the batch into engine writes, with the Raft log first. */
-export function inFamilies({ raft, meta, data, families, last }: Gathered): Batch['writes'] {
+export function inFamilies({ raft, meta, data, families, last }: WriteBatch): Batch['writes'] {
   const writes: Batch['writes'] = []
   for (const write of raft) writes.push({ family: 'raft', write })
   for (const { family, from, until } of families) {

@@ -1,7 +1,7 @@
 import { hashClaim, Rendezvous } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
-export interface HolderOptions {
+export interface ClaimantOptions {
   /** Maximum time that a CONNECT waits for the client id's owner node. After that it is accepted without a response. */
   answerMs: number
   /** Interval between the digests of its claims that this node sends to each owner. */
@@ -28,7 +28,7 @@ interface LocalClaim<Token> {
   closing: boolean
 }
 
-export interface HolderOutcome<Token> {
+export interface ClaimantOutcome<Token> {
   granted(token: Token): void
   /** A later CONNECT won before this one was granted. */
   refused(token: Token): void
@@ -45,11 +45,11 @@ type Emit = (to: string, message: ClientMessage) => void
 const RESTAMPS_MAX = 8
 
 /** The claimant side of the registry: claims each local connection at the node that owns its client id. */
-export class Holder<Token> {
+export class ClientClaimant<Token> {
   members = new Rendezvous([])
-  readonly #options: HolderOptions
+  readonly #options: ClaimantOptions
   readonly #emit: Emit
-  readonly #outcome: HolderOutcome<Token>
+  readonly #outcome: ClaimantOutcome<Token>
   readonly #own = new Map<string, LocalClaim<Token>>()
   /** The claims whose CONNECT is waiting for a response. */
   readonly #awaitingGrant = new Map<string, LocalClaim<Token>>()
@@ -58,7 +58,7 @@ export class Holder<Token> {
   #sweepAgain = false
   #digestAtMs = 0
 
-  constructor(options: HolderOptions, emit: Emit, outcome: HolderOutcome<Token>) {
+  constructor(options: ClaimantOptions, emit: Emit, outcome: ClaimantOutcome<Token>) {
     this.#options = options
     this.#emit = emit
     this.#outcome = outcome

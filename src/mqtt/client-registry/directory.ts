@@ -1,7 +1,7 @@
 import { hashClaim } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
-export interface OwnerOptions {
+export interface ClientDirectoryOptions {
   /** Maximum stored claims. Beyond it, connections are granted without being recorded. */
   claimsMax: number
   /** Maximum time that a CONNECT waits for the connections it takes over to close. */
@@ -43,9 +43,9 @@ type Emit = (to: string, message: ClientMessage) => void
  * The directory side of the registry: records the claims for the client ids that this node owns. Of several claims the
  * latest wins, ordered by CONNECT timestamp and then by node id. The others are told to close until they are withdrawn.
  */
-export class Owner {
+export class ClientDirectory {
   claims = 0
-  readonly #options: OwnerOptions
+  readonly #options: ClientDirectoryOptions
   readonly #emit: Emit
   readonly #claimants = new Map<string, Claimant>()
   readonly #byKey = new Map<string, Claim>()
@@ -54,7 +54,7 @@ export class Owner {
   #sweep: Iterator<[string, Claim]> | null = null
   #hasVoidClaims = false
 
-  constructor(options: OwnerOptions, emit: Emit) {
+  constructor(options: ClientDirectoryOptions, emit: Emit) {
     this.#options = options
     this.#emit = emit
   }

@@ -3,7 +3,7 @@ import type { HostId, TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import { decodeMessages, encodeMessages } from './message.ts'
-import { Reach } from './reachable-members.ts'
+import { ReachableMembers } from './reachable-members.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
 /**
@@ -21,7 +21,7 @@ const CLIENTS: MessageChannel<Uint8Array> = {
 /** The part of a connection that the registry needs. */
 export interface ClaimedConnection {
   /** True once the client has published a message that may be forwarded to other nodes. */
-  readonly publishedFar: boolean
+  readonly hasForwarded: boolean
   /** The connection's claim, from {@link ClusterClients.claim} until it is released. Only the registry sets it. */
   token: Token | null
   /**
@@ -50,7 +50,7 @@ export interface ClusterClients {
   release(who: ClaimedConnection): void
 }
 
-export interface ClientsOptions {
+export interface ClientRegistryDriverOptions {
   peers: Peers
   /** This node's incarnation, which increases with every start. */
   run: number
@@ -73,20 +73,20 @@ export interface Token {
  * Drives the {@link ClientRegistry} state machine with RPC and timers. {@link setMembers} supplies the live nodes,
  * including this one.
  */
-export class Clients implements ClusterClients, MetricSource {
+export class ClientRegistryDriver implements ClusterClients, MetricSource {
   evicted = 0
   refused = 0
   malformed = 0
-  readonly #options: ClientsOptions
+  readonly #options: ClientRegistryDriverOptions
   readonly #machine: ClientRegistry<Token>
-  readonly #reachable = new Reach()
+  readonly #reachable = new ReachableMembers()
   readonly #unwatch: () => void
   /** The claims of closed connections whose publishes are still in flight, by key. */
   readonly #leaving = new Map<string, Token>()
   #flushScheduled = false
   #stopped = false
 
-  constructor(options: ClientsOptions) {
+  constructor(options: ClientRegistryDriverOptions) {
     this.#options = options
     const { peers, run } = options
     this.#machine = new ClientRegistry(peers.node, run, { ...REGISTRY, ...options.options })
@@ -127,7 +127,7 @@ export class Clients implements ClusterClients, MetricSource {
     token.who = null
     token.answer?.(false)
     token.answer = null
-    if (!who.publishedFar && !token.follows) return this.#withdraw(token)
+    if (!who.hasForwarded && !token.follows) return this.#withdraw(token)
     this.#leaving.set(token.key, token)
     this.#options.whenThere(() => {
       if (this.#leaving.get(token.key) === token) this.#leaving.delete(token.key)

@@ -1,1 +1,6 @@
-export { type ClaimedConnection, Clients, type ClientsOptions, type ClusterClients } from './driver.ts'
+export {
+  type ClaimedConnection,
+  ClientRegistryDriver,
+  type ClientRegistryDriverOptions,
+  type ClusterClients,
+} from './driver.ts'

@@ -7,7 +7,7 @@ const BROKEN_MS = 400
  * Tracks which members this node can reach. Gossip takes seconds to declare a node dead, but its link breaks
  * immediately, and no claim or `close` can reach it from then on. Times are monotonic milliseconds.
  */
-export class Reach {
+export class ReachableMembers {
   #members: readonly string[] = []
   #lastReported = ''
   readonly #brokeMs = new Map<string, number>()

@@ -1,8 +1,8 @@
-import { Holder, type HolderOptions } from './claimant.ts'
-import { Owner, type OwnerOptions } from './directory.ts'
+import { type ClaimantOptions, ClientClaimant } from './claimant.ts'
+import { ClientDirectory, type ClientDirectoryOptions } from './directory.ts'
 import type { ClientMessage } from './message.ts'
 
-export interface RegistryOptions extends HolderOptions, OwnerOptions {}
+export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions {}
 
 export const REGISTRY: RegistryOptions = {
   answerMs: 3_000,
@@ -40,8 +40,8 @@ export interface RegistryOutcomes<Token> {
 export class ClientRegistry<Token> {
   readonly #node: string
   readonly #run: number
-  readonly #claimant: Holder<Token>
-  readonly #directory: Owner
+  readonly #claimant: ClientClaimant<Token>
+  readonly #directory: ClientDirectory
   #outcomes: RegistryOutcomes<Token> = { granted: [], refused: [], evicted: [] }
   #messages = new Map<string, ClientMessage[]>()
   #toSelf: ClientMessage[] = []
@@ -53,8 +53,8 @@ export class ClientRegistry<Token> {
     this.#node = node
     this.#run = run
     const emit = (to: string, message: ClientMessage) => this.#emit(to, message)
-    this.#directory = new Owner(options, emit)
-    this.#claimant = new Holder(options, emit, {
+    this.#directory = new ClientDirectory(options, emit)
+    this.#claimant = new ClientClaimant(options, emit, {
       granted: (token) => this.#outcomes.granted.push(token),
       refused: (token) => this.#outcomes.refused.push(token),
       evicted: (token) => this.#outcomes.evicted.push(token),

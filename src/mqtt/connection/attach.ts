@@ -10,9 +10,9 @@ import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
 import { deniedShares, isForeign, reportDenied } from '../subscriptions/acl-revocation.ts'
 import type { Connection } from './connection.ts'
-import type { FrontEnd } from './context.ts'
+import type { BrokerContext } from './context.ts'
 import { queueLimitsOf } from './queue-limits.ts'
-import type { Control } from './session-driver.ts'
+import type { SessionDriver } from './session-driver.ts'
 
 /** A successful attachment, with the subscriptions of the resumed session. */
 export interface AttachOutcome extends Attachment {
@@ -62,9 +62,9 @@ const TAKEN_OVER: AttachRefusal = {
  * there is still resumed, or deleted by Clean Start.
  */
 export async function attach(
-  front: FrontEnd,
+  front: BrokerContext,
   connection: Connection,
-  driver: Control,
+  driver: SessionDriver,
   agreement: Agreement,
   connect: Connect,
 ): Promise<AttachOutcome | AttachRefusal> {
@@ -76,7 +76,7 @@ export async function attach(
     if (needsStoredSession(agreement, connect)) await front.inbox.ready(key, READY_MS)
     if (connection.session.state === 'closed') return CLIENT_LEFT
     // The quota check and the claim have no await between them, so concurrent CONNECTs cannot exceed the quota.
-    const refusal = front.refuses(connection.tenant, agreement.clientId)
+    const refusal = front.checkAdmission(connection.tenant, agreement.clientId)
     if (refusal !== null) return refusal
     const older = front.registry.claim(connection.tenant, agreement.clientId, driver)
     if (older !== null) await older
@@ -102,10 +102,10 @@ export async function attach(
  * exists.
  */
 async function isLatest(
-  front: FrontEnd,
+  front: BrokerContext,
   clients: ClusterClients,
   connection: Connection,
-  driver: Control,
+  driver: SessionDriver,
   clientId: string,
 ): Promise<boolean> {
   if (connection.session.state === 'closed') return true
@@ -113,7 +113,7 @@ async function isLatest(
 }
 
 async function checkRedirectAndWill(
-  front: FrontEnd,
+  front: BrokerContext,
   connection: Connection,
   agreement: Agreement,
   connect: Connect,
@@ -154,21 +154,22 @@ async function checkRedirectAndWill(
 
 /** `askedMs` is the monotonic time at which the CONNECT began waiting for other nodes. */
 async function attachSession(
-  front: FrontEnd,
+  front: BrokerContext,
   connection: Connection,
   { agreement, connect, askedMs }: { agreement: Agreement; connect: Connect; askedMs: number },
 ): Promise<AttachOutcome | AttachRefusal> {
   const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = connection.session
   const willPending = () => pauseForWill(connection, key)
-  if (!agreement.cleanStart && front.leftovers.isPending(key)) await front.leftovers.complete(key)
+  if (!agreement.cleanStart && front.deferredCleanStarts.isPending(key)) await front.deferredCleanStarts.complete(key)
   const needed =
     needsStoredSession(agreement, connect) || (await hasSession(front, key, agreement, askedMs, willPending))
   const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
   if (connection.session.state === 'closed') return CLIENT_LEFT
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
   const { persistentSessions, persistentSessionBytes } = connection.use.totals
-  const isFull = agreement.expirySeconds > 0 && !(persistentSessions.hasRoom() && persistentSessionBytes.hasRoom())
+  const isFull =
+    agreement.expirySeconds > 0 && !(persistentSessions.hasCapacity() && persistentSessionBytes.hasCapacity())
   if (isFull && (await front.inbox.head(key, HEAD_MS)) === null) {
     if (!persistentSessions.fits() || !persistentSessionBytes.fits()) return TOO_MANY
   }
@@ -224,7 +225,7 @@ function pauseForWill(connection: Connection, key: InboxKey): void {
 
 /** Removes the resumed session's shared subscriptions that the ACL no longer allows, and returns the rest. */
 async function keepAllowed(
-  front: FrontEnd,
+  front: BrokerContext,
   connection: Connection,
   { owner, subscriptions }: Attached,
 ): Promise<InboxSubscription[]> {
@@ -247,7 +248,7 @@ function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): bo
  * is refused then, because it would lose a session that it has asked to resume.
  */
 async function hasSession(
-  front: FrontEnd,
+  front: BrokerContext,
   key: InboxKey,
   { cleanStart }: Agreement,
   askedMs: number,
@@ -258,12 +259,12 @@ async function hasSession(
     return (await front.inbox.head(key, deadlineMs, willPending)) !== null
   } catch (error) {
     if (!cleanStart) throw error
-    front.leftovers.note(key)
+    front.deferredCleanStarts.add(key)
     return false
   }
 }
 
-function toWill(front: FrontEnd, agreement: Agreement, will: NonNullable<Connect['will']>): Will {
+function toWill(front: BrokerContext, agreement: Agreement, will: NonNullable<Connect['will']>): Will {
   const message: Message = {
     topic: will.topic,
     payload: will.payload,

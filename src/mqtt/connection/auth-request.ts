@@ -20,7 +20,10 @@ export function toAuthRequest(packet: Connect, clientId: string, info: Connectio
  * Refuses an identity whose tenant differs from the tenant in the client certificate, so that a token or webhook cannot
  * override it.
  */
-export function judgeTenant(result: ExtendedAuthResult, { certificateTenant }: ConnectionInfo): ExtendedAuthResult {
+export function checkCertificateTenant(
+  result: ExtendedAuthResult,
+  { certificateTenant }: ConnectionInfo,
+): ExtendedAuthResult {
   if (result.result !== 'accepted' || certificateTenant === null) return result
   if (result.identity.tenant === certificateTenant) return result
   const reason = 'The client certificate belongs to a different tenant than the credentials'

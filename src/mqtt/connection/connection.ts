@@ -1,13 +1,13 @@
 /**
- * One client connection. It splits the byte stream into packets, passes publishes to {@link Intake} and
- * acknowledgements to {@link Outbound}, and hands all other packets to the session through {@link Control}.
+ * One client connection. It splits the byte stream into packets, passes publishes to {@link Inbound} and
+ * acknowledgements to {@link Outbound}, and hands all other packets to the session through {@link SessionDriver}.
  *
  * Hot path: the frame loop runs for every packet (bench: `pairs`).
  */
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
 import type { Permissions, TenantSettings } from '../../plugin/index.ts'
-import { NO_QUOTAS, type TenantUse } from '../../tenant/index.ts'
+import { NO_QUOTAS, type TenantQuotaUsage } from '../../tenant/index.ts'
 import {
   ACK_BYTES_MAX,
   AckView,
@@ -27,22 +27,22 @@ import {
   writeAck,
   writePingresp,
 } from '../codec/index.ts'
-import { Intake } from '../inbound/inbound.ts'
+import { Inbound } from '../inbound/inbound.ts'
 import type { ConnectionInfo, Transport } from '../listener/index.ts'
-import { passOn } from '../outbound/shared-redelivery.ts'
+import { redeliverShared } from '../outbound/shared-redelivery.ts'
 import type { Publication } from '../routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
 import type { DropReason, Outbound } from '../session/outbound.ts'
 import { Session } from '../session/session.ts'
-import { withdraw } from '../subscriptions/acl-revocation.ts'
+import { enforceAcl } from '../subscriptions/acl-revocation.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
-import type { FrontEnd } from './context.ts'
-import { Pace } from './rate-limiter.ts'
-import { Control } from './session-driver.ts'
-import { PacedSink } from './throttled-writer.ts'
-import type { Traffic } from './traffic-counters.ts'
+import type { BrokerContext } from './context.ts'
+import { ClientRateLimiter } from './rate-limiter.ts'
+import { SessionDriver } from './session-driver.ts'
+import { ThrottledWriter } from './throttled-writer.ts'
+import type { TrafficCounters } from './traffic-counters.ts'
 import { hadDisconnected } from './unread-disconnect.ts'
-import { Output } from './write-buffer.ts'
+import { WriteBuffer } from './write-buffer.ts'
 
 /** Packets parsed between two checks of the turn's time budget. */
 const PACKETS_PER_CHECK = 64
@@ -69,9 +69,9 @@ export class Connection implements Subscriber {
   clientId = ''
   tenant = '' as TenantId
   /** The tenant's traffic counters. A placeholder until the tenant is known. */
-  traffic: Traffic
-  use: TenantUse = NO_QUOTAS.of(this.tenant)
-  readonly output: Output
+  traffic: TrafficCounters
+  use: TenantQuotaUsage = NO_QUOTAS.of(this.tenant)
+  readonly output: WriteBuffer
   /** Bytes read since the connection was accepted. */
   readBytes = 0
   /**
@@ -82,22 +82,22 @@ export class Connection implements Subscriber {
   readonly outputBytesMax: number
   individual = false
   streaming = false
-  readonly front: FrontEnd
+  readonly front: BrokerContext
   readonly session: Session
-  readonly control: Control
+  readonly control: SessionDriver
   /** True once the client has published a message that may be forwarded to other nodes. */
-  publishedFar = false
+  hasForwarded = false
   /** Set while the session is open. */
   outbound: Outbound | null = null
   /** Subscriptions removed by an ACL change. They are restored if the ACL allows them again. */
-  withdrawn: readonly Subscribed[] = []
+  revokedSubscriptions: readonly Subscribed[] = []
   /** Called once if the connection closes while its session is still being attached. */
   onLeft: (() => void) | null = null
   /** Set if the broker closes a connection that has a will while reads are paused. See {@link hadDisconnected}. */
   disconnected: Promise<boolean> | null = null
   readonly transport: Transport
   readonly #reader: FrameReader
-  #inbound: Intake | null = null
+  #inbound: Inbound | null = null
   #open = false
   /** Number of outstanding {@link block} calls. Reads are paused while it is above 0. */
   #blocks = 0
@@ -108,25 +108,25 @@ export class Connection implements Subscriber {
   /** Number of reasons to hold back the client's publishes: pending SUBSCRIBEs and an exceeded publish rate. */
   #holds = 0
   /** Null if the tenant has no per-client rate limit. */
-  #rateLimiter: Pace | null = null
+  #rateLimiter: ClientRateLimiter | null = null
   #overRate = false
   #metered = false
-  #throttledWriter: PacedSink | null = null
+  #throttledWriter: ThrottledWriter | null = null
   /** True once the first byte has arrived. */
   #hasInput = false
   #publishWaits = false
   #slow = false
   #transportClosed = false
 
-  constructor(front: FrontEnd, transport: Transport, info: ConnectionInfo) {
+  constructor(front: BrokerContext, transport: Transport, info: ConnectionInfo) {
     this.front = front
     this.transport = transport
-    this.traffic = front.traffic.nobody
-    this.output = new Output(transport, front.flush, this.traffic)
+    this.traffic = front.traffic.unknownTenant
+    this.output = new WriteBuffer(transport, front.flush, this.traffic)
     this.outputBytesMax = front.limits.outputBytesMax
     this.session = new Session(info.acceptedAtMs, front.limits)
     this.#reader = new FrameReader(front.limits.packetBytesMax)
-    this.control = new Control(this, info)
+    this.control = new SessionDriver(this, info)
     // Use `bind`, not `x.y = () => {}`: V8 allocates such a closure in the old generation, where it would keep this
     // connection alive for minutes.
     transport.onData = this.#onData.bind(this)
@@ -157,7 +157,7 @@ export class Connection implements Subscriber {
     this.clientPacketBytesMax = agreement.clientPacketBytesMax
     this.individual = agreement.clientTopicAliasMax > 0
     this.#reader.setPacketBytesMax(agreement.packetBytesMax)
-    this.#inbound = new Intake(this)
+    this.#inbound = new Inbound(this)
     this.#open = true
     this.#setRates()
   }
@@ -171,19 +171,19 @@ export class Connection implements Subscriber {
   }
 
   /** The handler for incoming publishes. Only valid once the session is open. */
-  get intake(): Intake {
+  get inbound(): Inbound {
     return this.#inbound!
   }
 
   /** Applies the client's new permissions after re-authentication. */
   permissionsChanged(permissions: Permissions): void {
-    this.intake.permissionsChanged(permissions)
-    withdraw(this)
+    this.inbound.permissionsChanged(permissions)
+    enforceAcl(this)
   }
 
   /** Number of incoming publishes whose outcome is not known yet. */
-  get unanswered(): number {
-    return this.#inbound?.unanswered ?? 0
+  get pendingPublishes(): number {
+    return this.#inbound?.pendingPublishes ?? 0
   }
 
   /**
@@ -219,7 +219,7 @@ export class Connection implements Subscriber {
     this.output.close()
     this.onLeft?.()
     const unfinished = this.outbound?.unfinished() ?? []
-    if (unfinished.length > 0) this.front.defer(() => passOn(this, unfinished))
+    if (unfinished.length > 0) this.front.defer(() => redeliverShared(this, unfinished))
   }
 
   /** Flushes the output and closes the transport. With `keepOpen` the caller closes it later. */
@@ -241,7 +241,7 @@ export class Connection implements Subscriber {
 
   unblock(): void {
     if (this.session.state === 'closed' || --this.#blocks > 0) return
-    this.session.heardAtMs = this.front.clock.monotonic()
+    this.session.lastInputAtMs = this.front.clock.monotonic()
     this.transport.resume()
     if (!this.#parsing) this.#parse()
   }
@@ -283,7 +283,7 @@ export class Connection implements Subscriber {
     return this.#blocks > 0
   }
 
-  get opens(): boolean {
+  get isConnecting(): boolean {
     return !this.#open
   }
 
@@ -320,11 +320,11 @@ export class Connection implements Subscriber {
     this.readBytes += chunk.length
     this.traffic.bytesRead += chunk.length
     const nowMs = this.front.clock.monotonic()
-    this.session.heardAtMs = nowMs
+    this.session.lastInputAtMs = nowMs
     const { lease } = this.front.inbox
     // The process may have stalled past its lease. Close the connections that depend on the lease before handling
     // input.
-    if (nowMs >= lease.untilMs) lease.look(nowMs)
+    if (nowMs >= lease.untilMs) lease.check(nowMs)
     if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
     if (this.#blocks > 0) return this.#reader.retain()
@@ -343,8 +343,8 @@ export class Connection implements Subscriber {
   #onClose(error: NodeJS.ErrnoException | null): void {
     this.#transportClosed = true
     const code = String(error?.code)
-    if (!TRANSPORT_VIOLATION.test(code)) return this.control.end({ type: 'closed' })
-    this.control.end({ type: 'closed', violation: `The client sent invalid WebSocket or TLS data: ${code}` })
+    if (!TRANSPORT_VIOLATION.test(code)) return this.control.step({ type: 'closed' })
+    this.control.step({ type: 'closed', violation: `The client sent invalid WebSocket or TLS data: ${code}` })
   }
 
   /**
@@ -433,14 +433,15 @@ export class Connection implements Subscriber {
     const { transport, output, front } = this
     const settings = this.session.settings!
     const { publishesPerSecondMax, readBytesPerSecondMax, writtenBytesPerSecondMax } = settings
-    this.#rateLimiter = publishesPerSecondMax + readBytesPerSecondMax === 0 ? null : new Pace(this, settings)
+    this.#rateLimiter =
+      publishesPerSecondMax + readBytesPerSecondMax === 0 ? null : new ClientRateLimiter(this, settings)
     this.#meterInput(readBytesPerSecondMax > 0)
     if (writtenBytesPerSecondMax === 0 && this.#throttledWriter === null) return
     this.#throttledWriter?.release()
     this.#throttledWriter =
       writtenBytesPerSecondMax === 0
         ? null
-        : new PacedSink(transport, writtenBytesPerSecondMax, front.clock, () => this.drained())
+        : new ThrottledWriter(transport, writtenBytesPerSecondMax, front.clock, () => this.drained())
     output.sink = this.#throttledWriter ?? transport
   }
 
@@ -509,19 +510,19 @@ export class Connection implements Subscriber {
   }
 
   /** Writes the PUBACK or PUBREC for a publish. Called in publish order. */
-  writeAnswer(type: number, packetId: number, reasonCode: number): void {
-    if (this.session.state === 'closed') return this.control.answered()
+  writePublishAck(type: number, packetId: number, reasonCode: number): void {
+    if (this.session.state === 'closed') return this.control.onAckWritten()
     if (this.version < 5 && reasonCode >= 0x80 && reasonCode !== REASON.NOT_AUTHORIZED) {
       // MQTT 3.x has no negative acknowledgement. Close instead, so that the client retransmits after it reconnects.
       const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
-      return this.control.end({
+      return this.control.step({
         type: 'end',
         reasonCode: cause,
         reason: 'A publish failed, and MQTT 3.x has no negative acknowledgement',
       })
     }
     this.writeAck(type, packetId, reasonCode)
-    this.control.answered()
+    this.control.onAckWritten()
   }
 
   writeAck(type: number, packetId: number, reasonCode: number): void {
@@ -550,6 +551,6 @@ export class Connection implements Subscriber {
   fail(reasonCode: number, reason: string): void {
     this.#inbound?.endRun()
     this.front.counters.malformed++
-    this.control.end({ type: 'end', reasonCode, reason })
+    this.control.step({ type: 'end', reasonCode, reason })
   }
 }

@@ -1,4 +1,4 @@
-import type { AuthGate, FlapGuard } from '../../auth/index.ts'
+import type { FlapGuard, GuardedAuth } from '../../auth/index.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -15,26 +15,26 @@ import type { Router } from '../routing/router.ts'
 import type { SessionRoutes } from '../subscriptions/session-routes.ts'
 import type { AttachRefusal } from './attach.ts'
 import type { Counters } from './counters.ts'
-import type { Leftovers } from './deferred-clean-start.ts'
+import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { FlushQueue } from './flush-queue.ts'
-import type { Registry } from './local-clients.ts'
-import type { Turn } from './read-scheduler.ts'
-import type { Control } from './session-driver.ts'
+import type { LocalClients } from './local-clients.ts'
+import type { ReadScheduler } from './read-scheduler.ts'
+import type { SessionDriver } from './session-driver.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'
 
 /** The services and state that all connections of a node share. */
-export interface FrontEnd {
+export interface BrokerContext {
   router: Router
   table: LocalTable
   dist: Dist
   inbox: Inbox
   retain: Retain
   routes: SessionRoutes
-  leftovers: Leftovers
-  registry: Registry<Control>
+  deferredCleanStarts: DeferredCleanStarts
+  registry: LocalClients<SessionDriver>
   /** The cluster-wide client registry. Absent on a single node. */
   clients?: ClusterClients
-  auth: AuthGate
+  auth: GuardedAuth
   balancer: BalancerPlugin
   /** Plugin that rewrites user properties. If absent, messages are forwarded unchanged. */
   userProperties?: UserPropertiesPlugin | null
@@ -46,7 +46,7 @@ export interface FrontEnd {
   clock: Clock
   hlc: HybridClock
   flush: FlushQueue
-  turn: Turn
+  turn: ReadScheduler
   log: Logger
   node: string
   limits: ConnectionLimits
@@ -58,7 +58,7 @@ export interface FrontEnd {
   /** True once the node is shutting down. */
   stopping(): boolean
   /** Admission control: returns why this connection must be refused, or null to accept it. */
-  refuses(tenant: TenantId, clientId: string): AttachRefusal | null
+  checkAdmission(tenant: TenantId, clientId: string): AttachRefusal | null
 }
 
 export interface ConnectionLimits {

@@ -1,5 +1,5 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { endedWord, refusedWord } from './disconnect-reasons.ts'
+import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'
 
 /** Node-wide MQTT metrics, kept as plain fields and read at scrape time. Message counts are sums over all tenants. */
@@ -9,7 +9,7 @@ export class Counters implements MetricSource {
   takeovers = 0
   keepAliveTimeouts = 0
   /** Payload bytes of QoS 1 and 2 publishes whose outcome is not known yet. */
-  unansweredBytes = 0
+  pendingPublishBytes = 0
   turnDeferrals: () => number = () => 0
   subscriptions: () => number = () => 0
   readonly #traffic: TenantTraffic
@@ -22,11 +22,11 @@ export class Counters implements MetricSource {
   }
 
   refused(reasonCode: number): void {
-    count(this.#refused, refusedWord(reasonCode))
+    count(this.#refused, refusalEventReason(reasonCode))
   }
 
   disconnected(reasonCode: number): void {
-    count(this.#disconnected, endedWord(reasonCode))
+    count(this.#disconnected, disconnectEventReason(reasonCode))
   }
 
   collect(sink: MetricSink): void {
@@ -60,7 +60,7 @@ export class Counters implements MetricSource {
     )
     const acknowledgements = traffic.merged((each) => each.acknowledgements)
     const unacknowledgedHelp = 'Payload bytes of received publishes that are not acknowledged yet'
-    sink.gauge('flockmq_mqtt_unanswered_bytes', unacknowledgedHelp, this.unansweredBytes)
+    sink.gauge('flockmq_mqtt_unanswered_bytes', unacknowledgedHelp, this.pendingPublishBytes)
     const latencyHelp = 'Time from sending a QoS 1 or 2 PUBLISH until the client acknowledges it (sampled)'
     sink.histogram('flockmq_mqtt_acknowledgement_seconds', latencyHelp, acknowledgements)
     this.#collectLosses(sink)

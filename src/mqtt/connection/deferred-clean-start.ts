@@ -17,7 +17,7 @@ interface PendingDeletion {
  * Retries the Clean Start deletion for clients that were accepted while their inbox range had no quorum. A session that
  * has been attached again since then is kept.
  */
-export class Leftovers {
+export class DeferredCleanStarts {
   readonly #inbox: Inbox
   readonly #clock: Clock
   readonly #pending = new Map<string, PendingDeletion>()
@@ -28,7 +28,7 @@ export class Leftovers {
     this.#clock = clock
   }
 
-  note(key: InboxKey): void {
+  add(key: InboxKey): void {
     if (this.#pending.size < PENDING_MAX) this.#pending.set(nameOf(key), { key, sinceMs: this.#clock.now() })
     this.#scheduleRetry()
   }

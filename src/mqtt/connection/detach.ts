@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Owner } from '../../inbox/index.ts'
+import type { SessionHandle } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Effect } from '../session/effects.ts'
 import type { Connection } from './connection.ts'
@@ -10,7 +10,7 @@ type Close = Extract<Effect, { type: 'close' }>
  * Detaches a closed connection from its stored session, and tells the inbox service whether to discard the will. Never
  * rejects.
  */
-export async function detach(connection: Connection, owner: Owner, effect: Close): Promise<void> {
+export async function detach(connection: Connection, owner: SessionHandle, effect: Close): Promise<void> {
   const { front, outbound } = connection
   const { expirySeconds, discardWill } = effect.detach
   await connection.control.subscriptions?.settled()

@@ -55,11 +55,11 @@ const ENDED: ReadonlyMap<number, Ended> = new Map<number, Ended>([
 ])
 
 /** Why a connection ended before its CONNECT was accepted. */
-export function refusedWord(reasonCode: number): Refused {
+export function refusalEventReason(reasonCode: number): Refused {
   return REFUSED.get(reasonCode) ?? 'internal'
 }
 
 /** Why an accepted connection ended. */
-export function endedWord(reasonCode: number): Ended {
+export function disconnectEventReason(reasonCode: number): Ended {
   return ENDED.get(reasonCode) ?? 'internal'
 }

@@ -1,16 +1,16 @@
 import { splitUserName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { type EventDetail, failureWord } from '../../events/index.ts'
+import { type EventDetail, eventFailureReason } from '../../events/index.ts'
 import type { Identity } from '../../plugin/index.ts'
 import { type ProtocolVersion, REASON, reasonName } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
-import { endedWord, refusedWord } from './disconnect-reasons.ts'
+import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
 /** Emits the events of one connection to the event bus. */
-export class Reports {
+export class ConnectionEvents {
   readonly #connection: Connection
   readonly #info: ConnectionInfo
 
@@ -39,7 +39,7 @@ export class Reports {
   refused(version: ProtocolVersion, clientId: string, effect: Extract<Effect, { type: 'close' }>): void {
     const { tenant, session, front } = this.#connection
     const { reasonCode, initiator } = effect
-    const eventReason = initiator === 'broker' ? brokerReason(refusedWord(reasonCode)) : 'connection-lost'
+    const eventReason = initiator === 'broker' ? brokerReason(refusalEventReason(reasonCode)) : 'connection-lost'
     if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
       front.traffic.authFailed(this.#claimedTenant())
     if (!front.events.enabled('client.refused')) return
@@ -68,7 +68,8 @@ export class Reports {
     if (front.events.enabled('client.disconnected')) {
       front.events.report('client.disconnected', tenant, clientId, reasonCode, {
         ...this.#describe(session.identity!, version),
-        reason: initiator === 'broker' ? brokerReason(endedWord(reasonCode)) : REASON_BY_INITIATOR[initiator],
+        reason:
+          initiator === 'broker' ? brokerReason(disconnectEventReason(reasonCode)) : REASON_BY_INITIATOR[initiator],
         initiator,
         message: withReasonName(effect.reason, reasonCode),
         connectedMs: Math.round(front.clock.monotonic() - openedAtMs),
@@ -113,7 +114,7 @@ export class Reports {
     const { events } = front
     if (error !== null) {
       const reasonCode = error instanceof BrokerError ? error.reasonCode : REASON.UNSPECIFIED_ERROR
-      const detail = { reason: failureWord(error), topic, qos, message: error.message }
+      const detail = { reason: eventFailureReason(error), topic, qos, message: error.message }
       return events.report('publish.failed', tenant, clientId, reasonCode, detail)
     }
     events.report('publish.routed', tenant, clientId, 0, { topic, qos, bytes, receivers })

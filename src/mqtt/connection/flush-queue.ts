@@ -1,4 +1,4 @@
-import type { Output } from './write-buffer.ts'
+import type { WriteBuffer } from './write-buffer.ts'
 
 /** When all write buffers together exceed this size, they are flushed without waiting for the end of the turn. */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
@@ -16,7 +16,7 @@ export class FlushQueue {
   /**
    * Allocated lazily: V8 grows an empty array to 17 slots on the first push, and under low load only one slot is used.
    */
-  #dirty: Output[] | null = null
+  #dirty: WriteBuffer[] | null = null
   #scheduled = false
   #reads = 0
   #quiet = true
@@ -29,7 +29,7 @@ export class FlushQueue {
     this.#defer = defer
   }
 
-  add(output: Output): void {
+  add(output: WriteBuffer): void {
     output.queued = true
     if (this.#dirty === null) this.#dirty = [output]
     else this.#dirty.push(output)

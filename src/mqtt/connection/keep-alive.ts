@@ -1,6 +1,6 @@
-import type { Roster, Slot } from '../../base/slot-list.ts'
+import type { Slot, SlotList } from '../../base/slot-list.ts'
 import type { Connection } from './connection.ts'
-import type { FrontEnd } from './context.ts'
+import type { BrokerContext } from './context.ts'
 
 /** Minimum connections checked per event loop turn, which takes about 0.05 ms. */
 const SLICE = 128
@@ -11,8 +11,8 @@ const SWEEP_MS = 200
  * One pass over all connections that checks deadlines and adds up buffered bytes. It runs in slices and yields to the
  * event loop between them: in a single step, 15,000 idle clients would delay all messages by 5 ms (bench: `isolation`).
  */
-export class Sweep {
-  readonly #front: FrontEnd
+export class ConnectionSweep {
+  readonly #front: BrokerContext
   readonly #rest: Iterator<Readonly<Slot<Connection>>>
   readonly #size: number
   readonly #round: number
@@ -21,7 +21,7 @@ export class Sweep {
   #heldBytes = 0
 
   /** @param round must differ for each sweep */
-  constructor(connections: Roster<Connection>, front: FrontEnd, round: number) {
+  constructor(connections: SlotList<Connection>, front: BrokerContext, round: number) {
     this.#front = front
     this.#rest = connections.slots()
     this.#size = connections.size
@@ -50,6 +50,6 @@ export class Sweep {
     traffic.countedBytes += heldBytes
     use.addMemory(heldBytes, this.#round)
     if (outbound !== null) traffic.countedInFlight += outbound.inFlight
-    if (connection.deadlineMs <= this.#beganMs) connection.control.end({ type: 'tick' })
+    if (connection.deadlineMs <= this.#beganMs) connection.control.step({ type: 'tick' })
   }
 }

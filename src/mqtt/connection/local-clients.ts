@@ -2,7 +2,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Slot } from '../../base/slot-list.ts'
 
 /** The part of a connection that the registry needs. */
-export interface Registered {
+export interface LocalClient {
   /** Closes the connection because a newer one has the same client id. Resolves once its session is detached. */
   takeOver(): Promise<void>
 }
@@ -11,7 +11,7 @@ export interface Registered {
  * The clients connected to this node, with at most one connection per tenant and client id. A new connection replaces
  * the entry immediately, so the last of several wins, and then waits until the previous one has detached its session.
  */
-export class Registry<Who extends Registered = Registered> {
+export class LocalClients<Who extends LocalClient = LocalClient> {
   readonly #tenants = new Map<TenantId, Map<string, Slot<Who>>>()
   readonly #counted: (tenant: TenantId, connections: number) => void
 

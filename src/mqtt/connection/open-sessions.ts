@@ -1,12 +1,12 @@
 import type { TenantId } from '../../base/ids.ts'
-import { FirstTexts, isBehind } from '../../base/top-k.ts'
+import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
 import { REASON } from '../codec/index.ts'
-import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'
-import { withdrawSince } from '../subscriptions/acl-revocation.ts'
+import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
+import { enforceAclSince } from '../subscriptions/acl-revocation.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
 import type { Connection } from './connection.ts'
-import type { FrontEnd } from './context.ts'
-import type { Control } from './session-driver.ts'
+import type { BrokerContext } from './context.ts'
+import type { SessionDriver } from './session-driver.ts'
 import { type Busy, type BusyQuery, findBusy } from './top-clients.ts'
 
 /** A session whose client is connected to this node, as shown to operators. */
@@ -50,7 +50,7 @@ export interface TenantPage {
 }
 
 /** The server reference sent to an MQTT 5 client that is redirected. */
-export interface Elsewhere {
+export interface RedirectTarget {
   reference: string
   /** True sends 0x9D (Server moved) instead of 0x9C (Use another server). */
   permanent: boolean
@@ -64,17 +64,17 @@ const SLICE = 8_192
  * slow down every CONNECT. Each page is built by scanning all of the tenant's client ids in slices.
  */
 export class OpenSessions {
-  readonly #front: FrontEnd
+  readonly #front: BrokerContext
 
-  constructor(front: FrontEnd) {
+  constructor(front: BrokerContext) {
     this.#front = front
   }
 
   /** Returns up to `limit` tenants that have clients on this node and sort after `after`. */
   tenants({ after, limit }: { after: string; limit: number }): TenantPage {
     const { registry } = this.#front
-    const first = new FirstTexts(limit)
-    const isNext = isBehind(after)
+    const first = new TopKStrings(limit)
+    const isNext = sortsAfter(after)
     for (const tenant of registry.tenants()) if (isNext(tenant)) first.add(tenant)
     const { texts, more } = first.finish()
     const tenants = texts.map((tenant) => ({ tenant, connections: registry.count(tenant as TenantId) }))
@@ -110,8 +110,8 @@ export class OpenSessions {
   /** Returns up to `limit` sessions whose client ids start with `prefix` and sort after `after`. */
   async page(tenant: TenantId, asked: { after: string; prefix: string; limit: number }): Promise<OpenPage> {
     const { after, prefix, limit } = asked
-    const first = new FirstTexts(limit)
-    const isNext = isBehind(after)
+    const first = new TopKStrings(limit)
+    const isNext = sortsAfter(after)
     let seen = 0
     for (const client of this.#front.registry.clients(tenant)) {
       if (isNext(client) && (prefix === '' || client.startsWith(prefix))) first.add(client)
@@ -132,7 +132,7 @@ export class OpenSessions {
    * Disconnects a client and resolves once its session is detached. Resolves with false if it is not connected to this
    * node.
    */
-  async end(tenant: TenantId, client: string, elsewhere: Elsewhere | null): Promise<boolean> {
+  async end(tenant: TenantId, client: string, elsewhere: RedirectTarget | null): Promise<boolean> {
     const control = this.#open(tenant, client)
     if (control === null) return false
     if (elsewhere === null) await control.leave(REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator')
@@ -151,7 +151,7 @@ export class OpenSessions {
    * Subscribes on the client's behalf, as if it had sent a SUBSCRIBE: its permissions apply and retained messages are
    * sent. Resolves with the SUBACK reason code, or null if the client is not connected to this node.
    */
-  async subscribe(tenant: TenantId, client: string, wish: SubscribeWish): Promise<number | null> {
+  async subscribe(tenant: TenantId, client: string, wish: AdminSubscription): Promise<number | null> {
     const control = this.#open(tenant, client)
     if (control === null) return null
     const { session } = control.connection
@@ -159,12 +159,12 @@ export class OpenSessions {
     const { generation } = this.#front.auth
     const allowed = permissions.all || (await permissions.subscribe(wish.filter, wish.qos))
     if (session.state !== 'open') return null
-    const request = judgeWish(wish, allowed, session.settings!)
+    const request = checkAdminSubscription(wish, allowed, session.settings!)
     const retained = control.expectRetained()
     const outcomes = await control.subscriptions!.subscribe([request])
-    control.end({ type: 'subscribed', packetId: 0, outcomes })
+    control.step({ type: 'subscribed', packetId: 0, outcomes })
     retained.settled()
-    withdrawSince(generation, control.connection)
+    enforceAclSince(generation, control.connection)
     return outcomes[0]!.refusal || request.options.qos
   }
 
@@ -176,12 +176,12 @@ export class OpenSessions {
     return existed!
   }
 
-  #open(tenant: TenantId, client: string): Control | null {
+  #open(tenant: TenantId, client: string): SessionDriver | null {
     const control = this.#front.registry.get(tenant, client)
     return control?.connection.session.state === 'open' ? control : null
   }
 
-  #describe(control: Control): OpenSession {
+  #describe(control: SessionDriver): OpenSession {
     const { clock } = this.#front
     const { connection, info, persistent } = control
     const { clientId: client, keepAliveSeconds, expirySeconds } = connection.session.agreement!

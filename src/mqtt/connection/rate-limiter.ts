@@ -1,7 +1,7 @@
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from './connection.ts'
-import { Allowance } from './token-bucket.ts'
+import { ClientTokenBucket } from './token-bucket.ts'
 
 type RateSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 
@@ -13,16 +13,16 @@ const REPORT_INTERVAL_MS = 60_000
  * only if a limit is set. It is not called for every packet: {@link published} returns how many packets may pass before
  * the next call.
  */
-export class Pace {
+export class ClientRateLimiter {
   readonly #connection: Connection
   readonly #settings: RateSettings
-  readonly #publishes: Allowance | null
-  readonly #bytes: Allowance | null
+  readonly #publishes: ClientTokenBucket | null
+  readonly #bytes: ClientTokenBucket | null
   #reportedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(connection: Connection, settings: RateSettings) {
     const nowMs = connection.front.clock.monotonic()
-    const allow = (perSecond: number) => (perSecond === 0 ? null : new Allowance(perSecond, nowMs))
+    const allow = (perSecond: number) => (perSecond === 0 ? null : new ClientTokenBucket(perSecond, nowMs))
     this.#connection = connection
     this.#settings = settings
     this.#publishes = allow(settings.publishesPerSecondMax)

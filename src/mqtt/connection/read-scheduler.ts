@@ -1,4 +1,4 @@
-import { ByTenant } from '../../base/fair-queue.ts'
+import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
  * A new connection is handled immediately only if the current turn is younger than this, which is less than a CONNECT
@@ -20,7 +20,7 @@ const OPENING_MS_MAX = 1
  *
  * Connections that are still connecting wait in a separate queue, so messages never wait behind them.
  */
-export class Turn {
+export class ReadScheduler {
   readonly #limitMs: number
   readonly #monotonic: () => number
   readonly #defer: (callback: () => void) => void
@@ -28,8 +28,8 @@ export class Turn {
   /** When the last queued new connection finished its step. */
   #openedAtMs = 0
   #running = false
-  readonly #waiting = new ByTenant<Resumable>()
-  readonly #opening = new ByTenant<Resumable>()
+  readonly #waiting = new TenantFairQueue<Resumable>()
+  readonly #opening = new TenantFairQueue<Resumable>()
   readonly #onTurn = () => this.#next()
   /** Number of times a connection was deferred. */
   deferrals = 0
@@ -67,14 +67,14 @@ export class Turn {
   later(connection: Resumable): void {
     this.begin()
     this.deferrals++
-    const lane = connection.opens === true ? this.#opening : this.#waiting
+    const lane = connection.isConnecting === true ? this.#opening : this.#waiting
     lane.push(connection)
   }
 
   /** Calls `accept` for a new socket, now or in a later turn. */
   open(accept: () => void): void {
     this.begin()
-    if (this.crowded()) this.later({ tenant: '', opens: true, resume: accept })
+    if (this.crowded()) this.later({ tenant: '', isConnecting: true, resume: accept })
     else accept()
   }
 
@@ -104,7 +104,7 @@ export interface Resumable {
   /** Empty until the client has authenticated. */
   readonly tenant: string
   /** True while the connection is still connecting. */
-  readonly opens?: boolean
+  readonly isConnecting?: boolean
   /**
    * Set if `resume` continues in promise callbacks, whose time cannot be measured. No further new connection runs in
    * that turn.

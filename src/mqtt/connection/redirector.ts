@@ -1,12 +1,12 @@
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Roster } from '../../base/slot-list.ts'
+import type { SlotList } from '../../base/slot-list.ts'
 import { REASON } from '../codec/index.ts'
 import type { AttachRefusal } from './attach.ts'
 import type { Connection } from './connection.ts'
 
 /** A request to redirect connections to other nodes. */
-export interface MoveOrder {
+export interface RedirectRequest {
   /** Maximum number of connections to close. */
   count: number
   /** Stop early when only this many connections are left. */
@@ -27,18 +27,18 @@ const SLICE = 16_384
  * code and a server reference; MQTT 3.x clients are just disconnected. Clients whose will has no delay go last. One
  * request never disconnects a client twice, even if it reconnects to this node.
  */
-export class Mover {
-  readonly #connections: Roster<Connection>
+export class Redirector {
+  readonly #connections: SlotList<Connection>
   readonly #clock: Clock
   readonly #hasPlace: (tenant: TenantId) => boolean
-  #order: MoveOrder | null = null
+  #order: RedirectRequest | null = null
   #beganMs = 0
   #candidates: Iterator<Connection | null> = [].values()
   #allowance = 0
   #stopTimer: () => void = () => {}
   #moved = 0
   /** Set while the node is draining, and null otherwise. */
-  #draining: Pick<MoveOrder, 'perSecond' | 'to'> | null = null
+  #draining: Pick<RedirectRequest, 'perSecond' | 'to'> | null = null
   #refused = 0
   /** Connections redirected since the process started. */
   movedTotal = 0
@@ -47,7 +47,7 @@ export class Mover {
    * @param hasPlace true if the balancer plugin places this tenant's clients itself; they are then redirected only by a
    * drain
    */
-  constructor(connections: Roster<Connection>, clock: Clock, hasPlace: (tenant: TenantId) => boolean) {
+  constructor(connections: SlotList<Connection>, clock: Clock, hasPlace: (tenant: TenantId) => boolean) {
     this.#connections = connections
     this.#clock = clock
     this.#hasPlace = hasPlace
@@ -59,7 +59,7 @@ export class Mover {
   }
 
   /** Starts a request, replacing the current one. Ignored while the node is draining. */
-  begin(order: MoveOrder): void {
+  begin(order: RedirectRequest): void {
     if (this.#draining === null) this.#begin(order)
   }
 
@@ -68,7 +68,7 @@ export class Mover {
   }
 
   /** Drains the node: redirects all clients and refuses new ones until {@link reopen}. */
-  empty(drain: Pick<MoveOrder, 'perSecond' | 'to'>): void {
+  drain(drain: Pick<RedirectRequest, 'perSecond' | 'to'>): void {
     this.#draining = drain
     this.#begin({ ...drain, count: this.#connections.size, keep: 0 })
   }
@@ -87,7 +87,7 @@ export class Mover {
     return to.length === 0 ? refusal : { ...refusal, serverReference: to[this.#refused++ % to.length]!.reference }
   }
 
-  #begin(order: MoveOrder): void {
+  #begin(order: RedirectRequest): void {
     this.#end()
     this.#order = order
     this.#beganMs = this.#clock.monotonic()
@@ -106,7 +106,7 @@ export class Mover {
   #endPass(): void {
     this.#end()
     const drain = this.#draining
-    if (drain !== null) this.#stopTimer = this.#clock.after(PASS_MS, () => this.empty(drain))
+    if (drain !== null) this.#stopTimer = this.#clock.after(PASS_MS, () => this.drain(drain))
   }
 
   #tick(): void {
@@ -122,7 +122,7 @@ export class Mover {
     this.#stopTimer = this.#clock.after(TICK_MS, () => this.#tick())
   }
 
-  #move(connection: Connection, order: MoveOrder): void {
+  #move(connection: Connection, order: RedirectRequest): void {
     const reference = referenceAt(order, this.#moved)
     this.#moved++
     this.movedTotal++
@@ -152,7 +152,7 @@ export class Mover {
 }
 
 /** Returns the server reference for the `index`th redirected connection. */
-function referenceAt({ to }: MoveOrder, index: number): string | undefined {
+function referenceAt({ to }: RedirectRequest, index: number): string | undefined {
   let before = 0
   for (const { reference, count } of to) {
     before += count

@@ -1,7 +1,7 @@
 import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Message, QoS } from '../../base/message.ts'
-import type { InboxSubscription, Owner } from '../../inbox/index.ts'
+import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult, SubscribeDecision } from '../../plugin/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import {
@@ -14,7 +14,7 @@ import {
   REASON,
   type Subscribe,
 } from '../codec/index.ts'
-import { NumberedPublishes } from '../inbound/qos2-inbound.ts'
+import { Qos2Inbound } from '../inbound/qos2-inbound.ts'
 import { refusalStore } from '../inbound/refusal-store.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import { RetainedStream } from '../outbound/retained-stream.ts'
@@ -22,18 +22,18 @@ import type { Published } from '../routing/publish-completion.ts'
 import type { Attachment, Effect, FilterOutcome, Input } from '../session/effects.ts'
 import { Outbound } from '../session/outbound.ts'
 import { failureReason, isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
-import { withdrawSince } from '../subscriptions/acl-revocation.ts'
+import { enforceAclSince } from '../subscriptions/acl-revocation.ts'
 import { PersistentSubscriptions } from '../subscriptions/persistent-subscriptions.ts'
 import type { Subscriptions } from '../subscriptions/subscriptions.ts'
 import { TransientSubscriptions } from '../subscriptions/transient-subscriptions.ts'
 import { attach } from './attach.ts'
-import { judgeTenant, toAuthRequest } from './auth-request.ts'
+import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
 import type { Connection } from './connection.ts'
-import type { FrontEnd } from './context.ts'
+import type { BrokerContext } from './context.ts'
 import { detach } from './detach.ts'
-import { Reports } from './events.ts'
-import type { Registered } from './local-clients.ts'
-import { connectInTurn, subscribeInTurn, unsubscribeInTurn } from './tenant-admission.ts'
+import { ConnectionEvents } from './events.ts'
+import type { LocalClient } from './local-clients.ts'
+import { connectWithinRate, subscribeWithinRate, unsubscribeWithinRate } from './tenant-admission.ts'
 
 /**
  * Maximum time that a closed connection waits for its pending publishes before it releases the session to a newer one.
@@ -51,9 +51,9 @@ const LOST_SESSION_REASONS = {
  * Drives the session state machine: feeds it inputs and performs its effects. Handles every packet except publishes and
  * their acknowledgements. Nothing here is on the hot path.
  */
-export class Control implements Registered, ClaimedConnection {
+export class SessionDriver implements LocalClient, ClaimedConnection {
   /** Handle of the stored session, or null if the session is not stored in the inbox service. */
-  owner: Owner | null = null
+  owner: SessionHandle | null = null
   /** True if the subscriptions and the queue are stored in the inbox service. */
   persistent = false
   /** Delay before the will is published after an abnormal disconnect, or null if there is no will. */
@@ -66,13 +66,13 @@ export class Control implements Registered, ClaimedConnection {
   token: ClaimedConnection['token'] = null
   readonly info: ConnectionInfo
   readonly #connection: Connection
-  readonly #front: FrontEnd
-  readonly reports: Reports
+  readonly #front: BrokerContext
+  readonly events: ConnectionEvents
   /** Created on the first SUBSCRIBE. */
   #retained: RetainedStream | null = null
   #subscriptions: Subscriptions | null = null
   /** Created on the first QoS 2 publish of a persistent session. */
-  #qos2: NumberedPublishes | null = null
+  #qos2: Qos2Inbound | null = null
   /** The subscriptions of the resumed session. */
   #resumed: readonly InboxSubscription[] = []
   #version: ProtocolVersion = 4
@@ -93,7 +93,7 @@ export class Control implements Registered, ClaimedConnection {
     this.#connection = connection
     this.#front = connection.front
     this.info = info
-    this.reports = new Reports(connection, info)
+    this.events = new ConnectionEvents(connection, info)
   }
 
   /** Monotonic time at which the CONNECT was accepted, or 0 before that. */
@@ -101,8 +101,8 @@ export class Control implements Registered, ClaimedConnection {
     return this.#openedAtMs
   }
 
-  get publishedFar(): boolean {
-    return this.#connection.publishedFar
+  get hasForwarded(): boolean {
+    return this.#connection.hasForwarded
   }
 
   // --- from the connection
@@ -111,7 +111,7 @@ export class Control implements Registered, ClaimedConnection {
     switch (packet.type) {
       case 'connect':
         if (this.#connection.session.state === 'new') this.#begin(packet)
-        return this.end({ type: 'connect', packet })
+        return this.step({ type: 'connect', packet })
       case 'subscribe':
         return this.#authorizeSubscribe(packet)
       case 'unsubscribe':
@@ -119,11 +119,11 @@ export class Control implements Registered, ClaimedConnection {
       case 'auth':
       case 'pingreq':
         if (this.#connection.session.state === 'new') break
-        return this.end({ type: packet.type, packet } as Input)
+        return this.step({ type: packet.type, packet } as Input)
       default:
     }
     // [MQTT-3.1.0-1]: the first packet must be CONNECT. The remaining packet types are sent only by servers.
-    this.end({
+    this.step({
       type: 'end',
       reasonCode: REASON.PROTOCOL_ERROR,
       reason: `Unexpected ${packet.type.toUpperCase()} packet`,
@@ -144,14 +144,14 @@ export class Control implements Registered, ClaimedConnection {
   decodeFailed(error: DecodeError): void {
     this.#front.counters.malformed++
     if (this.#connection.session.state !== 'new' || error.connackVersion === 0) {
-      return this.end({ type: 'end', reasonCode: error.reasonCode, reason: error.message })
+      return this.step({ type: 'end', reasonCode: error.reasonCode, reason: error.message })
     }
     this.#version = error.connackVersion
-    this.end({ type: 'refused', reasonCode: error.reasonCode, reason: error.message })
+    this.step({ type: 'refused', reasonCode: error.reasonCode, reason: error.message })
   }
 
   /** Feeds one input to the session and performs the resulting effects. */
-  end(input: Input): void {
+  step(input: Input): void {
     const { session } = this.#connection
     const effects = session.step(input, this.#front.clock.monotonic())
     // The session may have another owner by now, so only the DISCONNECT is sent.
@@ -159,7 +159,7 @@ export class Control implements Registered, ClaimedConnection {
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
       else if (!this.#send(effect.packet) && session.state !== 'closed') {
-        return this.end({ type: 'unsendable', packet: effect.packet.type }) // the remaining effects depend on this packet
+        return this.step({ type: 'unsendable', packet: effect.packet.type }) // the remaining effects depend on this packet
       }
     }
   }
@@ -169,16 +169,16 @@ export class Control implements Registered, ClaimedConnection {
   }
 
   /** Called after the outcome of a publish was written. May resume reads or complete a pending close. */
-  answered(): void {
-    if (this.#waitsForAcks && this.#connection.intake.isReadOn) {
+  onAckWritten(): void {
+    if (this.#waitsForAcks && this.#connection.inbound.mayResumeReads) {
       this.#waitsForAcks = false
       this.#connection.unblock()
     }
-    if (this.#settled !== null && this.#connection.unanswered === 0) this.#settled()
+    if (this.#settled !== null && this.#connection.pendingPublishes === 0) this.#settled()
   }
 
   /** Pauses reads until enough of the client's pending publishes are acknowledged. */
-  whenAnswered(): void {
+  pauseForAcks(): void {
     if (this.#waitsForAcks) return
     this.#waitsForAcks = true
     this.#connection.block()
@@ -192,7 +192,7 @@ export class Control implements Registered, ClaimedConnection {
       { err: error, tenant: this.#connection.tenant },
       'Could not restore the route of a resumed subscription',
     )
-    this.end({ type: 'end', reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'A subscription could not be resumed' })
+    this.step({ type: 'end', reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'A subscription could not be resumed' })
   }
 
   get connection(): Connection {
@@ -222,13 +222,13 @@ export class Control implements Registered, ClaimedConnection {
 
   /** Handles a QoS 2 publish from a persistent session. */
   receiveQos2(packetId: number, message: Message, dup: boolean): void {
-    this.#qos2 ??= new NumberedPublishes(this.#connection)
+    this.#qos2 ??= new Qos2Inbound(this.#connection)
     this.#qos2.receive(this.owner!, packetId, message, dup)
   }
 
   /** Called when a negative PUBREC is about to be sent for this packet id. */
   refusedQos2(packetId: number): void {
-    this.#qos2?.told(this.owner!, packetId)
+    this.#qos2?.refusalSent(this.owner!, packetId)
   }
 
   releaseQos2(packetId: number): void {
@@ -249,7 +249,7 @@ export class Control implements Registered, ClaimedConnection {
    * @param hasLease the match lease was valid just now
    */
   publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
-    const stored = message.qos > 0 ? this.#connection.intake.storeRefusals(message.topic) : null
+    const stored = message.qos > 0 ? this.#connection.inbound.storeRefusals(message.topic) : null
     if (stored === null) return this.#routeLate(message, packetId, dup, hasLease)
     this.#blockFor(stored, () => {
       if (this.#connection.session.state === 'open') this.#routeLate(message, packetId, dup, false)
@@ -259,16 +259,17 @@ export class Control implements Registered, ClaimedConnection {
   #routeLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
     if (message.qos === 2 && this.persistent) return this.receiveQos2(packetId, message, dup)
     const { topic, payload } = message
-    if (message.qos === 0) return this.#publish(message, 0, this.#connection.intake.told(topic, payload.length))
+    if (message.qos === 0)
+      return this.#publish(message, 0, this.#connection.inbound.publishEventCallback(topic, payload.length))
     const type = message.qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
     if (message.qos === 2) {
-      if (this.#connection.intake.received.has(packetId))
-        return this.#connection.intake.expectAnswer(type, packetId, topic, payload.length)(null, 1)
-      this.#connection.intake.received.add(packetId)
+      if (this.#connection.inbound.received.has(packetId))
+        return this.#connection.inbound.expectAck(type, packetId, topic, payload.length)(null, 1)
+      this.#connection.inbound.received.add(packetId)
     }
-    const settle = this.#connection.intake.expectAnswer(type, packetId, topic, payload.length)
+    const settle = this.#connection.inbound.expectAck(type, packetId, topic, payload.length)
     if (hasLease) return this.#publish(message, packetId, settle)
-    this.#front.router.whenSure(this.#connection.tenant, message, (error) => {
+    this.#front.router.awaitMatchLease(this.#connection.tenant, message, (error) => {
       if (error === null) this.#publish(message, packetId, settle)
       else settle(error, 0)
     })
@@ -299,7 +300,7 @@ export class Control implements Registered, ClaimedConnection {
   /** Closes the connection. Resolves once its session is detached. */
   leave(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
     const input = { type: 'end', reasonCode, reason } as const
-    this.end(serverReference === undefined ? input : { ...input, serverReference })
+    this.step(serverReference === undefined ? input : { ...input, serverReference })
     return this.#released ?? Promise.resolve()
   }
 
@@ -312,20 +313,20 @@ export class Control implements Registered, ClaimedConnection {
       case 'authenticate-extended':
         return this.#authenticateExtended(effect)
       case 'attach':
-        return connectInTurn(this.#connection, this.#attach.bind(this, effect, this.#front.auth.generation))
+        return connectWithinRate(this.#connection, this.#attach.bind(this, effect, this.#front.auth.generation))
       case 'open':
         return this.#open(effect.attachment)
       case 'subscribe':
         return this.#subscribe(effect)
       case 'unsubscribe':
-        return this.#await(unsubscribeInTurn(this.#connection, this.#subscriptions!, effect.filters), (existed) => {
-          this.end({ type: 'unsubscribed', packetId: effect.packetId, existed })
-          this.reports.unsubscribed(effect.filters.filter((_, i) => existed[i]))
+        return this.#await(unsubscribeWithinRate(this.#connection, this.#subscriptions!, effect.filters), (existed) => {
+          this.step({ type: 'unsubscribed', packetId: effect.packetId, existed })
+          this.events.unsubscribed(effect.filters.filter((_, i) => existed[i]))
         })
       case 'retained':
         return this.#retained!.add(effect.filter, effect.options)
       case 'reauthenticated':
-        this.reports.authenticatedAgain(this.#version, effect.identity)
+        this.events.authenticatedAgain(this.#version, effect.identity)
         return this.#connection.permissionsChanged(effect.identity.permissions)
       case 'close':
         return this.#close(effect)
@@ -337,13 +338,13 @@ export class Control implements Registered, ClaimedConnection {
     const { generation } = auth
     const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
     const finish = (outcomes: readonly FilterOutcome[]) => {
-      this.end({ type: 'subscribed', packetId, outcomes })
-      this.reports.subscribed(outcomes)
+      this.step({ type: 'subscribed', packetId, outcomes })
+      this.events.subscribed(outcomes)
       this.#retained?.settled()
       this.#connection.subscribeEnded(outcomes.length)
-      withdrawSince(generation, this.#connection)
+      enforceAclSince(generation, this.#connection)
     }
-    this.#await(subscribeInTurn(this.#connection, this.#subscriptions!, filters), (outcomes) => {
+    this.#await(subscribeWithinRate(this.#connection, this.#subscriptions!, filters), (outcomes) => {
       const delayMs = outcomes.some(({ refusal }) => isTemporaryReason(refusal)) ? retryAtMs - clock.monotonic() : 0
       if (delayMs > 0) clock.after(delayMs, () => finish(outcomes))
       else finish(outcomes)
@@ -380,18 +381,18 @@ export class Control implements Registered, ClaimedConnection {
   }
 
   #authenticated(answer: ExtendedAuthResult): void {
-    const result = judgeTenant(answer, this.info)
+    const result = checkCertificateTenant(answer, this.info)
     if (result.result !== 'continue') this.#exchange = {}
     const assignedClientId = this.#clientId
     if (result.result !== 'accepted') {
-      return this.end({ type: 'authenticated', result, settings: null, assignedClientId })
+      return this.step({ type: 'authenticated', result, settings: null, assignedClientId })
     }
     const { clock } = this.#front
     const settings = this.#front.settings.of(result.identity.tenant)
     const { expiresAtMs = null } = result.identity
     const untilMs =
       expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
-    this.end({ type: 'authenticated', result, settings, assignedClientId, untilMs })
+    this.step({ type: 'authenticated', result, settings, assignedClientId, untilMs })
   }
 
   /** @param generation the version of the ACL rules at the time the client authenticated */
@@ -407,19 +408,19 @@ export class Control implements Registered, ClaimedConnection {
     this.#blockFor(attaching, (outcome) => {
       if (connection.session.state === 'closed') return
       this.#attaching = null
-      if ('reasonCode' in outcome) return this.end({ type: 'refused', ...outcome })
+      if ('reasonCode' in outcome) return this.step({ type: 'refused', ...outcome })
       this.owner = outcome.owner
       this.#resumed = outcome.subscriptions
-      this.end({ type: 'attached', attachment: outcome })
+      this.step({ type: 'attached', attachment: outcome })
       this.#inheritRefusals(outcome.refusedPacketIds)
-      withdrawSince(generation, connection)
+      enforceAclSince(generation, connection)
     })
   }
 
   #inheritRefusals(packetIds: readonly number[]): void {
     const connection = this.#connection
     if (packetIds.length === 0 || connection.session.state !== 'open') return
-    if (connection.version === 5) return connection.intake.refusals.inherit(packetIds)
+    if (connection.version === 5) return connection.inbound.refusals.inherit(packetIds)
     // The client has switched to MQTT 3.x, which has no negative acknowledgement.
     const store = refusalStore(this.#front.inbox, this.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => this.#closeOnError(error))
@@ -452,7 +453,7 @@ export class Control implements Registered, ClaimedConnection {
     this.#subscriptions = attachment.persistent
       ? new PersistentSubscriptions(connection, attachment.owner!, this.#resumed, (reason) => this.#lostSession(reason))
       : new TransientSubscriptions(connection)
-    this.reports.opened(this.#version, attachment)
+    this.events.opened(this.#version, attachment)
   }
 
   #close(effect: Extract<Effect, { type: 'close' }>): void {
@@ -460,14 +461,14 @@ export class Control implements Registered, ClaimedConnection {
     const { front } = connection
     connection.finish(this.#withdrawsWill(effect))
     if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) front.counters.keepAliveTimeouts++
-    if (this.#openedAtMs > 0) this.reports.ended(this.#version, effect, this.#openedAtMs)
-    else this.reports.refused(this.#version, this.#clientId, effect)
+    if (this.#openedAtMs > 0) this.events.ended(this.#version, effect, this.#openedAtMs)
+    else this.events.refused(this.#version, this.#clientId, effect)
     this.#retained?.stop()
     if (this.#openedAtMs > 0) front.counters.disconnected(effect.reasonCode)
     else front.counters.refused(effect.reasonCode)
     this.#subscriptions?.close()
     this.#qos2?.close()
-    const unanswered = connection.unanswered
+    const unanswered = connection.pendingPublishes
     connection.closed()
     this.#released = this.#releaseSession(effect, unanswered)
   }
@@ -509,27 +510,27 @@ export class Control implements Registered, ClaimedConnection {
 
   #authorizeSubscribe(packet: Subscribe): void {
     const { session } = this.#connection
-    if (session.state !== 'open') return this.end({ type: 'subscribe', packet, allowed: [] })
+    if (session.state !== 'open') return this.step({ type: 'subscribe', packet, allowed: [] })
     this.expectRetained()
     this.#connection.subscribeBegan(packet.subscriptions.length)
     const permissions = session.identity!.permissions
     if (permissions.all) {
-      return this.end({ type: 'subscribe', packet, allowed: packet.subscriptions.map(() => true) })
+      return this.step({ type: 'subscribe', packet, allowed: packet.subscriptions.map(() => true) })
     }
     const { filtersPerSubscribeMax: max } = session.settings!
     // Filters over the per-packet limit are refused without authorization, because each check may be a webhook call.
     const answers = packet.subscriptions.map(({ filter, qos }, i) => i < max && permissions.subscribe(filter, qos))
     if (!answers.some((answer) => answer instanceof Promise)) {
-      return this.end({ type: 'subscribe', packet, allowed: answers as SubscribeDecision[] })
+      return this.step({ type: 'subscribe', packet, allowed: answers as SubscribeDecision[] })
     }
-    this.#blockFor(Promise.all(answers), (allowed) => this.end({ type: 'subscribe', packet, allowed }))
+    this.#blockFor(Promise.all(answers), (allowed) => this.step({ type: 'subscribe', packet, allowed }))
   }
 
   #publish(message: Message, packetId: number, done: Published): void {
-    const { intake, tenant } = this.#connection
+    const { inbound: intake, tenant } = this.#connection
     const error = message.qos > 0 ? intake.refusalFor(packetId, message.topic, intake.nextPosition) : null
     if (error !== null) return done(error, 0)
-    this.#connection.publishedFar = true
+    this.#connection.hasForwarded = true
     this.#front.router.publishKept(tenant, message, null, done, this.#connection)
   }
 
@@ -552,17 +553,17 @@ export class Control implements Registered, ClaimedConnection {
     if (error instanceof BrokerError) {
       if (error.code === 'CONFLICT') return this.#lostSession('taken-over')
       this.#front.log.warn({ err: error, tenant }, 'Closing connection: session store unavailable')
-      return this.end({
+      return this.step({
         type: 'end',
         reasonCode: failureReason(error),
         reason: 'The session store is temporarily unavailable',
       })
     }
     this.#front.log.error({ err: error, tenant }, 'Closing connection: internal error')
-    this.end({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
+    this.step({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
   }
 
   #lostSession(reason: keyof typeof LOST_SESSION_REASONS): void {
-    this.end({ type: 'end', reasonCode: LOST_SESSION_REASONS[reason], reason: `The session is ${reason}` })
+    this.step({ type: 'end', reasonCode: LOST_SESSION_REASONS[reason], reason: `The session is ${reason}` })
   }
 }

@@ -2,10 +2,10 @@
  * Applies the tenant's rate limits to CONNECT, SUBSCRIBE and UNSUBSCRIBE. A request over the limit waits, and is
  * refused if the wait is too long.
  */
-import type { Rate } from '../../tenant/index.ts'
+import type { RateQuota } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
-import { forgetWithdrawn } from '../subscriptions/acl-revocation.ts'
+import { forgetRevoked } from '../subscriptions/acl-revocation.ts'
 import type { Subscriptions } from '../subscriptions/subscriptions.ts'
 import type { Connection } from './connection.ts'
 
@@ -29,7 +29,7 @@ const TOO_FAST = {
  * Connections that had to wait resume one per turn, even when all are refused together. Uses callbacks instead of
  * promises, because hundreds may wait and every garbage collection copies them.
  */
-export function connectInTurn(connection: Connection, attach: () => void): void {
+export function connectWithinRate(connection: Connection, attach: () => void): void {
   const { front, session } = connection
   const { tenant } = session.identity!
   connection.tenant = tenant
@@ -41,24 +41,24 @@ export function connectInTurn(connection: Connection, attach: () => void): void 
     const resume = () => {
       if (session.state === 'closed') return
       if (granted) attach()
-      else connection.control.end(TOO_FAST)
+      else connection.control.step(TOO_FAST)
       connection.unblock()
     }
-    if (waits) front.turn.later({ tenant, opens: true, alone: true, resume })
+    if (waits) front.turn.later({ tenant, isConnecting: true, alone: true, resume })
     else resume()
   }
   connection.block()
-  connection.use.rates.connectsPerSecond.ask(1, front.clock.monotonic() + WAIT_MS, answered, STANDBY_MS)
+  connection.use.rates.connectsPerSecond.acquire(1, front.clock.monotonic() + WAIT_MS, answered, STANDBY_MS)
   waits = true
 }
 
-export function subscribeInTurn(
+export function subscribeWithinRate(
   connection: Connection,
   subscriptions: Subscriptions,
   filters: readonly FilterRequest[],
 ): Promise<FilterOutcome[]> {
   const { use, control, front } = connection
-  forgetWithdrawn(
+  forgetRevoked(
     connection,
     filters.map(({ filter }) => filter),
   )
@@ -80,12 +80,12 @@ function refused(request: FilterRequest): FilterOutcome {
  * Unsubscribes under the tenant's rate limit. It waits without a timeout, because MQTT has no UNSUBSCRIBE refusal that
  * a client could act on.
  */
-export function unsubscribeInTurn(
+export function unsubscribeWithinRate(
   connection: Connection,
   subscriptions: Subscriptions,
   filters: readonly string[],
 ): Promise<boolean[]> {
-  forgetWithdrawn(connection, filters)
+  forgetRevoked(connection, filters)
   const { persistentUnsubscribesPerSecond, transientUnsubscribesPerSecond } = connection.use.rates
   const rate = connection.control.persistent ? persistentUnsubscribesPerSecond : transientUnsubscribesPerSecond
   connection.requestBegan(filters.length)
@@ -103,13 +103,13 @@ export function unsubscribeInTurn(
  */
 function whenAllowed(
   connection: Connection,
-  rate: Rate,
+  rate: RateQuota,
   amount: number,
   untilMs: number,
   then: (granted: boolean) => void,
 ): void {
   let state: 'asked' | 'answered' | 'waits' = 'asked'
-  rate.ask(amount, untilMs, (granted) => {
+  rate.acquire(amount, untilMs, (granted) => {
     if (connection.session.state !== 'closed') then(granted)
     if (state === 'waits') connection.unblock()
     state = 'answered'

@@ -1,7 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from '../../base/metrics.ts'
 import { OTHER_TENANTS } from '../../events/index.ts'
-import { ANSWER_BOUNDS, Traffic } from './traffic-counters.ts'
+import { ACK_LATENCY_BOUNDS, TrafficCounters } from './traffic-counters.ts'
 
 /** Tenants collected per step of a scrape, which takes about 0.1 ms. */
 const PORTION = 8
@@ -14,14 +14,14 @@ const IDLE_TICKS = 2_400
  */
 export class TenantTraffic implements MetricSource {
   /** Counters for connections whose tenant is not known yet. */
-  readonly nobody = new Traffic()
+  readonly unknownTenant = new TrafficCounters()
   /** Accumulated counters of evicted tenants, so that node totals never decrease. */
-  readonly #evicted = new Traffic()
+  readonly #evicted = new TrafficCounters()
   readonly #tenantsMax: number
-  readonly #byTenant = new Map<string, Traffic>()
+  readonly #byTenant = new Map<string, TrafficCounters>()
   /** Caches the last lookup, because consecutive messages usually belong to one tenant. */
   #lastTenant: string | null = null
-  #last = this.nobody
+  #last = this.unknownTenant
   /** Authentication failures for tenants that have no label of their own. */
   #otherAuthFailures = 0
 
@@ -33,7 +33,7 @@ export class TenantTraffic implements MetricSource {
    * Returns a tenant's counters. The object stays the same while the tenant has clients, unless the tenant shares the
    * overflow label.
    */
-  of(tenant: TenantId): Traffic {
+  of(tenant: TenantId): TrafficCounters {
     if (tenant !== this.#lastTenant) {
       this.#last = this.#find(tenant)
       this.#lastTenant = tenant
@@ -52,20 +52,20 @@ export class TenantTraffic implements MetricSource {
   }
 
   /** The counters by tenant name, including {@link OTHER_TENANTS}. */
-  tenants(): Iterable<[string, Traffic]> {
+  tenants(): Iterable<[string, TrafficCounters]> {
     return this.#byTenant
   }
 
   /** Sums one counter over all tenants. */
-  sum(counter: (traffic: Traffic) => number): number {
-    let sum = counter(this.nobody) + counter(this.#evicted)
+  sum(counter: (traffic: TrafficCounters) => number): number {
+    let sum = counter(this.unknownTenant) + counter(this.#evicted)
     for (const traffic of this.#byTenant.values()) sum += counter(traffic)
     return sum
   }
 
   /** Merges one histogram over all tenants. */
-  merged(durations: (traffic: Traffic) => Histogram): Histogram {
-    const merged = new Histogram(ANSWER_BOUNDS)
+  merged(durations: (traffic: TrafficCounters) => Histogram): Histogram {
+    const merged = new Histogram(ACK_LATENCY_BOUNDS)
     merged.add(durations(this.#evicted))
     for (const traffic of this.#byTenant.values()) merged.add(durations(traffic))
     return merged
@@ -102,17 +102,17 @@ export class TenantTraffic implements MetricSource {
     return portions
   }
 
-  #find(tenant: string): Traffic {
+  #find(tenant: string): TrafficCounters {
     const name = this.#byTenant.has(tenant) || this.#byTenant.size < this.#tenantsMax ? tenant : OTHER_TENANTS
     let traffic = this.#byTenant.get(name)
-    if (traffic === undefined) this.#byTenant.set(name, (traffic = new Traffic()))
+    if (traffic === undefined) this.#byTenant.set(name, (traffic = new TrafficCounters()))
     traffic.quietTicks = 0
     return traffic
   }
 }
 
 /** Counters are omitted until they are above zero, because most tenants use only a few of them. */
-function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, Traffic])[]): void {
+function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, TrafficCounters])[]): void {
   for (const [tenant, traffic] of tenants) {
     const labels = { tenant }
     collectConnections(sink, traffic, labels)
@@ -122,7 +122,7 @@ function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, T
   }
 }
 
-function collectConnections(sink: MetricSink, traffic: Traffic, labels: MetricLabels): void {
+function collectConnections(sink: MetricSink, traffic: TrafficCounters, labels: MetricLabels): void {
   sink.gauge('flockmq_tenant_connections', 'Clients of the tenant connected to this node.', traffic.connections, labels)
   count(sink, 'flockmq_tenant_connects_total', 'Accepted CONNECTs.', traffic.connects, labels)
   count(sink, 'flockmq_tenant_disconnects_total', 'Disconnects of accepted connections.', traffic.disconnects, labels)
@@ -154,7 +154,7 @@ function collectAuthFailures(sink: MetricSink, failures: number, labels: MetricL
 /**
  * Do not add labels with an object spread: Node 20 creates a hidden class for each such object, about 1 MB per scrape.
  */
-function collectMessages(sink: MetricSink, traffic: Traffic, labels: { tenant: string }): void {
+function collectMessages(sink: MetricSink, traffic: TrafficCounters, labels: { tenant: string }): void {
   const { tenant } = labels
   for (let qos = 0; qos < 3; qos++) {
     const ofQos = { tenant, qos: String(qos) }
@@ -216,7 +216,7 @@ function collectMessages(sink: MetricSink, traffic: Traffic, labels: { tenant: s
   )
 }
 
-function collectSubscriptions(sink: MetricSink, traffic: Traffic, labels: { tenant: string }): void {
+function collectSubscriptions(sink: MetricSink, traffic: TrafficCounters, labels: { tenant: string }): void {
   const { tenant } = labels
   for (const [index, session] of ['transient', 'persistent'].entries()) {
     const ofKind = { tenant, session }

@@ -1,16 +1,16 @@
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
-import { Allowance } from './token-bucket.ts'
+import { ClientTokenBucket } from './token-bucket.ts'
 import type { Sink } from './write-buffer.ts'
 
 /**
  * Limits the bytes written to a transport per second. Excess output is buffered here and counts as unsent, so the
  * client is treated like one that reads slowly.
  */
-export class PacedSink implements Sink {
+export class ThrottledWriter implements Sink {
   readonly #sink: Sink
   readonly #clock: Clock
-  readonly #bucket: Allowance
+  readonly #bucket: ClientTokenBucket
   /** Called after buffered bytes were passed to the transport. */
   readonly #drained: () => void
   readonly #held = new Fifo<Buffer>()
@@ -20,7 +20,7 @@ export class PacedSink implements Sink {
   constructor(sink: Sink, bytesPerSecond: number, clock: Clock, drained: () => void) {
     this.#sink = sink
     this.#clock = clock
-    this.#bucket = new Allowance(bytesPerSecond, clock.monotonic())
+    this.#bucket = new ClientTokenBucket(bytesPerSecond, clock.monotonic())
     this.#drained = drained
   }
 

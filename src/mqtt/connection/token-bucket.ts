@@ -2,7 +2,7 @@
  * A token bucket that refills at `perSecond` and holds one second of burst. The balance may go negative, and must then
  * refill before more is spent. Times are monotonic milliseconds, passed in by the caller.
  */
-export class Allowance {
+export class ClientTokenBucket {
   readonly perSecond: number
   #left: number
   #filledAtMs: number

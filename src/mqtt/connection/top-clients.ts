@@ -1,7 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Connection } from './connection.ts'
-import type { FrontEnd } from './context.ts'
-import type { Traffic } from './traffic-counters.ts'
+import type { BrokerContext } from './context.ts'
+import type { TrafficCounters } from './traffic-counters.ts'
 
 /** A client's traffic over the measurement interval, as rates per second. */
 export interface BusyClient {
@@ -53,7 +53,7 @@ const SLICE = 16_384
  * Finds the busiest clients and tenants by sampling their existing counters twice, `ms` apart. It adds no cost to the
  * hot path.
  */
-export async function findBusy(front: FrontEnd, { tenant, limit, ms }: BusyQuery): Promise<Busy> {
+export async function findBusy(front: BrokerContext, { tenant, limit, ms }: BusyQuery): Promise<Busy> {
   const beganMs = front.clock.monotonic()
   const tenants = [...front.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
   const samples: Sample[] = []
@@ -72,9 +72,9 @@ export async function findBusy(front: FrontEnd, { tenant, limit, ms }: BusyQuery
     if (index % SLICE === SLICE - 1) await new Promise<void>((resolve) => front.defer(resolve))
   }
   return {
-    clients: most(busy, limit, byBytes),
-    slow: most(busy.filter(isSlow), limit, bySlowness),
-    tenants: most(
+    clients: topBy(busy, limit, byBytes),
+    slow: topBy(busy.filter(isSlow), limit, bySlowness),
+    tenants: topBy(
       tenants
         .filter(({ name }) => tenant === null || name === tenant)
         .map(({ name, traffic, messagesIn, messagesOut }) => {
@@ -92,7 +92,7 @@ export async function findBusy(front: FrontEnd, { tenant, limit, ms }: BusyQuery
 }
 
 /** Returns the `limit` items with the highest weight, in descending order. Sorts `items` in place. */
-export function most<Item>(items: Item[], limit: number, weigh: (item: Item) => number): Item[] {
+export function topBy<Item>(items: Item[], limit: number, weigh: (item: Item) => number): Item[] {
   return items.sort((a, b) => weigh(b) - weigh(a)).slice(0, limit)
 }
 
@@ -118,6 +118,6 @@ function compare({ connection, read, written, lost }: Sample, seconds: number): 
   }
 }
 
-function messagesOf({ received, sent }: Traffic): { messagesIn: number; messagesOut: number } {
+function messagesOf({ received, sent }: TrafficCounters): { messagesIn: number; messagesOut: number } {
   return { messagesIn: received[0]! + received[1]! + received[2]!, messagesOut: sent[0]! + sent[1]! + sent[2]! }
 }

@@ -1,16 +1,16 @@
 /**
  * Traffic counters of one tenant on this node.
  *
- * Hot path: each connection holds its tenant's {@link Traffic}, so counting needs no lookup. QoS 0 is counted once per
+ * Hot path: each connection holds its tenant's {@link TrafficCounters}, so counting needs no lookup. QoS 0 is counted once per
  * batch of consecutive messages (bench: `pairs`).
  */
 import { Histogram } from '../../base/metrics.ts'
 
 /** Latency histogram bounds in seconds, from a purely local delivery to a publish that waited for a leader election. */
-export const ANSWER_BOUNDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
+export const ACK_LATENCY_BOUNDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
 
 /** Arrays are indexed by QoS, and byte counts cover whole packets, unless a field says otherwise. */
-export class Traffic {
+export class TrafficCounters {
   connections = 0
   connects = 0
   disconnects = 0
@@ -54,15 +54,15 @@ export class Traffic {
   /** Consecutive ticks in which the tenant had no client and no other activity. */
   quietTicks = 0
   /** Seconds from receiving a QoS 1 or 2 PUBLISH until its acknowledgement is ready. */
-  readonly answers = new Histogram(ANSWER_BOUNDS)
+  readonly answers = new Histogram(ACK_LATENCY_BOUNDS)
   /**
    * Seconds from sending a QoS 1 or 2 PUBLISH until its PUBACK or PUBREC arrives. Each connection times one message at
    * a time.
    */
-  readonly acknowledgements = new Histogram(ANSWER_BOUNDS)
+  readonly acknowledgements = new Histogram(ACK_LATENCY_BOUNDS)
 
   /** Adds all counters of `other` to these. Used when an idle tenant is evicted. */
-  add(other: Traffic): void {
+  add(other: TrafficCounters): void {
     const [own, counts] = [this, other] as unknown as Record<string, number | number[] | Histogram>[]
     for (const [name, count] of Object.entries(counts!)) {
       const sum = own![name]

@@ -7,7 +7,7 @@
  * not copied at all.
  */
 import type { FlushQueue } from './flush-queue.ts'
-import type { Traffic } from './traffic-counters.ts'
+import type { TrafficCounters } from './traffic-counters.ts'
 
 /** The part of a transport that the write buffer needs. */
 export interface Sink {
@@ -48,7 +48,7 @@ class SlabPool {
 const small = new SlabPool(SMALL_BYTES)
 const large = new SlabPool(LARGE_BYTES)
 
-export class Output {
+export class WriteBuffer {
   /** The current slab. Callers write into the range that {@link reserve} returned. */
   buffer: Buffer | null = null
   /** Bytes the transport still holds, as of the last flush or drain. */
@@ -58,7 +58,7 @@ export class Output {
   /** Bytes buffered here since the last flush. */
   pendingBytes = 0
   /** The counters to which written bytes are added. */
-  traffic: Pick<Traffic, 'bytesWritten'>
+  traffic: Pick<TrafficCounters, 'bytesWritten'>
   /** Called after a flush or a drain. Set only while something waits for buffer space. */
   onRoom: (() => void) | null = null
   /** The transport, or a rate limiter that wraps it. */
@@ -78,7 +78,7 @@ export class Output {
   /** True if the last write did not complete synchronously, which is always the case with TLS. */
   #waited = false
 
-  constructor(sink: Sink, queue: FlushQueue, traffic: Pick<Traffic, 'bytesWritten'> = { bytesWritten: 0 }) {
+  constructor(sink: Sink, queue: FlushQueue, traffic: Pick<TrafficCounters, 'bytesWritten'> = { bytesWritten: 0 }) {
     this.traffic = traffic
     this.sink = sink
     this.#queue = queue

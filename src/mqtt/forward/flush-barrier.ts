@@ -1,18 +1,18 @@
 import type { Clock } from '../../base/clock.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
-import type { NodeBroker } from './peer-sender.ts'
+import type { PeerSender } from './peer-sender.ts'
 
 /** Maximum wait for a node that does not respond and has not been declared dead. */
 const ARRIVE_MS_MAX = 5_000
 /** Interval for polling a full link until its backlog is sent. */
 const POLL_MS = 20
 
-export interface ArrivalPorts {
+export interface FlushBarrierPorts {
   /** Returns the senders of the nodes that have messages in flight. */
-  underWay(): NodeBroker[]
+  activeSenders(): PeerSender[]
   /** Sends a request behind all batches that were sent to the node. */
   request(node: string, batch: Uint8Array, deadlineMs: number, answered: () => void): void
-  /** Schedules {@link Arrivals.flush} for the end of this event loop turn. */
+  /** Schedules {@link FlushBarrier.flush} for the end of this event loop turn. */
   pending(): void
   clock: Clock
 }
@@ -22,20 +22,20 @@ export interface ArrivalPorts {
  * responds after it has handled the earlier batches. Callers that arrive while a round is in flight share the next
  * round.
  */
-export class Arrivals {
-  readonly #ports: ArrivalPorts
+export class FlushBarrier {
+  readonly #ports: FlushBarrierPorts
   readonly #emptyBatch: Uint8Array
   #awaited: (() => void)[] = []
   #inFlight = false
 
   /** @param run this node's incarnation */
-  constructor(run: number, ports: ArrivalPorts) {
+  constructor(run: number, ports: FlushBarrierPorts) {
     this.#ports = ports
     this.#emptyBatch = Uint8Array.from(new BatchWriter(run, HEADER_BYTES).take())
   }
 
   await(done: () => void): void {
-    if (this.#ports.underWay().length === 0) return done()
+    if (this.#ports.activeSenders().length === 0) return done()
     this.#awaited.push(done)
     this.#ports.pending()
   }
@@ -46,7 +46,7 @@ export class Arrivals {
     const awaited = this.#awaited
     this.#awaited = []
     this.#inFlight = true
-    const nodes = this.#ports.underWay()
+    const nodes = this.#ports.activeSenders()
     let left = nodes.length
     const arrived = () => {
       if (--left > 0) return
@@ -59,7 +59,7 @@ export class Arrivals {
     for (const node of nodes) this.#confirm(node, untilMs, arrived)
   }
 
-  #confirm(sender: NodeBroker, untilMs: number, arrived: () => void): void {
+  #confirm(sender: PeerSender, untilMs: number, arrived: () => void): void {
     const { clock, request } = this.#ports
     const leftMs = untilMs - clock.monotonic()
     if (leftMs <= 0 || sender.state !== 'joined') return arrived()

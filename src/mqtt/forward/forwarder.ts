@@ -8,12 +8,12 @@ import type { Inbox } from '../../inbox/index.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import type { LocalTable } from '../routing/local-table.ts'
 import type { GroupMessage, NodeRoute, OtherNodes } from '../routing/remote-route.ts'
-import { mayRepeat, type Unfinished } from '../session/shared-inflight.ts'
-import { Arrivals } from './flush-barrier.ts'
-import { giveUp, type Lost, NODE_LIMITS, NodeBroker, type NodeLimits } from './peer-sender.ts'
+import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
+import { FlushBarrier } from './flush-barrier.ts'
+import { discardBatch, type Lost, NODE_LIMITS, type NodeLimits, PeerSender } from './peer-sender.ts'
 import { Receipts } from './receipts.ts'
 import { Receiver } from './receiver.ts'
-import { GROUP_ASKS_LIMITS, GroupAsks, type GroupAsksLimits } from './shared-dispatch.ts'
+import { SHARED_DISPATCH_LIMITS, SharedDispatcher, type SharedDispatchLimits } from './shared-dispatch.ts'
 
 const DELIVER: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -39,7 +39,7 @@ const REDELIVERY_RETRY_MS = 1_000
 /** Timeout for a node's response to a batch of shared-group messages. */
 const RESPONSE_TIMEOUT_MS = 5_000
 
-export interface DeliveriesOptions {
+export interface ForwarderOptions {
   peers: Peers
   /** This node's incarnation, which increases with every start. */
   run: number
@@ -48,43 +48,43 @@ export interface DeliveriesOptions {
   lifeOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   events: Pick<EventBus, 'drop'>
   /** `Router.passOn`, which redelivers a shared-group message to another member. */
-  passOn: (message: Unfinished, expirySeconds: number, done: (error: Error | null) => void) => void
+  passOn: (message: UnackedSharedMessage, expirySeconds: number, done: (error: Error | null) => void) => void
   /** Checked before each batch is delivered. Absent if no connection on this node depends on a lease. */
   lease?: Inbox['lease']
   clock: Clock
   random: Random
   limits?: Partial<NodeLimits>
-  groupLimits?: Partial<GroupAsksLimits>
+  groupLimits?: Partial<SharedDispatchLimits>
 }
 
 /**
- * Forwards messages between this node and the others. It connects {@link NodeBroker}, {@link GroupAsks} and
+ * Forwards messages between this node and the others. It connects {@link PeerSender}, {@link SharedDispatcher} and
  * {@link Receiver} to the RPC layer.
  *
  * The owner must report membership: {@link joined} once RPC knows a node's address, and {@link left} when the node is
  * dead or has left.
  */
-export class Deliveries implements OtherNodes, MetricSource {
+export class Forwarder implements OtherNodes, MetricSource {
   readonly receipts: Receipts
-  readonly #options: DeliveriesOptions
+  readonly #options: ForwarderOptions
   readonly #limits: NodeLimits
-  readonly #senders = new Map<string, NodeBroker>()
-  readonly #dispatcher: GroupAsks
+  readonly #senders = new Map<string, PeerSender>()
+  readonly #dispatcher: SharedDispatcher
   readonly #receiver: Receiver
-  readonly #barrier: Arrivals
-  #pending: NodeBroker[] = []
+  readonly #barrier: FlushBarrier
+  #pending: PeerSender[] = []
   #dispatchPending = false
   #flushScheduled = false
   #retrying = false
   #stopped = false
 
-  constructor(options: DeliveriesOptions) {
+  constructor(options: ForwarderOptions) {
     this.#options = options
     this.#limits = { ...NODE_LIMITS, ...options.limits }
     const { peers, table, lifeOf, clock } = options
     const dropped = (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
       this.#drop(reason, tenant, topic, qos, count)
-    const passOn = (message: Unfinished) => this.#redeliver(message)
+    const passOn = (message: UnackedSharedMessage) => this.#redeliver(message)
     this.#receiver = new Receiver({ node: peers.node, table, lifeOf, nowMs: () => clock.now(), dropped, passOn })
     this.#dispatcher = this.#createDispatcher()
     this.#barrier = this.#createBarrier()
@@ -94,7 +94,7 @@ export class Deliveries implements OtherNodes, MetricSource {
       discarded: (_to, batch) => this.#discarded(asBuffer(batch)),
     })
     peers.handleRequests(GROUP, (batch, call) =>
-      call.answer(Uint8Array.from(this.#receiving().asked(call.from, asBuffer(batch)) ?? [])),
+      call.answer(Uint8Array.from(this.#receiving().receivedShared(call.from, asBuffer(batch)) ?? [])),
     )
   }
 
@@ -125,15 +125,15 @@ export class Deliveries implements OtherNodes, MetricSource {
     return this.#dispatcher.credit(node, group)
   }
 
-  ask(message: GroupMessage): boolean {
-    return this.#dispatcher.ask(message)
+  dispatchShared(message: GroupMessage): boolean {
+    return this.#dispatcher.dispatch(message)
   }
 
   /**
    * Calls `done` when every message accepted so far has reached its node or been dropped, or after a few seconds at
    * most. Synchronous if nothing is in flight.
    */
-  whenThere(done: () => void): void {
+  whenFlushed(done: () => void): void {
     this.#barrier.await(done)
   }
 
@@ -177,7 +177,7 @@ export class Deliveries implements OtherNodes, MetricSource {
     sink.gauge(
       'flockmq_deliver_asks',
       'Shared-subscription messages waiting for a member to accept them',
-      this.#dispatcher.underWay,
+      this.#dispatcher.pendingMessages,
     )
   }
 
@@ -187,13 +187,13 @@ export class Deliveries implements OtherNodes, MetricSource {
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options
-    lease?.look(clock.monotonic())
+    lease?.check(clock.monotonic())
     return this.#receiver
   }
 
-  #createDispatcher(): GroupAsks {
+  #createDispatcher(): SharedDispatcher {
     const { peers, clock, random, run, groupLimits } = this.#options
-    return new GroupAsks(
+    return new SharedDispatcher(
       run,
       random,
       {
@@ -207,14 +207,14 @@ export class Deliveries implements OtherNodes, MetricSource {
         },
         lost: (reason, { tenant, message }) => this.#drop(reason, tenant, message.topic, message.qos, 1),
       },
-      { ...GROUP_ASKS_LIMITS, ...groupLimits },
+      { ...SHARED_DISPATCH_LIMITS, ...groupLimits },
     )
   }
 
-  #createBarrier(): Arrivals {
+  #createBarrier(): FlushBarrier {
     const { peers, clock, run } = this.#options
-    return new Arrivals(run, {
-      underWay: () =>
+    return new FlushBarrier(run, {
+      activeSenders: () =>
         [...this.#senders.values()].filter(
           ({ node, state, heldBytes, busy }) =>
             state === 'joined' && (busy || heldBytes + peers.bufferedBytes(node as HostId, 'deliveries') > 0),
@@ -240,7 +240,7 @@ export class Deliveries implements OtherNodes, MetricSource {
     })
   }
 
-  #sender(node: string): NodeBroker {
+  #sender(node: string): PeerSender {
     let sender = this.#senders.get(node)
     if (sender === undefined) {
       sender = this.#createSender(node)
@@ -249,22 +249,22 @@ export class Deliveries implements OtherNodes, MetricSource {
     return sender
   }
 
-  #createSender(node: string): NodeBroker {
+  #createSender(node: string): PeerSender {
     const { peers, clock, run } = this.#options
     const link = {
       send: (batch: Buffer) => peers.send(node as HostId, DELIVER, batch),
       bufferedBytes: () => peers.bufferedBytes(node as HostId, 'deliveries'),
       nowMs: () => clock.monotonic(),
-      pending: (sender: NodeBroker) => {
+      pending: (sender: PeerSender) => {
         this.#pending.push(sender)
         this.#scheduleFlush()
       },
       waiting: () => this.#retryLater(),
       dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
         this.#drop(reason, tenant, topic, qos, count),
-      passOn: (message: Unfinished) => this.#redeliver(message),
+      passOn: (message: UnackedSharedMessage) => this.#redeliver(message),
     }
-    return new NodeBroker(node, run, link, this.#limits)
+    return new PeerSender(node, run, link, this.#limits)
   }
 
   /**
@@ -273,7 +273,7 @@ export class Deliveries implements OtherNodes, MetricSource {
    */
   #discarded(batch: Buffer): void {
     const lost: Lost = (tenant, topic, qos, count) => this.#drop('link-lost', tenant, topic, qos, count)
-    giveUp(batch, lost, (message) => {
+    discardBatch(batch, lost, (message) => {
       if (message.message.qos === 2 || this.#stopped) return false
       this.#redeliver(message)
       return true
@@ -283,7 +283,7 @@ export class Deliveries implements OtherNodes, MetricSource {
   /**
    * Redelivers a message to another member of its group. Always asynchronous, so that it does not re-enter the caller.
    */
-  #redeliver(unfinished: Unfinished, afterMs = 0): void {
+  #redeliver(unfinished: UnackedSharedMessage, afterMs = 0): void {
     const { clock, passOn } = this.#options
     const { group, message } = unfinished
     const { topic, qos } = message

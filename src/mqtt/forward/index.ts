@@ -1,1 +1,1 @@
-export { Deliveries, type DeliveriesOptions } from './forwarder.ts'
+export { Forwarder, type ForwarderOptions } from './forwarder.ts'

@@ -1,7 +1,7 @@
 /**
  * Sends messages to one other node. Holds the current turn's batch and the messages queued behind a full link.
  *
- * Hot path: {@link NodeBroker.send} runs for every forwarded message and allocates nothing (bench/micro/deliver.ts).
+ * Hot path: {@link PeerSender.send} runs for every forwarded message and allocates nothing (bench/micro/deliver.ts).
  */
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
@@ -13,7 +13,7 @@ import type { SendResult } from '../../rpc/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { Publication } from '../routing/publication.ts'
 import type { NodeRoute, Sent } from '../routing/remote-route.ts'
-import type { Unfinished } from '../session/shared-inflight.ts'
+import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { BatchReader, readTopicBlock } from './batch-reader.ts'
 import { type BatchTopic, BatchWriter, type TopicNames, topicBlock } from './batch-writer.ts'
 
@@ -50,12 +50,12 @@ export interface NodeLink {
   /** Monotonic time. */
   nowMs(): number
   /** Schedules the sender's `flush` for the end of this event loop turn. */
-  pending(sender: NodeBroker): void
-  /** Schedules {@link NodeBroker.tick}, because messages are waiting. */
+  pending(sender: PeerSender): void
+  /** Schedules {@link PeerSender.tick}, because messages are waiting. */
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
   /** Redelivers a message that cannot reach this node to another member of its group. */
-  passOn(message: Unfinished): void
+  passOn(message: UnackedSharedMessage): void
 }
 
 /**
@@ -77,7 +77,7 @@ const WAITING_BYTES = 200
 
 const scratch = new Publication()
 
-export class NodeBroker {
+export class PeerSender {
   readonly node: string
   state: NodeState = 'unknown'
   sent = 0
@@ -131,7 +131,7 @@ export class NodeBroker {
       return 'dropped'
     }
     this.#makeRoom(size)
-    this.#batch.add(topic, publication, publication.astray)
+    this.#batch.add(topic, publication, publication.redirected)
     this.sent++
     return 'accepted'
   }
@@ -282,7 +282,7 @@ export class NodeBroker {
 
   #discard(batch: Buffer, reason: DropReason = 'link-lost'): void {
     const lost: Lost = (tenant, topic, qos, count) => this.#link.dropped(reason, tenant, topic, qos, count)
-    giveUp(batch, lost, (message) => {
+    discardBatch(batch, lost, (message) => {
       const isRedelivered = this.state === 'gone'
       if (isRedelivered) this.#link.passOn(message)
       return isRedelivered
@@ -296,9 +296,9 @@ export class NodeTopic implements NodeRoute, BatchTopic {
   readonly block: Uint8Array
   batch = 0
   number = 0
-  readonly #sender: NodeBroker
+  readonly #sender: PeerSender
 
-  constructor(sender: NodeBroker, names: TopicNames) {
+  constructor(sender: PeerSender, names: TopicNames) {
     this.#sender = sender
     this.names = names
     this.block = topicBlock(names)
@@ -327,7 +327,7 @@ export type Lost = (tenant: TenantId, topic: string, qos: QoS, count: number) =>
  * Handles each message of a batch that will not be delivered. A QoS 1 or 2 message for an ordered group is offered to
  * `passOn`. All others, and those that `passOn` declines, are reported to `lost`.
  */
-export function giveUp(batch: Buffer, lost: Lost, passOn: (message: Unfinished) => boolean): void {
+export function discardBatch(batch: Buffer, lost: Lost, passOn: (message: UnackedSharedMessage) => boolean): void {
   const reader = new BatchReader()
   const topics: (TopicNames | null)[] = []
   let publisher = ''

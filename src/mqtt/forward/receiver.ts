@@ -14,10 +14,10 @@ import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import { Fanout } from '../routing/fanout.ts'
 import type { LocalTable } from '../routing/local-table.ts'
 import { Publication } from '../routing/publication.ts'
-import { giveMember } from '../routing/shared-delivery.ts'
+import { deliverToMember } from '../routing/shared-delivery.ts'
 import { pickLocalMember } from '../routing/shared-selection.ts'
 import { equalBytes } from '../routing/topic-cache.ts'
-import type { Unfinished } from '../session/shared-inflight.ts'
+import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { BatchReader, readTopicBlock } from './batch-reader.ts'
 import type { TopicNames } from './batch-writer.ts'
 import { ByteCache } from './byte-cache.ts'
@@ -45,7 +45,7 @@ export interface ReceiverParts {
   nowMs: () => number
   dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) => void
   /** Redelivers a message for an ordered group that no longer has a member on this node. */
-  passOn: (message: Unfinished) => void
+  passOn: (message: UnackedSharedMessage) => void
 }
 
 /** A decoded topic block, with its cached local subscribers. */
@@ -118,7 +118,7 @@ export class Receiver {
    * Delivers a batch of shared-group messages and returns an {@link OUTCOME} for each. Returns null if the batch is
    * stale or malformed.
    */
-  asked(from: string, batch: Buffer): number[] | null {
+  receivedShared(from: string, batch: Buffer): number[] | null {
     const outcomes: number[] = []
     return this.#walk(from, batch, outcomes) ? outcomes : null
   }
@@ -225,7 +225,7 @@ export class Receiver {
     if (qos === 0 || force) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
     const { name: group, ordered } = names.group!
     const key = { tenant, group, filter: names.filters[0]!, ordered }
-    this.#parts.passOn({ group: key, message: publication.message(), astray: true })
+    this.#parts.passOn({ group: key, message: publication.message(), redirected: true })
   }
 
   #toMember(topic: ReceivedTopic, ignoreCapacity: boolean): number {
@@ -235,7 +235,7 @@ export class Receiver {
     const chosen = pickLocalMember(local, publication.publisher, ignoreCapacity)
     if (chosen === null) return OUTCOME.full
     this.delivered++
-    giveMember(local, publication, chosen)
+    deliverToMember(local, publication, chosen)
     return OUTCOME.taken
   }
 

@@ -8,7 +8,7 @@ import type { GroupMessage } from '../routing/remote-route.ts'
 import { type BatchTopic, BatchWriter, topicBlock } from './batch-writer.ts'
 import { OUTCOME } from './receiver.ts'
 
-export interface GroupAsksLimits {
+export interface SharedDispatchLimits {
   /** Maximum pending messages and their bytes. Further messages are refused. */
   messagesMax: number
   bytesMax: number
@@ -18,14 +18,14 @@ export interface GroupAsksLimits {
   restMs: number
 }
 
-export const GROUP_ASKS_LIMITS: GroupAsksLimits = {
+export const SHARED_DISPATCH_LIMITS: SharedDispatchLimits = {
   messagesMax: 20_000,
   bytesMax: 16 * 1024 * 1024,
   batchBytes: 60 * 1024,
   restMs: 100,
 }
 
-export interface GroupAsksLink {
+export interface SharedDispatchLink {
   /** Monotonic time. */
   nowMs(): number
   /** False if the node is unreachable. */
@@ -36,7 +36,7 @@ export interface GroupAsksLink {
     batch: Uint8Array,
     answered: (error: BrokerError | null, outcomes: Uint8Array | null) => void,
   ): void
-  /** Schedules {@link GroupAsks.flush} for the end of this event loop turn. */
+  /** Schedules {@link SharedDispatcher.flush} for the end of this event loop turn. */
   pending(): void
   /** Reports a message that was not delivered, or whose outcome is unknown. */
   lost(reason: DropReason, message: GroupMessage): void
@@ -71,14 +71,14 @@ const scratch = new Publication()
  * If the outcome is unknown because the node died or timed out, QoS 1 goes to another node, since it allows duplicates.
  * QoS 2 is dropped and counted [MQTT-4.8.2-5].
  */
-export class GroupAsks {
+export class SharedDispatcher {
   refused = 0
   asked = 0
   askedAgain = 0
-  readonly #link: GroupAsksLink
+  readonly #link: SharedDispatchLink
   readonly #random: Random
   readonly #run: number
-  readonly #limits: GroupAsksLimits
+  readonly #limits: SharedDispatchLimits
   /** The current turn's batch for each node. */
   readonly #batches = new Map<string, Batch>()
   /** For each group and node, until when the node is assumed to have no capacity. */
@@ -86,7 +86,12 @@ export class GroupAsks {
   #messages = 0
   #bytes = 0
 
-  constructor(run: number, random: Random, link: GroupAsksLink, limits: GroupAsksLimits = GROUP_ASKS_LIMITS) {
+  constructor(
+    run: number,
+    random: Random,
+    link: SharedDispatchLink,
+    limits: SharedDispatchLimits = SHARED_DISPATCH_LIMITS,
+  ) {
     this.#run = run
     this.#random = random
     this.#link = link
@@ -94,7 +99,7 @@ export class GroupAsks {
   }
 
   /** Number of messages that no member has accepted yet. */
-  get underWay(): number {
+  get pendingMessages(): number {
     return this.#messages
   }
 
@@ -105,7 +110,7 @@ export class GroupAsks {
   }
 
   /** Starts dispatching a message. Returns false if too many are pending. */
-  ask(what: GroupMessage): boolean {
+  dispatch(what: GroupMessage): boolean {
     const { message } = what
     const bytes = MESSAGE_BYTES + message.payload.length + message.properties.length + message.topic.length
     const { messagesMax, bytesMax } = this.#limits

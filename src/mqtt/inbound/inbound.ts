@@ -23,7 +23,7 @@ import {
   REASON,
 } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
-import type { FrontEnd } from '../connection/context.ts'
+import type { BrokerContext } from '../connection/context.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import type { Fanout } from '../routing/fanout.ts'
 import { Publication } from '../routing/publication.ts'
@@ -33,7 +33,7 @@ import { AckOrder } from '../session/ack-order.ts'
 import { publishReason } from '../session/reason-strings.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { InboundAliases } from '../session/topic-alias.ts'
-import { PublishGate } from './publish-authorizer.ts'
+import { PublishAuthorizer } from './publish-authorizer.ts'
 import { refusalStore } from './refusal-store.ts'
 import { RefusedPublishes } from './refused-publishes.ts'
 
@@ -53,16 +53,16 @@ const NO_LEASE_MS = 1_000
 const view = new PublishView()
 const publication = new Publication()
 
-export class Intake {
+export class Inbound {
   readonly #connection: Connection
-  readonly #front: FrontEnd
+  readonly #front: BrokerContext
   readonly #acks: AckOrder
   /** Packet ids of a clean session's QoS 2 publishes, from PUBLISH until PUBREL. */
   readonly received = new IdSet()
   /** QoS 2 packet ids for which this connection has sent PUBREC and awaits PUBREL. */
   readonly #recorded = new IdSet()
   /** Number of publishes whose outcome is not known yet. */
-  unanswered = 0
+  pendingPublishes = 0
   #pendingBytes = 0
   /** Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
@@ -70,8 +70,8 @@ export class Intake {
   #noLease: { error: Error; untilMs: number } | null = null
   /** Null stands for a topic name that was refused. */
   readonly #aliases: InboundAliases<TopicSlot | null> | null
-  #authorizer: PublishGate | null = null
-  /** The ACL version for which the {@link PublishGate} was created. */
+  #authorizer: PublishAuthorizer | null = null
+  /** The ACL version for which the {@link PublishAuthorizer} was created. */
   #generation = 0
   #lastSlot: TopicSlot | null = null
   /** Maximum in-flight publishes from this client. */
@@ -101,7 +101,7 @@ export class Intake {
   }
 
   /** True once pending publishes have fallen to half their limits, so that paused reads may resume. */
-  get isReadOn(): boolean {
+  get mayResumeReads(): boolean {
     return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax / 2
   }
 
@@ -111,13 +111,13 @@ export class Intake {
    */
   get #pendingBytesMax(): number {
     const { inFlightBytesMax } = this.#front.limits
-    const isBacklogged = this.#front.counters.unansweredBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
+    const isBacklogged = this.#front.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
     return isBacklogged ? inFlightBytesMax / 16 : inFlightBytesMax
   }
 
   permissionsChanged(permissions: Permissions): void {
     this.#generation = this.#front.auth.generation
-    this.#authorizer = permissions.all ? null : new PublishGate(permissions)
+    this.#authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
   }
 
   onPublish(reader: FrameReader): void {
@@ -188,8 +188,8 @@ export class Intake {
     this.endRun()
     this.#count()
     this.#fill(slot)
-    if (fanout.far) this.#connection.publishedFar = true
-    const done = this.told(slot.entry.topic, publication.payloadBytes)
+    if (fanout.mayForward) this.#connection.hasForwarded = true
+    const done = this.publishEventCallback(slot.entry.topic, publication.payloadBytes)
     if (!fanout.transientOnly) {
       return this.#front.router.publish(this.#connection.tenant, publication, slot.entry, null, done, this.#connection)
     }
@@ -232,7 +232,7 @@ export class Intake {
   }
 
   #sendRun(fanout: Fanout, buffer: Buffer): void {
-    this.#connection.publishedFar = true
+    this.#connection.hasForwarded = true
     const { clientId, version } = this.#connection
     const { hlc, clock } = this.#front
     const timestamp = hlc.next(clock.now())
@@ -249,7 +249,7 @@ export class Intake {
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
     // A retransmitted QoS 2 publish may already have a publish number. Refusing it here would leave its packet id bound.
     const isNumbered = qos === 2 && view.dup && this.#connection.control.persistent
-    if (qos > 0 && !isNumbered && !router.isSure(this.#connection.tenant)) return this.#awaitRoutes(slot)
+    if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#connection.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
       this.#fill(slot)
       return this.#connection.control.publishLate(publication.message(), packetId, view.dup, true)
@@ -262,13 +262,13 @@ export class Intake {
       deliverLocal(publication, fanout)
       this.#connection.traffic.answers.observe(0)
       this.#acks.ready(type, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
-      this.told(slot.entry.topic, publication.payloadBytes, qos)(null, fanout.targets.length)
+      this.publishEventCallback(slot.entry.topic, publication.payloadBytes, qos)(null, fanout.targets.length)
       return
     }
-    if (fanout.far) this.#connection.publishedFar = true
+    if (fanout.mayForward) this.#connection.hasForwarded = true
     const { topic } = slot.entry
     const bytes = publication.payloadBytes
-    const settle = qos === 0 ? this.told(topic, bytes) : this.expectAnswer(type, packetId, topic, bytes)
+    const settle = qos === 0 ? this.publishEventCallback(topic, bytes) : this.expectAck(type, packetId, topic, bytes)
     router.publish(this.#connection.tenant, publication, slot.entry, null, settle, this.#connection)
   }
 
@@ -276,27 +276,23 @@ export class Intake {
    * Reserves the acknowledgement's place in the order. Returns a callback that must be called once with the outcome of
    * the publish.
    */
-  expectAnswer(type: number, packetId: number, topic: string, bytes: number): Published {
+  expectAck(type: number, packetId: number, topic: string, bytes: number): Published {
     const ticket = this.#acks.open(type, packetId)
     const { session, traffic } = this.#connection
-    const readAtMs = session.heardAtMs
-    this.unanswered++
+    const readAtMs = session.lastInputAtMs
+    this.pendingPublishes++
     this.#pendingBytes += bytes
-    this.#front.counters.unansweredBytes += bytes
+    this.#front.counters.pendingPublishBytes += bytes
     return (error, matched) => {
-      this.unanswered--
+      this.pendingPublishes--
       this.#pendingBytes -= bytes
-      this.#front.counters.unansweredBytes -= bytes
+      this.#front.counters.pendingPublishBytes -= bytes
       traffic.answers.observe((this.#front.clock.monotonic() - readAtMs) / 1_000)
       const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       if (type === PACKET.PUBREC && reason >= 0x80) this.received.delete(packetId)
       if (reason >= 0x80 && this.#blocksLaterPublishes(error!)) this.refusals.failed(packetId, topic, ticket, error!)
       if (error !== null || this.#front.events.messages) {
-        this.#connection.control.reports.published(
-          { topic, qos: type === PACKET.PUBACK ? 1 : 2, bytes },
-          error,
-          matched,
-        )
+        this.#connection.control.events.published({ topic, qos: type === PACKET.PUBACK ? 1 : 2, bytes }, error, matched)
       }
       this.#acks.settle(ticket, reason)
     }
@@ -306,9 +302,9 @@ export class Intake {
    * Returns a callback that emits the events for a publish that needs no pending acknowledgement. It is a no-op unless
    * per-message events are enabled.
    */
-  told(topic: string, bytes: number, qos = 0): Published {
+  publishEventCallback(topic: string, bytes: number, qos = 0): Published {
     if (!this.#front.events.messages) return ignore
-    return (error, matched) => this.#connection.control.reports.published({ topic, qos, bytes }, error, matched)
+    return (error, matched) => this.#connection.control.events.published({ topic, qos, bytes }, error, matched)
   }
 
   /** Returns true if the caller should route this QoS 2 publish. Handles duplicates and persistent sessions itself. */
@@ -336,7 +332,7 @@ export class Intake {
     if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
     else if (type === PACKET.PUBREC) this.#connection.control.refusedQos2(packetId)
     this.#refusals?.acknowledged(packetId)
-    this.#connection.writeAnswer(type, packetId, reasonCode)
+    this.#connection.writePublishAck(type, packetId, reasonCode)
   }
 
   /**
@@ -351,7 +347,7 @@ export class Intake {
     if (this.#acks.waiting > 0) {
       // Pause instead of disconnecting: MQTT 3.x has no Receive Maximum, and many MQTT 5 clients ignore it.
       reader.unread()
-      this.#connection.control.whenAnswered()
+      this.#connection.control.pauseForAcks()
       return true
     }
     if (this.#connection.version < 5) return false
@@ -495,7 +491,7 @@ export class Intake {
       return this.#refuseLate(message, packetId, noLease.error)
     }
     this.#connection.block()
-    this.#front.router.whenSure(this.#connection.tenant, message, (error) => {
+    this.#front.router.awaitMatchLease(this.#connection.tenant, message, (error) => {
       if (this.#connection.session.state === 'closed') return
       if (error === null) this.#connection.control.publishLate(message, packetId, dup, true)
       else {
@@ -514,7 +510,7 @@ export class Intake {
     return this.#refusals
   }
 
-  /** The place among this connection's publishes that {@link expectAnswer} assigns next. */
+  /** The place among this connection's publishes that {@link expectAck} assigns next. */
   get nextPosition(): number {
     return this.#acks.nextTicket
   }
@@ -541,7 +537,7 @@ export class Intake {
     this.#fill(slot)
     const message = publication.message()
     this.#connection.block()
-    this.#front.dist.whenSure(this.#connection.tenant, message.payload.length, () => {
+    this.#front.dist.awaitMatchLease(this.#connection.tenant, message.payload.length, () => {
       this.#connection.control.publishLate(message, 0, false, false)
       this.#connection.unblock()
     })
@@ -550,7 +546,7 @@ export class Intake {
   #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
     // [MQTT-4.3.3-10]: this duplicate was already routed.
     if (qos === 2 && this.received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
-    this.expectAnswer(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
+    this.expectAck(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
   }
 
   /**
@@ -564,7 +560,7 @@ export class Intake {
       return this.#connection.unblock()
     }
     const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
-    control.reports.published({ topic, qos, bytes: payload.length }, error, 0)
+    control.events.published({ topic, qos, bytes: payload.length }, error, 0)
     this.#front.clock.after(RETRY_DELAY_MS, () => void control.leave(error.reasonCode, error.message))
   }
 

@@ -8,7 +8,7 @@ const TOPICS_MAX = 128
  * Authorizes a client's publishes and caches the granted topics, so that a repeated topic is checked only once. The
  * owner replaces it when the ACL changes.
  */
-export class PublishGate {
+export class PublishAuthorizer {
   readonly #permissions: Permissions
   /** Granted topics, indexed by QoS. */
   readonly #granted = [new Set<string>(), new Set<string>(), new Set<string>()] as const

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import { hashBytes } from '../../base/fnv.ts'
 import type { Message } from '../../base/message.ts'
-import type { Owner } from '../../inbox/index.ts'
+import type { SessionHandle } from '../../inbox/index.ts'
 import { hashKey } from '../client-registry/hash.ts'
 import { PACKET } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
@@ -28,7 +28,7 @@ interface Failure extends PendingPublish {
  * and so are all later ones. The client retransmits them in order, and no subscriber has seen them. An MQTT 5 client
  * gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its later publishes in order.
  */
-export class NumberedPublishes {
+export class Qos2Inbound {
   readonly #connection: Connection
   readonly #waiting = new Set<(error: Error) => void>()
   /** Failed publishes whose negative PUBREC has not been sent yet, by packet id. */
@@ -43,10 +43,10 @@ export class NumberedPublishes {
     this.#connection = connection
   }
 
-  receive(owner: Owner, packetId: number, message: Message, dup: boolean): void {
-    const { front, intake, tenant } = this.#connection
+  receive(owner: SessionHandle, packetId: number, message: Message, dup: boolean): void {
+    const { front, inbound: intake, tenant } = this.#connection
     const publish: PendingPublish = { at: intake.nextPosition, packetId, message }
-    const settle = intake.expectAnswer(PACKET.PUBREC, packetId, message.topic, message.payload.length)
+    const settle = intake.expectAck(PACKET.PUBREC, packetId, message.topic, message.payload.length)
     const fail = (error: Error, keepsNumber: boolean) => {
       this.#fail({ ...publish, error, keepsNumber })
       settle(error, 0)
@@ -58,7 +58,7 @@ export class NumberedPublishes {
           fail(error, assigned.repeated)
         }
         this.#whenRoutable(publish, refuse, () => {
-          this.#connection.publishedFar = true
+          this.#connection.hasForwarded = true
           front.router.publishKept(tenant, message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
             // Some subscribers may already have the message, so it keeps its number.
             if (error !== null) fail(error, true)
@@ -75,7 +75,7 @@ export class NumberedPublishes {
    * Records that a negative PUBREC is being sent. The client may never receive it and retransmit, so the number stays
    * bound to the message's digest.
    */
-  told(owner: Owner, packetId: number): void {
+  refusalSent(owner: SessionHandle, packetId: number): void {
     const failure = this.#failed.get(packetId)
     this.#failed.delete(packetId)
     if (failure === undefined || !this.#canSendRefusal) return
@@ -102,7 +102,7 @@ export class NumberedPublishes {
    */
   #failedBefore({ at, packetId, message }: PendingPublish): Error | null {
     if (this.#firstAbandoned !== null && this.#firstAbandoned.at < at) return this.#firstAbandoned.error
-    return this.#connection.intake.refusalFor(packetId, message.topic, at)
+    return this.#connection.inbound.refusalFor(packetId, message.topic, at)
   }
 
   get #canSendRefusal(): boolean {
@@ -121,7 +121,7 @@ export class NumberedPublishes {
       else refuse(reason)
     }
     this.#waiting.add(end)
-    front.router.whenSure(tenant, publish.message, end)
+    front.router.awaitMatchLease(tenant, publish.message, end)
   }
 }
 

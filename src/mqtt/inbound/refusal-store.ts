@@ -4,12 +4,12 @@
  * A session already holds a set of packet ids: its unreleased QoS 2 publishes. A refusal is stored in that set as 65,536 plus the
  * packet id, which no MQTT packet can carry. Every release can apply these commands, so this needs no feature gate.
  */
-import type { Attached, Inbox, Owner } from '../../inbox/index.ts'
+import type { Attached, Inbox, SessionHandle } from '../../inbox/index.ts'
 import type { RefusalStore } from './refused-publishes.ts'
 
 const OFFSET = 65_536
 
-export function refusalStore(inbox: Pick<Inbox, 'receive' | 'release'>, owner: Owner): RefusalStore {
+export function refusalStore(inbox: Pick<Inbox, 'receive' | 'release'>, owner: SessionHandle): RefusalStore {
   return {
     add: (packetId) => inbox.receive(owner, OFFSET + packetId),
     remove: (packetId) => inbox.release(owner, OFFSET + packetId),

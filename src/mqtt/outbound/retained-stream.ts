@@ -5,7 +5,7 @@ import { topicMatches } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
-import type { Rate } from '../../tenant/index.ts'
+import type { RateQuota } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
@@ -102,7 +102,7 @@ export class RetainedStream {
     if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
       // The client keeps subscribing and unsubscribing without reading its retained messages.
       const reason = 'Too many subscriptions are waiting for their retained messages'
-      return control.end({ type: 'end', reasonCode: REASON.QUOTA_EXCEEDED, reason })
+      return control.step({ type: 'end', reasonCode: REASON.QUOTA_EXCEEDED, reason })
     }
     if (!this.#running) void this.#run()
   }
@@ -118,7 +118,7 @@ export class RetainedStream {
    * newer live message has overtaken it, or if an earlier connection queued it and did not finish, because this
    * connection reads all matches again.
    */
-  sift(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
+  filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#connection.control.owner!
     const left = entries.filter((entry) => {
       const { message, standing, dup, sequence } = entry
@@ -249,8 +249,8 @@ export class RetainedStream {
   async #waitForRate(messages: readonly Message[]): Promise<void> {
     const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#connection.use.rates
     const bytes = messages.reduce((sum, { payload }) => sum + payload.length, 0)
-    const wait = (rate: Rate, amount: number) =>
-      new Promise((resolve) => rate.ask(amount, Number.POSITIVE_INFINITY, resolve))
+    const wait = (rate: RateQuota, amount: number) =>
+      new Promise((resolve) => rate.acquire(amount, Number.POSITIVE_INFINITY, resolve))
     await wait(retainMatchesPerSecond, messages.length)
     await wait(retainMatchBytesPerSecond, bytes)
   }

@@ -1,6 +1,6 @@
 import type { GroupKey } from '../../inbox/index.ts'
 import type { Connection } from '../connection/connection.ts'
-import { passOn } from './shared-redelivery.ts'
+import { redeliverShared } from './shared-redelivery.ts'
 
 /** Interval between checks for new acknowledgements. */
 const CHECK_INTERVAL_MS = 1_000
@@ -10,7 +10,7 @@ const CHECK_INTERVAL_MS = 1_000
  * member, so such a member would block its publishers' messages. After `groupSilenceSecondsMax` its messages go to
  * other members until it acknowledges again. Persistent members are monitored by their group's feed instead.
  */
-export class Silence {
+export class SharedAckTimeout {
   readonly #connection: Connection
   readonly #groups: () => GroupKey[]
   #acknowledged = 0
@@ -61,21 +61,21 @@ export class Silence {
     )
     const groups = answers.flat()
     if (groups.length === 0 || session.state !== 'open' || outbound!.acknowledged > acknowledged) return
-    for (const group of groups) front.table.rest(group, this.#connection, true)
+    for (const group of groups) front.table.setSuspended(group, this.#connection, true)
     const unfinished = outbound!.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
       const text = 'Ordered group member is not acknowledging: sending its messages to other members until it does'
       front.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true
-    passOn(this.#connection, unfinished)
+    redeliverShared(this.#connection, unfinished)
     // Messages of other subscriptions may have been queued behind the removed ones.
     outbound!.resume()
   }
 
   #reinstate(): void {
     this.#isSilent = false
-    for (const group of this.#groups()) this.#connection.front.table.rest(group, this.#connection, false)
+    for (const group of this.#groups()) this.#connection.front.table.setSuspended(group, this.#connection, false)
   }
 
   /** Whether the group has another active member. If not, this client keeps its messages. */
@@ -83,7 +83,7 @@ export class Silence {
     const { front, tenant } = this.#connection
     const { group, filter, ordered } = key
     const here = front.table.group(tenant, group, filter, ordered)
-    if (here?.members.some(({ subscriber: who }) => who !== this.#connection && !here.resting.has(who))) return true
+    if (here?.members.some(({ subscriber: who }) => who !== this.#connection && !here.suspended.has(who))) return true
     // Replace the wildcards to get a topic that matches the filter.
     const { groups } = front.dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
     const members = groups.find((each) => isSame({ ...each, tenant }, key))?.members ?? []

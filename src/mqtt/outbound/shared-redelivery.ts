@@ -1,6 +1,6 @@
 import { remainingExpirySeconds } from '../../base/message.ts'
 import type { Connection } from '../connection/connection.ts'
-import { mayRepeat, type Unfinished } from '../session/shared-inflight.ts'
+import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
 
 /**
  * Retry delay for a failed redelivery, for example on a partitioned node. The publisher already has its
@@ -9,7 +9,7 @@ import { mayRepeat, type Unfinished } from '../session/shared-inflight.ts'
 const RETRY_MS = 1_000
 
 /** Redelivers a clean session's unacknowledged shared-subscription messages to other members of the group. */
-export function passOn(connection: Connection, unfinished: readonly Unfinished[]): void {
+export function redeliverShared(connection: Connection, unfinished: readonly UnackedSharedMessage[]): void {
   const { front, tenant, clientId } = connection
   for (const each of unfinished) {
     const { topic, qos } = each.message
@@ -18,9 +18,10 @@ export function passOn(connection: Connection, unfinished: readonly Unfinished[]
       connection.dropped(1, 'expired', topic, qos)
       continue
     }
-    front.router.passOn(each, expirySeconds, (error) => {
+    front.router.redeliver(each, expirySeconds, (error) => {
       if (error === null) return
-      if (mayRepeat(error, qos) && !front.stopping()) front.clock.after(RETRY_MS, () => passOn(connection, [each]))
+      if (mayRepeat(error, qos) && !front.stopping())
+        front.clock.after(RETRY_MS, () => redeliverShared(connection, [each]))
       else front.events.drop('unroutable', tenant, clientId, topic, qos)
     })
   }

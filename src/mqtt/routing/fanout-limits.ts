@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import type { TenantUse } from '../../tenant/index.ts'
+import type { TenantQuotaUsage } from '../../tenant/index.ts'
 
 /** Returns an error if the message's fan-out to queues and groups exceeds a tenant limit, and null otherwise. */
 export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloadBytes: number): BrokerError | null {
@@ -17,7 +17,7 @@ export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloa
 }
 
 /** Returns an error if queueing `bytes` more would exceed the tenant's storage quota, and null otherwise. */
-export function queueExcess({ tenant, totals }: TenantUse, bytes: number): BrokerError | null {
+export function queueExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.persistentSessionBytes.fits(bytes)) return null
   return new BrokerError(
     'QUOTA_EXCEEDED',
@@ -29,7 +29,7 @@ export function queueExcess({ tenant, totals }: TenantUse, bytes: number): Broke
  * Returns an error if the tenant is known to be over a retained-message quota. On null, the range makes the exact
  * check.
  */
-export function retainExcess({ tenant, totals }: TenantUse, bytes: number): BrokerError | null {
+export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null
   return new BrokerError(
     'QUOTA_EXCEEDED',

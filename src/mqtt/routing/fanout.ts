@@ -1,6 +1,6 @@
 import type { SubscriptionOptions, TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
-import type { Rate } from '../../tenant/index.ts'
+import type { RateQuota } from '../../tenant/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
@@ -33,7 +33,7 @@ export class Fanout {
   /** The node id for each entry of {@link remotes}. */
   readonly remoteNodes: string[] = []
   /** The tenant's fan-out byte rate, to which local deliveries are charged. */
-  readonly rate: Rate
+  readonly rate: RateQuota
   /** Approximate memory, without {@link inserts}. */
   bytes = FANOUT_BYTES
   /** The smallest maximum packet size among the plain subscribers. */
@@ -43,7 +43,7 @@ export class Fanout {
   /** True if the only receivers are clean sessions, on any node: no inbox, group or plugin. */
   readonly transientOnly: boolean
   /** True if the message may go to other nodes: for their clean sessions, for an inbox or for a group. */
-  readonly far: boolean
+  readonly mayForward: boolean
   /** True if there are no receivers at all. */
   readonly empty: boolean
   /** True if there are so many receivers that one message takes as long as hundreds of normal ones. */
@@ -70,7 +70,7 @@ export class Fanout {
     }
     this.transientOnly = entry.inboxes.length === 0 && entry.groups.length === 0 && entry.plugins.length === 0
     this.localOnly = !remote && this.transientOnly
-    this.far = remote || entry.groups.length > 0 || entry.inboxes.length > 0
+    this.mayForward = remote || entry.groups.length > 0 || entry.inboxes.length > 0
     this.empty = this.localOnly && this.targets.length === 0
     this.wide = this.targets.length + entry.inboxes.length + entry.groups.length >= WIDE
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)

@@ -1,18 +1,18 @@
 import type { Message } from '../../base/message.ts'
 import { FlushQueue } from '../connection/flush-queue.ts'
-import { Traffic } from '../connection/traffic-counters.ts'
-import { Output } from '../connection/write-buffer.ts'
+import { TrafficCounters } from '../connection/traffic-counters.ts'
+import { WriteBuffer } from '../connection/write-buffer.ts'
 import type { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
 
 /** Never written to: an `individual` subscriber gets all its messages through `deliver`. */
-const NO_OUTPUT = new Output({ write: () => false, writableBytes: 0 }, new FlushQueue(() => {}))
+const NO_OUTPUT = new WriteBuffer({ write: () => false, writableBytes: 0 }, new FlushQueue(() => {}))
 
 /** Discarded counters, because internal subscribers do not count as client traffic. */
-const NO_TRAFFIC = new Traffic()
+const NO_TRAFFIC = new TrafficCounters()
 
 /** A subscriber inside the broker. It receives messages of any size as objects and does not acknowledge them. */
-export class Watcher implements Subscriber {
+export class InternalSubscriber implements Subscriber {
   readonly version = 5
   readonly clientId = ''
   readonly output = NO_OUTPUT

@@ -2,7 +2,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
 import type { Dist, RouteChange, SubscriptionOptions } from '../../dist/index.ts'
-import { NO_QUOTAS, type QuotaBook, type Rate } from '../../tenant/index.ts'
+import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
@@ -32,7 +32,7 @@ export interface LocalTableOptions {
   /** Default: no listener. */
   events?: MessageWatch
   /** Default: no quotas. */
-  quotas?: QuotaBook
+  quotas?: QuotaIndex
 }
 
 export type RouteDone = (error: Error | null) => void
@@ -45,12 +45,12 @@ export interface LocalGroup {
    * Members of an ordered group that are suspended for not acknowledging. Other members get their messages, if there
    * are any.
    */
-  readonly resting: Set<Subscriber>
+  readonly suspended: Set<Subscriber>
   /** Where the next round robin starts. */
   next: number
   readonly route: RouteState
   /** The tenant's fan-out byte rate, to which deliveries to members are charged. */
-  readonly rate: Rate
+  readonly rate: RateQuota
 }
 
 interface TenantTable {
@@ -81,12 +81,12 @@ export class LocalTable {
    * each successful change.
    */
   readonly #deferred = new Map<string, NodeRouteName>()
-  /** The position of {@link settleOwed}. A new iterator for each call would have to skip all deleted entries again. */
+  /** The position of {@link retryDeferred}. A new iterator for each call would have to skip all deleted entries again. */
   #nextDeferred = this.#deferred.values()
   #removalsInFlight = 0
   subscriptions = 0
   readonly watch: MessageWatch
-  readonly quotas: QuotaBook
+  readonly quotas: QuotaIndex
 
   /** @param firstIncarnation greater than any this node used before: see {@link firstRouteOf} */
   constructor(
@@ -155,7 +155,7 @@ export class LocalTable {
     let known = table.groups.get(name)
     if (known === undefined) {
       const rate = this.quotas.of(key.tenant).rates.transientFanoutBytesPerSecond
-      known = { ordered: key.ordered, members: [], resting: new Set(), next: 0, route: new RouteState(), rate }
+      known = { ordered: key.ordered, members: [], suspended: new Set(), next: 0, route: new RouteState(), rate }
       table.groups.set(name, known)
     }
     const member = known.members.findIndex((candidate) => candidate.subscriber === who)
@@ -165,7 +165,7 @@ export class LocalTable {
       this.#count(key.tenant, table, 1, 1)
       known.route.begin()
     }
-    const count = awakeIn(known)
+    const count = activeMemberCount(known)
     known.route.wait(done, (finished) => this.#change('add', { ...key, kind: 'group', count }, finished))
   }
 
@@ -176,20 +176,20 @@ export class LocalTable {
     const index = known?.members.findIndex((candidate) => candidate.subscriber === who) ?? -1
     if (!table || !known || index < 0) return
     known.members.splice(index, 1)
-    known.resting.delete(who)
+    known.suspended.delete(who)
     this.#count(key.tenant, table, -1, -1)
     if (known.members.length === 0) table.groups.delete(name)
-    this.#updateInBackground({ ...key, kind: 'group', count: awakeIn(known) })
+    this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(known) })
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(key.tenant)
   }
 
-  /** Suspends or reinstates a member of an ordered group. See {@link LocalGroup.resting}. */
-  rest(key: GroupName, who: Subscriber, rests: boolean): void {
+  /** Suspends or reinstates a member of an ordered group. See {@link LocalGroup.suspended}. */
+  setSuspended(key: GroupName, who: Subscriber, rests: boolean): void {
     const group = this.group(key.tenant, key.group, key.filter, key.ordered)
-    if (group === undefined || group.resting.has(who) === rests) return
-    if (rests) group.resting.add(who)
-    else group.resting.delete(who)
-    this.#updateInBackground({ ...key, kind: 'group', count: awakeIn(group) })
+    if (group === undefined || group.suspended.has(who) === rests) return
+    if (rests) group.suspended.add(who)
+    else group.suspended.delete(who)
+    this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(group) })
   }
 
   /** Adds all routes again, with incarnations starting at `first`. Rejects if one of them fails. */
@@ -207,7 +207,7 @@ export class LocalTable {
       for (const [name, known] of table.groups) {
         again.push((done) => {
           if (this.#tenants.get(tenant)?.groups.get(name) !== known) return done(null)
-          const what = { ...nameOfGroup(tenant, name), kind: 'group' as const, count: awakeIn(known) }
+          const what = { ...nameOfGroup(tenant, name), kind: 'group' as const, count: activeMemberCount(known) }
           known.route.begin()
           known.route.wait(done, (finished) => this.#change('add', what, finished))
         })
@@ -228,7 +228,7 @@ export class LocalTable {
   }
 
   /** Starts one deferred route update. If it succeeds, its callback starts the next. */
-  settleOwed(): void {
+  retryDeferred(): void {
     while (this.#deferred.size > 0) {
       const next = this.#nextDeferred.next()
       if (next.done) {
@@ -239,7 +239,7 @@ export class LocalTable {
       this.#deferred.delete(routeName(what))
       if (what.kind === 'group') {
         const group = this.group(what.tenant, what.group, what.filter, what.ordered)
-        return this.#updateInBackground({ ...what, count: group === undefined ? 0 : awakeIn(group) })
+        return this.#updateInBackground({ ...what, count: group === undefined ? 0 : activeMemberCount(group) })
       }
       if (this.subscribers(what.tenant, what.filter) === undefined) return this.#updateInBackground(what)
     }
@@ -295,7 +295,7 @@ export class LocalTable {
     }
     this.#dist.changeWith(change, (error) => {
       done(error)
-      if (error === null && this.#deferred.size > 0) this.settleOwed()
+      if (error === null && this.#deferred.size > 0) this.retryDeferred()
     })
   }
 }
@@ -303,7 +303,7 @@ export class LocalTable {
 /**
  * Number of members that are not suspended. At 0, other nodes send to this one only if no node has an active member.
  */
-export function awakeIn({ members, resting }: LocalGroup): number {
+export function activeMemberCount({ members, suspended: resting }: LocalGroup): number {
   return members.length - resting.size
 }
 

@@ -52,7 +52,7 @@ export class Publication {
    * True if the message was already redirected once because its group had no member on the target node. A second miss
    * drops it.
    */
-  astray = false
+  redirected = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]
   #message: Message | null = null
 
@@ -166,7 +166,7 @@ export class Publication {
     this.topic = topic
     this.publisher = publisher
     this.timestamp = timestamp
-    this.astray = false
+    this.redirected = false
     this.#message = null
     for (let i = 0; i < 4; i++) this.#templates[i]!.valid = false
   }

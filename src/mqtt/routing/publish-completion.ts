@@ -1,6 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import type { Backlog } from './tenant-backpressure.ts'
+import type { TenantBackpressure } from './tenant-backpressure.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
 export type Published = (error: Error | null, matched: number) => void
@@ -20,7 +20,7 @@ export interface Source {
  * Tracks the operations that a publish waits for. It reports the first failure immediately, because the client's later
  * publishes must fail too and would otherwise be stored in the meantime.
  */
-export class Waiter {
+export class PublishCompletion {
   matched = 0
   /** True if the acknowledgement waits for the operations to finish. */
   readonly waits: boolean
@@ -63,7 +63,7 @@ export class Waiter {
    * the publisher does not wait for acknowledgements or its tenant has a large backlog.
    * @returns a function to call when the write has finished or failed
    */
-  storing(backlog: Backlog, tenant: TenantId, commands: number, payloadBytes: number): () => void {
+  storing(backlog: TenantBackpressure, tenant: TenantId, commands: number, payloadBytes: number): () => void {
     const source = this.#source
     if (source === null) return ignore
     const size = commands + (payloadBytes >> 10)

@@ -49,7 +49,7 @@ export interface OtherNodes {
    * Offers the message to one node after another until a member accepts it. Returns false if too many offers are
    * pending.
    */
-  ask(message: GroupMessage): boolean
+  dispatchShared(message: GroupMessage): boolean
 }
 
 export interface DeliveryReceipts {

@@ -1,8 +1,8 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { type EventBus, failureWord } from '../../events/index.ts'
+import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import { type Retain, RetainFull, type RetainResult } from '../../retain/index.ts'
-import type { QuotaBook, SettingsSource } from '../../tenant/index.ts'
+import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../connection/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 
@@ -10,7 +10,7 @@ export interface RetainerParts {
   retain: Retain
   settings: SettingsSource
   traffic: TenantTraffic
-  quotas: QuotaBook
+  quotas: QuotaIndex
   events: Pick<EventBus, 'drop' | 'report'>
 }
 
@@ -57,7 +57,7 @@ export class Retainer {
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
     }
-    const reason = failureWord(error) === 'quota' ? 'quota' : 'store'
+    const reason = eventFailureReason(error) === 'quota' ? 'quota' : 'store'
     events.report('retain.failed', tenant, publisher, 0, { reason, topic, message: error.message })
     if (reason === 'quota') events.drop('quota', tenant, publisher, topic, qos)
   }

@@ -13,24 +13,24 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedPlugin, Route, TopicEntry } from '../../dist/index.ts'
-import { type EventBus, failureWord, type ReservedTopics } from '../../events/index.ts'
+import { type EventBus, eventFailureReason, type ReservedTopics } from '../../events/index.ts'
 import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
-import type { SubBrokerGate } from '../../plugin/index.ts'
+import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, REASON } from '../codec/index.ts'
 import type { TenantTraffic } from '../connection/tenant-metrics.ts'
-import type { Unfinished } from '../session/shared-inflight.ts'
+import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { deliverLocal } from './deliver.ts'
 import { Fanout } from './fanout.ts'
 import { fanoutExcess, queueExcess } from './fanout-limits.ts'
 import type { LocalTable } from './local-table.ts'
 import { Publication } from './publication.ts'
-import { type Published, type Source, Waiter } from './publish-completion.ts'
+import { PublishCompletion, type Published, type Source } from './publish-completion.ts'
 import type { DeliveryReceipts, OtherNodes } from './remote-route.ts'
 import { Retainer } from './retainer.ts'
 import { GroupDelivery } from './shared-delivery.ts'
-import { Backlog } from './tenant-backpressure.ts'
+import { TenantBackpressure } from './tenant-backpressure.ts'
 import { TopicCache, type TopicSlot } from './topic-cache.ts'
 
 const late = new Publication()
@@ -47,7 +47,7 @@ export interface RouterParts {
   /** Counts queued copies and retained messages. */
   traffic: TenantTraffic
   /** Sub-brokers of plugins by name. */
-  brokers: ReadonlyMap<string, Pick<SubBrokerGate, 'deliver'>>
+  brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
   reservedTopics: ReservedTopics
   node: string
   /** Access to other nodes. Absent on a single node. */
@@ -66,7 +66,7 @@ export interface RouterParts {
  * Identifies a persistent session's QoS 2 publish, so that inboxes can drop duplicates. If `repeated` is set, it may
  * have been routed before, and receivers that cannot deduplicate (clean sessions and QoS 0 subscriptions) are skipped.
  */
-export type Repetition = (Dedup & { repeated: boolean }) | null
+export type DedupKey = (Dedup & { repeated: boolean }) | null
 
 export class Router {
   readonly #parts: RouterParts
@@ -74,7 +74,7 @@ export class Router {
   readonly #stored = new Publication()
   readonly #groups: GroupDelivery
   readonly #retainer: Retainer
-  readonly #backlog = new Backlog()
+  readonly #backlog = new TenantBackpressure()
 
   constructor(parts: RouterParts) {
     this.#parts = parts
@@ -109,20 +109,20 @@ export class Router {
     return this.#parts.dist.match(tenant, topic)
   }
 
-  /** Whether this node holds the match lease that QoS 1 and 2 require. See {@link Dist.isSure}. */
-  isSure(tenant: TenantId): boolean {
-    return this.#parts.dist.isSure(tenant)
+  /** Whether this node holds the match lease that QoS 1 and 2 require. See {@link Dist.hasMatchLease}. */
+  hasMatchLease(tenant: TenantId): boolean {
+    return this.#parts.dist.hasMatchLease(tenant)
   }
 
   /**
    * Calls `done` once this node holds the match lease, or with an error. Synchronous for QoS 0 or if the lease is
    * already held.
    */
-  whenSure(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
-    if (message.qos === 0 || this.isSure(tenant)) return done(null)
+  awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
+    if (message.qos === 0 || this.hasMatchLease(tenant)) return done(null)
     const bytes = message.topic.length + message.payload.length + message.properties.length
     const offsetMs = this.#clockOffsetMs()
-    this.#parts.dist.whenSure(tenant, bytes, (error) => {
+    this.#parts.dist.awaitMatchLease(tenant, bytes, (error) => {
       // A node that has just started adopts cluster time when its first link opens, which may be during this wait.
       // A timestamp from before that would make the message look expired, or older than a retained one.
       const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
@@ -157,7 +157,7 @@ export class Router {
     if (fanout === null) {
       fanout = new Fanout(entry, this.#parts.table, this.#parts.node, this.#parts.others)
       entry.derived = fanout
-      this.#parts.dist.weigh(entry, fanout.bytes)
+      this.#parts.dist.addCacheCost(entry, fanout.bytes)
     }
     return fanout
   }
@@ -178,16 +178,16 @@ export class Router {
     tenant: TenantId,
     publication: Publication,
     entry: TopicEntry,
-    dedup: Repetition,
+    dedup: DedupKey,
     done: Published,
     source?: Source,
   ): void {
     const durability = publication.qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
-    this.#send(tenant, publication, entry, dedup, new Waiter(durability, done, source))
+    this.#send(tenant, publication, entry, dedup, new PublishCompletion(durability, done, source))
   }
 
   /** Like {@link publish}, for a message object that had to wait before being routed. */
-  publishKept(tenant: TenantId, message: Message, dedup: Repetition, done: Published, source?: Source): void {
+  publishKept(tenant: TenantId, message: Message, dedup: DedupKey, done: Published, source?: Source): void {
     this.#stored.fromMessage(message)
     this.publish(tenant, this.#stored, this.match(tenant, message.topic), dedup, done, source)
   }
@@ -196,13 +196,19 @@ export class Router {
    * Publishes a message that did not come from a packet, such as a will or an HTTP publish. Always waits until its
    * writes are committed.
    */
-  publishMessage(tenant: TenantId, message: Message, dedup: Repetition = null): Promise<number> {
+  publishMessage(tenant: TenantId, message: Message, dedup: DedupKey = null): Promise<number> {
     return new Promise((resolve, reject) => {
-      this.whenSure(tenant, message, (refusal) => {
+      this.awaitMatchLease(tenant, message, (refusal) => {
         if (refusal !== null) return reject(refusal)
         this.#stored.fromMessage(message)
         const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
-        this.#send(tenant, this.#stored, this.match(tenant, message.topic), dedup, new Waiter('quorum-sync', done))
+        this.#send(
+          tenant,
+          this.#stored,
+          this.match(tenant, message.topic),
+          dedup,
+          new PublishCompletion('quorum-sync', done),
+        )
       })
     })
   }
@@ -211,20 +217,20 @@ export class Router {
    * Redelivers a shared group's message to another member, if there is one, after its member left without acknowledging
    * it.
    */
-  passOn(
-    { group: key, message, astray = false }: Unfinished,
+  redeliver(
+    { group: key, message, redirected: astray = false }: UnackedSharedMessage,
     expirySeconds: number,
     done: (error: Error | null) => void,
   ): void {
     const { tenant, group, filter, ordered } = key
-    this.whenSure(tenant, message, (refusal) => {
+    this.awaitMatchLease(tenant, message, (refusal) => {
       if (refusal !== null) return done(refusal)
       const entry = this.match(tenant, message.topic)
       const left = entry.groups.find((it) => it.group === group && it.filter === filter && it.ordered === ordered)
       if (left === undefined) return done(null)
       this.#stored.fromMessage(message, expirySeconds)
-      this.#stored.astray = astray
-      const waiter = new Waiter('quorum-sync', done)
+      this.#stored.redirected = astray
+      const waiter = new PublishCompletion('quorum-sync', done)
       const outcome = this.#groups.deliver(tenant, this.#stored, left, false, () => waiter.expect())
       if (outcome === 'inbox')
         this.#insert(tenant, this.#stored, [groupTarget(left, this.#stored)], null, entry, waiter)
@@ -232,7 +238,13 @@ export class Router {
     })
   }
 
-  #send(tenant: TenantId, publication: Publication, entry: TopicEntry, dedup: Repetition, waiter: Waiter): void {
+  #send(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    dedup: DedupKey,
+    waiter: PublishCompletion,
+  ): void {
     const fanout = this.fanout(entry)
     const excess = fanout.transientOnly ? null : this.#excess(tenant, publication, entry)
     if (excess !== null && waiter.waits) {
@@ -265,7 +277,7 @@ export class Router {
    * Forwards the message to other nodes. The publisher's acknowledgement waits for link buffer space and for the
    * receipts of nodes that are not lagging.
    */
-  #sendToNodes(publication: Publication, fanout: Fanout, waiter: Waiter): void {
+  #sendToNodes(publication: Publication, fanout: Fanout, waiter: PublishCompletion): void {
     const { remotes } = fanout
     for (let i = 0; i < remotes.length; i++) {
       const route = remotes[i]!
@@ -280,8 +292,8 @@ export class Router {
     tenant: TenantId,
     publication: Publication,
     entry: TopicEntry,
-    dedup: Repetition,
-    waiter: Waiter,
+    dedup: DedupKey,
+    waiter: PublishCompletion,
   ): void {
     const repeated = dedup?.repeated ?? false
     const { inserts } = this.fanout(entry)
@@ -304,11 +316,11 @@ export class Router {
 
   #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
     const targets = insertTargets(publication, entry)
-    this.#parts.dist.weigh(entry, targets.length * INSERT_BYTES)
+    this.#parts.dist.addCacheCost(entry, targets.length * INSERT_BYTES)
     return targets
   }
 
-  #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, waiter: Waiter): void {
+  #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, waiter: PublishCompletion): void {
     const broker = this.#parts.brokers.get(route.broker)
     if (broker === undefined) {
       // The route names a plugin that is installed on other nodes but not on this one.
@@ -323,9 +335,9 @@ export class Router {
     tenant: TenantId,
     publication: Publication,
     targets: readonly InsertTarget[],
-    dedup: Repetition,
+    dedup: DedupKey,
     entry: TopicEntry,
-    waiter: Waiter,
+    waiter: PublishCompletion,
   ): void {
     const settle = waiter.expect()
     const traffic = this.#parts.traffic.of(tenant)
@@ -378,7 +390,7 @@ export class Router {
     message: Message,
     { inbox }: InsertTarget,
     groups: readonly MatchedGroup[],
-    waiter: Waiter,
+    waiter: PublishCompletion,
   ): boolean {
     const left = groups.find(({ members }) =>
       members.some((member) => member.kind === 'inbox' && member.inbox === inbox),
@@ -397,7 +409,7 @@ export class Router {
   #notQueued(tenant: TenantId, message: Message, count: number, publisherWaits: boolean, error: Error): void {
     const { events } = this.#parts
     const { topic, qos, publisher } = message
-    const detail = { reason: failureWord(error), topic, qos, count, message: error.message }
+    const detail = { reason: eventFailureReason(error), topic, qos, count, message: error.message }
     events.report('deliver.failed', tenant, publisher, 0, detail)
     if (!publisherWaits) events.drop('unavailable', tenant, publisher, topic, qos, count)
   }
@@ -426,7 +438,7 @@ export class Router {
     })
   }
 
-  #retain(tenant: TenantId, publication: Publication, waiter: Waiter): void {
+  #retain(tenant: TenantId, publication: Publication, waiter: PublishCompletion): void {
     const settle = waiter.expect()
     const received = waiter.early ? () => void settle(null) : undefined
     const stored = waiter.storing(this.#backlog, tenant, 1, publication.payloadBytes)

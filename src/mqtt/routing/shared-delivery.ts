@@ -5,7 +5,7 @@ import type { Message } from '../../base/message.ts'
 import { type GroupMember, type MatchedGroup, pickMember } from '../../dist/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { deliverTo } from './deliver.ts'
-import { awakeIn, type LocalGroup, type LocalTable } from './local-table.ts'
+import { activeMemberCount, type LocalGroup, type LocalTable } from './local-table.ts'
 import { Publication } from './publication.ts'
 import type { DeliveryReceipts, NodeRoute, OtherNodes } from './remote-route.ts'
 import { pickLocalMember } from './shared-selection.ts'
@@ -79,7 +79,12 @@ export class GroupDelivery {
     if (publication.qos === 0) return this.#deliverQos0(tenant, publication, group, local)
     if (rest === 'inbox') return rest
     const message = publication.message()
-    const taken = others.ask({ tenant, group, message, takeHere: (late) => this.#takeHere(tenant, group, late) })
+    const taken = others.dispatchShared({
+      tenant,
+      group,
+      message,
+      takeHere: (late) => this.#takeHere(tenant, group, late),
+    })
     if (!taken) {
       const text = `Cannot send to shared group "${group.group}": too many messages are pending; try again later`
       expect()(new BrokerError('OVERLOADED', text))
@@ -125,7 +130,7 @@ export class GroupDelivery {
   /** True if the node is gone or has no active member, although its route has not been updated yet. */
   #isIdle(node: string, local: LocalGroup | undefined): boolean {
     if (node !== this.#parts.node) return this.#parts.others?.isGone(node) ?? false
-    return local === undefined || awakeIn(local) === 0
+    return local === undefined || activeMemberCount(local) === 0
   }
 
   #deliverQos0(
@@ -172,7 +177,7 @@ function hasInbox(group: MatchedGroup): boolean {
 }
 
 /** Delivers to a group member, or counts a drop if the tenant's fan-out rate is exceeded. */
-export function giveMember({ rate }: LocalGroup, publication: Publication, member: LocalTarget): void {
+export function deliverToMember({ rate }: LocalGroup, publication: Publication, member: LocalTarget): void {
   if (rate.take(publication.payloadBytes)) deliverTo(publication, member)
   else member.subscriber.dropped(1, 'quota', publication.topic, publication.qos)
 }
@@ -185,6 +190,6 @@ function deliverToLocalMember(
 ): boolean {
   const chosen = local === undefined ? null : pickLocalMember(local, publication.publisher, ignoreCapacity)
   if (chosen === null) return false
-  giveMember(local!, publication, chosen)
+  deliverToMember(local!, publication, chosen)
   return true
 }

@@ -30,7 +30,7 @@ export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapa
 function rendezvous(group: LocalGroup, publisher: string): number {
   let best = -1
   let bestWeight = -1
-  const { members, resting } = group
+  const { members, suspended: resting } = group
   const skipsSuspended = resting.size > 0 && resting.size < members.length
   for (let i = 0; i < members.length; i++) {
     if (skipsSuspended && resting.has(members[i]!.subscriber)) continue

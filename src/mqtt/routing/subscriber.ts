@@ -1,17 +1,17 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
-import type { Traffic } from '../connection/traffic-counters.ts'
-import type { Output } from '../connection/write-buffer.ts'
+import type { TrafficCounters } from '../connection/traffic-counters.ts'
+import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { Publication } from './publication.ts'
 
 /** The part of a clean-session connection that routing needs. */
 export interface Subscriber {
   readonly version: ProtocolVersion
   readonly clientId: string
-  readonly output: Output
+  readonly output: WriteBuffer
   /** The tenant's counters, which are the same for all subscribers of a topic. */
-  readonly traffic: Traffic
+  readonly traffic: TrafficCounters
   /** The client's maximum packet size. */
   readonly clientPacketBytesMax: number
   /** Maximum buffered output. Above it, QoS 0 is dropped. */

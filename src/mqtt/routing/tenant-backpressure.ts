@@ -17,7 +17,7 @@ const ALONE_AFTER = 262_144
  * Tracks each tenant's pending writes from this node to inboxes and the retained store. Ranges work in arrival order,
  * so one tenant's backlog delays all others. A size is the number of commands plus the payload in KiB.
  */
-export class Backlog {
+export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /** The amount that the last tenant has added since any other tenant wrote. */

@@ -1,5 +1,5 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { Owner } from '../../inbox/index.ts'
+import type { SessionHandle } from '../../inbox/index.ts'
 import type { ExtendedAuthResult, Identity, SubscribeDecision, TenantSettings } from '../../plugin/index.ts'
 import type { Auth, Connect, Disconnect, Packet, Subscribe, Unsubscribe } from '../codec/index.ts'
 import type { Agreement } from './negotiate.ts'
@@ -72,7 +72,7 @@ export type Initiator = 'client' | 'network' | 'broker'
 
 export interface Attachment {
   /** Null if the session is not stored in the inbox service. */
-  owner: Owner | null
+  owner: SessionHandle | null
   /**
    * True if the subscriptions and the queue are stored in the inbox service. Otherwise they end with the connection.
    */

@@ -13,11 +13,11 @@ import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import { PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
-import type { Traffic } from '../connection/traffic-counters.ts'
+import type { TrafficCounters } from '../connection/traffic-counters.ts'
 import { Publication } from '../routing/publication.ts'
 import type { LocalTarget } from '../routing/subscriber.ts'
 import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, RESERVED } from './packet-ids.ts'
-import { keptBytes, Share, type Unfinished } from './shared-inflight.ts'
+import { keptBytes, SharedInFlight, type UnackedSharedMessage } from './shared-inflight.ts'
 import { OutboundAliases } from './topic-alias.ts'
 
 /** Where packets are written: a connection's write buffer, or an array in a test. */
@@ -57,7 +57,7 @@ export interface OutboundOptions {
   queueBytesMax: number
   target: PacketTarget
   /** The counters of the client's tenant. */
-  traffic: Traffic
+  traffic: TrafficCounters
   /** Milliseconds since the Unix epoch. Used to check message expiry when a message leaves a queue. */
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
@@ -116,7 +116,7 @@ export class Outbound {
   readonly #queue = new Fifo<Queued>()
   #queueBytes = 0
   /** Unacknowledged shared-subscription messages. Created on the first one. */
-  #sharedInFlight: Share | null = null
+  #sharedInFlight: SharedInFlight | null = null
   /** The packet id that was allocated last. */
   #lastId = 0
   readonly #held = new Fifo<{ feed: Feed; entry: FeedEntry }>()
@@ -196,7 +196,7 @@ export class Outbound {
    * Removes and returns, in order, the unacknowledged and queued messages of the groups that `of` selects. Null selects
    * all groups and empties the whole queue, for a closed connection.
    */
-  unfinished(of: ((group: GroupKey) => boolean) | null = null): Unfinished[] {
+  unfinished(of: ((group: GroupKey) => boolean) | null = null): UnackedSharedMessage[] {
     const unfinished = this.#sharedInFlight?.take(of) ?? []
     for (let left = this.#queue.length; left > 0; left--) {
       const next = this.#queue.shift()!
@@ -532,7 +532,7 @@ export class Outbound {
   /** Keeps the group message just sent, for redelivery. Does nothing if it was dropped as too large. */
   #keep(group: GroupKey, message: Message): void {
     if (this.#lastId === 0) return
-    this.#sharedInFlight ??= new Share()
+    this.#sharedInFlight ??= new SharedInFlight()
     this.#sharedInFlight.add(this.#lastId, group, message)
   }
 

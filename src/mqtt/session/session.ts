@@ -13,7 +13,7 @@ import type { Attachment, Effect, FilterOutcome, Initiator, Input, Refusal } fro
 import { type Agreement, allowedExpiry, connack, keepAliveTimeoutMs, negotiate } from './negotiate.ts'
 import { boundedReason, connackReason, disconnectReason, isSendable, isSendableData } from './reason-strings.ts'
 import { subackReason } from './refusals.ts'
-import { getsRetained, judgeSubscribe } from './subscriptions.ts'
+import { checkSubscribe, getsRetained } from './subscriptions.ts'
 
 /** Node-wide session limits. A tenant's settings may be stricter. */
 export interface SessionLimits {
@@ -38,7 +38,7 @@ export class Session {
   identity: Identity | null = null
   settings: TenantSettings | null = null
   /** Monotonic time of the last input from the client. The driver keeps it up to date. */
-  heardAtMs: number
+  lastInputAtMs: number
   /**
    * When the credentials of {@link identity} expire. A client that has not re-authenticated by then is disconnected.
    */
@@ -54,7 +54,7 @@ export class Session {
   readonly #packetBytesMax: number
 
   constructor(nowMs: number, limits: SessionLimits) {
-    this.heardAtMs = nowMs
+    this.lastInputAtMs = nowMs
     this.#connectDeadlineMs = nowMs + limits.connectTimeoutMs
     this.#packetBytesMax = limits.packetBytesMax
   }
@@ -77,7 +77,7 @@ export class Session {
   }
 
   get #keepAliveDeadlineMs(): number {
-    return this.heardAtMs + keepAliveTimeoutMs(this.agreement!.keepAliveSeconds)
+    return this.lastInputAtMs + keepAliveTimeoutMs(this.agreement!.keepAliveSeconds)
   }
 
   #apply(input: Input, nowMs: number): void {
@@ -123,7 +123,7 @@ export class Session {
     if (input.type === 'unsubscribe') {
       return this.#emit({ type: 'unsubscribe', packetId, filters: input.packet.filters })
     }
-    const filters = judgeSubscribe(input.packet, input.allowed, this.agreement!, this.settings!)
+    const filters = checkSubscribe(input.packet, input.allowed, this.agreement!, this.settings!)
     this.#emit({ type: 'subscribe', packetId, filters })
   }
 
@@ -169,7 +169,7 @@ export class Session {
   #onAttached(attachment: Attachment, nowMs: number): void {
     if (this.state !== 'attaching') return
     this.state = 'open'
-    this.heardAtMs = nowMs
+    this.lastInputAtMs = nowMs
     const information = this.identity!.responseInformation ?? null
     const packet = connack(this.connect!, this.agreement!, this.settings!, {
       sessionPresent: attachment.sessionPresent,

@@ -3,11 +3,11 @@ import type { Message } from '../../base/message.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 
 /** A shared-subscription message that its member did not acknowledge. */
-export interface Unfinished {
+export interface UnackedSharedMessage {
   group: GroupKey
   message: Message
   /** True if no member has seen the message, because it was sent to a node whose last member had left. */
-  astray?: boolean
+  redirected?: boolean
 }
 
 /** Whether a failed redelivery may be retried: either it certainly had no effect, or QoS 1 allows a duplicate. */
@@ -28,9 +28,9 @@ export function keptBytes({ payload, topic, properties }: Message): number {
  * one leaves. QoS 2 messages are not kept, because they must not go to another member once delivery has begun
  * [MQTT-4.8.2-5].
  */
-export class Share {
+export class SharedInFlight {
   bytes = 0
-  readonly #sent = new Map<number, Unfinished>()
+  readonly #sent = new Map<number, UnackedSharedMessage>()
 
   add(packetId: number, group: GroupKey, message: Message): void {
     this.#sent.set(packetId, { group, message })
@@ -45,7 +45,7 @@ export class Share {
   }
 
   /** Removes and returns the messages of the selected groups, in the order sent. Null selects all groups. */
-  take(of: ((group: GroupKey) => boolean) | null): Unfinished[] {
+  take(of: ((group: GroupKey) => boolean) | null): UnackedSharedMessage[] {
     const taken = [...this.#sent].filter(([, { group }]) => of === null || of(group))
     for (const [packetId] of taken) this.done(packetId)
     return taken.map(([, unfinished]) => unfinished)

@@ -17,7 +17,7 @@ import { isTemporaryReason } from './refusals.ts'
  * and Retain As Published, which prevents message loops.
  * @param allowed the authorization decision for each filter
  */
-export function judgeSubscribe(
+export function checkSubscribe(
   packet: Subscribe,
   allowed: readonly SubscribeDecision[],
   { version, bridge }: Pick<Agreement, 'version' | 'bridge'>,
@@ -44,17 +44,21 @@ export function getsRetained({ filter, retainHandling }: FilterRequest, fresh: b
 }
 
 /** A subscription that an operator makes on a client's behalf. */
-export interface SubscribeWish extends Subscription {
+export interface AdminSubscription extends Subscription {
   /** 0 means no subscription identifier. */
   subscriptionId: number
 }
 
-/** Checks an operator's subscription like {@link judgeSubscribe}, with MQTT 5 options whatever the client's version. */
-export function judgeWish(request: SubscribeWish, allowed: SubscribeDecision, settings: TenantSettings): FilterRequest {
+/** Checks an operator's subscription like {@link checkSubscribe}, with MQTT 5 options whatever the client's version. */
+export function checkAdminSubscription(
+  request: AdminSubscription,
+  allowed: SubscribeDecision,
+  settings: TenantSettings,
+): FilterRequest {
   const { subscriptionId, ...subscription } = request
   const properties = subscriptionId === 0 ? {} : { subscriptionIdentifier: subscriptionId }
   const packet: Subscribe = { type: 'subscribe', packetId: 0, subscriptions: [subscription], properties }
-  return judgeSubscribe(packet, [allowed], { version: 5, bridge: false }, settings)[0]!
+  return checkSubscribe(packet, [allowed], { version: 5, bridge: false }, settings)[0]!
 }
 
 function refusalFor(

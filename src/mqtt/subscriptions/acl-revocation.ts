@@ -1,11 +1,11 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Roster } from '../../base/slot-list.ts'
+import type { SlotList } from '../../base/slot-list.ts'
 import { isShared } from '../../base/topic.ts'
 import type { Feed, FeedEntry, InboxKey } from '../../inbox/index.ts'
 import type { Identity, Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
-import type { FrontEnd } from '../connection/context.ts'
+import type { BrokerContext } from '../connection/context.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
 import type { Subscribed } from './subscriptions.ts'
 
@@ -17,20 +17,20 @@ const SLICE = 64
  * longer allowed. Only locally evaluated rules are checked, so an unreachable authorization service never costs a
  * client its subscriptions.
  */
-export class Withdrawals {
-  readonly #connections: Roster<Connection>
-  readonly #front: FrontEnd
+export class AclRevocation {
+  readonly #connections: SlotList<Connection>
+  readonly #front: BrokerContext
   #generation: number
   #rest: Iterator<Connection> | null = null
 
-  constructor(connections: Roster<Connection>, front: FrontEnd) {
+  constructor(connections: SlotList<Connection>, front: BrokerContext) {
     this.#connections = connections
     this.#front = front
     this.#generation = front.auth.generation
   }
 
   /** Called on every tick. Restarts the scan of all connections if the rules have changed. */
-  look(): void {
+  check(): void {
     const { generation } = this.#front.auth
     if (generation === this.#generation) return
     this.#generation = generation
@@ -46,7 +46,7 @@ export class Withdrawals {
         this.#rest = null
         return
       }
-      withdraw(next.value)
+      enforceAcl(next.value)
     }
     this.#front.defer(() => this.#step())
   }
@@ -56,7 +56,7 @@ export class Withdrawals {
  * Checks one open connection against the current rules. Closes it if the user is revoked, and otherwise removes denied
  * subscriptions. Subscriptions that are allowed again are restored, because the client was never told of their removal.
  */
-export function withdraw(connection: Connection): void {
+export function enforceAcl(connection: Connection): void {
   const { control, front, tenant, clientId, session } = connection
   if (session.state !== 'open') return
   const { permissions } = session.identity!
@@ -66,7 +66,7 @@ export function withdraw(connection: Connection): void {
   const subscriptions = control.subscriptions!.list()
   const denied = control.persistent ? deniedShares(permissions, subscriptions) : deniedOf(permissions, subscriptions)
   if (denied.length === 0) return
-  connection.withdrawn = [...connection.withdrawn, ...denied]
+  connection.revokedSubscriptions = [...connection.revokedSubscriptions, ...denied]
   reportDenied(front, { tenant, clientId }, denied)
   control.subscriptions!.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
     front.log.warn({ err: error, tenant, clientId }, 'Closing connection: could not remove a denied subscription')
@@ -79,16 +79,16 @@ export function withdraw(connection: Connection): void {
  * Checks the connection again if the rules changed after `generation`, that is, while an authorized request was still
  * in progress.
  */
-export function withdrawSince(generation: number, connection: Connection): void {
-  if (generation !== connection.front.auth.generation) withdraw(connection)
+export function enforceAclSince(generation: number, connection: Connection): void {
+  if (generation !== connection.front.auth.generation) enforceAcl(connection)
 }
 
 function restoreAllowed(connection: Connection, permissions: Permissions): void {
-  const allowed = connection.withdrawn.filter(
+  const allowed = connection.revokedSubscriptions.filter(
     ({ filter, options }) => permissions.all || permissions.subscribe(filter, options.qos) === true,
   )
   if (allowed.length === 0) return
-  connection.withdrawn = connection.withdrawn.filter((each) => !allowed.includes(each))
+  connection.revokedSubscriptions = connection.revokedSubscriptions.filter((each) => !allowed.includes(each))
   // Retained messages are not sent for a restored subscription.
   const requests = allowed.map((each) => ({ ...each, retainHandling: 2, refusal: 0 }))
   void connection.control.subscriptions!.subscribe(requests).then((outcomes) => {
@@ -98,9 +98,9 @@ function restoreAllowed(connection: Connection, permissions: Permissions): void 
 }
 
 /** Cancels the automatic restoring of filters that the client has since subscribed to or unsubscribed from itself. */
-export function forgetWithdrawn(connection: Connection, filters: readonly string[]): void {
-  if (connection.withdrawn.length === 0) return
-  connection.withdrawn = connection.withdrawn.filter(({ filter }) => !filters.includes(filter))
+export function forgetRevoked(connection: Connection, filters: readonly string[]): void {
+  if (connection.revokedSubscriptions.length === 0) return
+  connection.revokedSubscriptions = connection.revokedSubscriptions.filter(({ filter }) => !filters.includes(filter))
 }
 
 /**
@@ -148,7 +148,7 @@ export function withoutDenied(connection: Connection, feed: Feed, entries: reado
 }
 
 export function reportDenied(
-  { events }: FrontEnd,
+  { events }: BrokerContext,
   { tenant, clientId }: Pick<Connection, 'tenant' | 'clientId'>,
   denied: readonly Subscribed[],
 ): void {
@@ -161,7 +161,11 @@ export function reportDenied(
  * id must not give access to its queue. Rejects if the authorizer is unavailable, because the session must then be
  * neither resumed nor deleted.
  */
-export async function isForeign(front: FrontEnd, key: InboxKey, { user, permissions }: Identity): Promise<boolean> {
+export async function isForeign(
+  front: BrokerContext,
+  key: InboxKey,
+  { user, permissions }: Identity,
+): Promise<boolean> {
   if (permissions.all) return false
   const head = await front.inbox.head(key)
   if (head === null || head.user === user) return false

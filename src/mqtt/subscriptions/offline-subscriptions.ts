@@ -1,8 +1,8 @@
-import { type Inbox, type InboxHead, NO_CONNECTION, type Owner } from '../../inbox/index.ts'
-import type { QuotaBook, SettingsSource } from '../../tenant/index.ts'
+import { type Inbox, type InboxHead, NO_CONNECTION, type SessionHandle } from '../../inbox/index.ts'
+import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import { failureReason } from '../session/refusals.ts'
-import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'
+import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
 import type { SessionRoutes } from './session-routes.ts'
 import { claimPersistent } from './subscriptions.ts'
 
@@ -16,9 +16,9 @@ export class StoredSubscriptions {
   readonly #inbox: Inbox
   readonly #routes: SessionRoutes
   readonly #settings: SettingsSource
-  readonly #quotas: QuotaBook
+  readonly #quotas: QuotaIndex
 
-  constructor(parts: { inbox: Inbox; routes: SessionRoutes; settings: SettingsSource; quotas: QuotaBook }) {
+  constructor(parts: { inbox: Inbox; routes: SessionRoutes; settings: SettingsSource; quotas: QuotaIndex }) {
     this.#inbox = parts.inbox
     this.#routes = parts.routes
     this.#settings = parts.settings
@@ -28,8 +28,8 @@ export class StoredSubscriptions {
   /**
    * Resolves with the SUBACK reason code. The ACL is not checked, because an offline client's permissions are unknown.
    */
-  async subscribe(head: StoredSession, wish: SubscribeWish): Promise<number> {
-    const { filter, options, refusal } = judgeWish(wish, true, this.#settings.of(head.tenant))
+  async subscribe(head: StoredSession, wish: AdminSubscription): Promise<number> {
+    const { filter, options, refusal } = checkAdminSubscription(wish, true, this.#settings.of(head.tenant))
     if (refusal !== 0) return refusal
     if (!(await this.#reserveQuota(head, filter))) return REASON.QUOTA_EXCEEDED
     const owner = ownerOf(head)
@@ -75,6 +75,6 @@ export class StoredSubscriptions {
   }
 }
 
-function ownerOf({ tenant, inbox, incarnation }: StoredSession): Owner {
+function ownerOf({ tenant, inbox, incarnation }: StoredSession): SessionHandle {
   return { tenant, inbox, incarnation, connection: NO_CONNECTION }
 }

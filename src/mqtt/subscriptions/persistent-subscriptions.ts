@@ -1,7 +1,7 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { isShared, parseSharedFilter } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, Owner } from '../../inbox/index.ts'
+import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
@@ -26,7 +26,7 @@ type Lost = Parameters<FeedSink['lost']>[0]
  */
 export class PersistentSubscriptions implements Subscriptions {
   readonly #connection: Connection
-  readonly #owner: Owner
+  readonly #owner: SessionHandle
   readonly #lost: (reason: Lost) => void
   /** The options of each filter, which are needed to remove its route. */
   readonly #filters = new FilterMap<SubscriptionOptions>()
@@ -39,7 +39,7 @@ export class PersistentSubscriptions implements Subscriptions {
 
   constructor(
     connection: Connection,
-    owner: Owner,
+    owner: SessionHandle,
     subscriptions: readonly InboxSubscription[],
     lost: (reason: Lost) => void,
   ) {
@@ -303,7 +303,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
     const connection = this.#connection
     if (connection.session.state !== 'open') return
-    const kept = connection.streaming ? connection.control.retained!.sift(feed, entries) : entries
+    const kept = connection.streaming ? connection.control.retained!.filterEntries(feed, entries) : entries
     // Group entries are not filtered here: a denied shared subscription is removed, and other members get its messages.
     const allowed = feed === this.#feed ? withoutDenied(connection, feed, kept) : kept
     connection.outbound!.deliverEntries(feed, allowed)

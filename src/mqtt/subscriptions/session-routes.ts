@@ -10,7 +10,7 @@ import {
   type Inbox,
   type InboxKey,
   type InboxSubscription,
-  type Owner,
+  type SessionHandle,
 } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -64,7 +64,7 @@ export class SessionRoutes {
    * Adds the route for a stored filter, and resolves when every match replica has applied it. The caller clears the
    * pending mark.
    */
-  async add(owner: Owner, filter: string, options: SubscriptionOptions): Promise<void> {
+  async add(owner: SessionHandle, filter: string, options: SubscriptionOptions): Promise<void> {
     const shared = parseSharedFilter(filter)
     if (shared === null) {
       const receiver = { kind: 'inbox', inbox: owner.inbox, options } as const
@@ -96,7 +96,7 @@ export class SessionRoutes {
    * Updates a group's queue limits from the tenant's current settings. Each node does so once per group and settings
    * change.
    */
-  async renewLimits(owner: Owner, filter: string, options: SubscriptionOptions): Promise<void> {
+  async renewLimits(owner: SessionHandle, filter: string, options: SubscriptionOptions): Promise<void> {
     const { tenant } = owner
     const group = groupOf(tenant, filter)
     if (group === null) return
@@ -110,7 +110,7 @@ export class SessionRoutes {
     })
   }
 
-  async #join(owner: Owner, group: GroupKey, options: SubscriptionOptions): Promise<void> {
+  async #join(owner: SessionHandle, group: GroupKey, options: SubscriptionOptions): Promise<void> {
     const settings = this.#settings.of(group.tenant)
     const joined = await this.#inbox.joinGroup(group, owner, options, queueLimitsOf(settings))
     this.#limitedBy(settings).add(nameOf(group))

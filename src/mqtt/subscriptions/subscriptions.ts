@@ -1,6 +1,6 @@
 import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { TenantUse } from '../../tenant/index.ts'
+import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 
 export interface Subscribed {
@@ -27,7 +27,7 @@ export interface Subscriptions {
 }
 
 /** Reserves tenant quota for one more persistent subscription. Returns false if the quota is used up. */
-export function claimPersistent({ totals }: TenantUse, filter: string): boolean {
+export function claimPersistent({ totals }: TenantQuotaUsage, filter: string): boolean {
   const { persistentSubscriptions, sharedSubscriptions } = totals
   const concerned = isShared(filter) ? [persistentSubscriptions, sharedSubscriptions] : [persistentSubscriptions]
   if (!concerned.every((total) => total.fits())) return false

@@ -4,7 +4,7 @@ import type { GroupKey } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
 import { QueueMembership } from '../connection/queue-membership.ts'
-import { Silence } from '../outbound/shared-ack-timeout.ts'
+import { SharedAckTimeout } from '../outbound/shared-ack-timeout.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
@@ -19,7 +19,7 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #connection: Connection
   readonly #filters = new FilterMap<true>()
   /** Created when the client first joins an ordered group. */
-  #ackTimeout: Silence | null = null
+  #ackTimeout: SharedAckTimeout | null = null
   /** By shared filter. Allocated with the first one. */
   #memberships: Map<string, QueueMembership> | null = null
 
@@ -98,7 +98,7 @@ export class TransientSubscriptions implements Subscriptions {
   #add(filter: string, options: SubscriptionOptions): Promise<void> {
     const { front, tenant } = this.#connection
     const group = groupOf(tenant, filter)
-    if (group?.ordered) this.#ackTimeout ??= new Silence(this.#connection, () => this.#orderedGroups())
+    if (group?.ordered) this.#ackTimeout ??= new SharedAckTimeout(this.#connection, () => this.#orderedGroups())
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))

@@ -17,14 +17,14 @@ import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import { syncDirectory } from '../../base/io/sync-directory.js'
-import { folderError } from './errors.ts'
-import { acquireLock, type FolderLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
+import { dataDirectoryError } from './errors.ts'
+import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
 
 /** A data directory that this process has locked until `lock.release()`. */
-export interface DataFolder {
+export interface DataDirectory {
   path: string
   hostId: HostId
-  lock: FolderLock
+  lock: DirectoryLock
 }
 
 export const FORMAT = 1
@@ -40,8 +40,8 @@ const NEUTRAL = new Set([KERNEL_LOCK_FILE, LOCK_FILE, LOG_FILE, `${LOG_FILE}.1`,
  * Opens and locks the data directory, creating it if needed. `flockmq.json` marks a directory as FlockMQ's. A directory
  * with other content and without that file is rejected and left untouched.
  */
-export function openDataFolder(folder: string): DataFolder {
-  const path = prepareDataFolder(folder)
+export function openDataDirectory(folder: string): DataDirectory {
+  const path = prepareDataDirectory(folder)
   const lock = acquireLock(path)
   try {
     return { path, hostId: readFormat(path) ?? writeFormat(path), lock }
@@ -55,12 +55,12 @@ export function openDataFolder(folder: string): DataFolder {
  * Opens and locks an existing data directory, for offline commands. If root runs the command, new files are handed to
  * the directory's owner on release, because the node could not read them otherwise.
  */
-export function openUsedFolder(folder: string): DataFolder {
+export function openExistingDataDirectory(folder: string): DataDirectory {
   const path = resolve(folder)
   if (!existsSync(join(path, FORMAT_FILE))) {
     throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no ${FORMAT_FILE}`)
   }
-  const opened = openDataFolder(path)
+  const opened = openDataDirectory(path)
   const { lock } = opened
   const release = () => {
     if (process.getuid?.() === 0) restoreOwner(path)
@@ -81,14 +81,14 @@ function restoreOwner(path: string): void {
 /**
  * Creates the data directory if needed and checks that it is FlockMQ's, without locking it. Returns its absolute path.
  */
-export function prepareDataFolder(folder: string): string {
+export function prepareDataDirectory(folder: string): string {
   const path = resolve(folder)
   let names: string[]
   try {
     makeDirectory(path)
     names = readdirSync(path)
   } catch (error) {
-    throw folderError(path, error)
+    throw dataDirectoryError(path, error)
   }
   const foreign = names.filter((name) => !NEUTRAL.has(name))
   if (foreign.length > 0 && !foreign.includes(FORMAT_FILE)) {
@@ -124,7 +124,7 @@ function readFormat(path: string): HostId | null {
     text = readFileSync(file, 'utf8')
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
-    throw folderError(path, error)
+    throw dataDirectoryError(path, error)
   }
   let content: { format?: unknown; hostId?: unknown } | null = null
   try {
@@ -166,7 +166,7 @@ function writeFormat(path: string): HostId {
     renameSync(`${file}.new`, file)
     syncDirectory(path)
   } catch (error) {
-    throw folderError(path, error)
+    throw dataDirectoryError(path, error)
   }
   return hostId
 }

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 
 /** Converts a file system error on the data directory into a one-line error. */
-export function folderError(path: string, error: unknown): BrokerError {
+export function dataDirectoryError(path: string, error: unknown): BrokerError {
   const code = (error as NodeJS.ErrnoException).code ?? ''
   const reasons: Record<string, string> = {
     EACCES: 'permission denied',

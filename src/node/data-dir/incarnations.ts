@@ -2,7 +2,7 @@ import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } f
 import { dirname, join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import { syncDirectory } from '../../base/io/sync-directory.js'
-import { folderError } from './errors.ts'
+import { dataDirectoryError } from './errors.ts'
 
 const FILE = 'incarnation'
 
@@ -30,7 +30,7 @@ export class StoredIncarnations {
       renameSync(`${this.#file}.new`, this.#file)
       syncDirectory(dirname(this.#file))
     } catch (error) {
-      throw folderError(this.#file, error)
+      throw dataDirectoryError(this.#file, error)
     }
     return next
   }
@@ -41,7 +41,7 @@ export class StoredIncarnations {
       text = readFileSync(this.#file, 'utf8')
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0
-      throw folderError(this.#file, error)
+      throw dataDirectoryError(this.#file, error)
     }
     const number = Number(text)
     if (Number.isSafeInteger(number) && number > 0) return number

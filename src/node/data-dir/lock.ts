@@ -14,12 +14,12 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
-import { folderError } from './errors.ts'
+import { dataDirectoryError } from './errors.ts'
 import { isLocked, tryLock } from './file-lock.ts'
-import { pidNamespace, processMark } from './process-start-time.ts'
+import { pidNamespace, processStartTime } from './process-start-time.ts'
 
 /** The process that holds a data directory, as recorded in the pid file. */
-export interface Holder {
+export interface LockHolder {
   pid: number
   /** Start time of the process. It distinguishes processes that reuse a pid. */
   mark: string
@@ -29,7 +29,7 @@ export interface Holder {
   namespace?: string
 }
 
-export interface FolderLock {
+export interface DirectoryLock {
   /** Writes the API URL to the pid file, where commands such as `flockmq status` find it. */
   publish(api: string): void
   /** False if the platform or the file system has no file locks, so that only the pid file protects the directory. */
@@ -55,9 +55,9 @@ const YOUNG_MS = 5_000
  * Takes the data directory for this process: first the kernel lock, then the pid file. The pid file tells commands where the
  * node is, and excludes the processes that take no kernel lock. It is created with O_EXCL, and replaced if it is stale.
  */
-export function acquireLock(folder: string): FolderLock {
+export function acquireLock(folder: string): DirectoryLock {
   let fd = takeKernelLock(folder)
-  const own: Holder = { pid: process.pid, mark: processMark(process.pid) ?? '', api: '' }
+  const own: LockHolder = { pid: process.pid, mark: processStartTime(process.pid) ?? '', api: '' }
   if (fd !== null) own.namespace = pidNamespace()
   const unlock = () => {
     if (fd === null) return
@@ -97,7 +97,7 @@ export function acquireLock(folder: string): FolderLock {
  * The process that holds the data directory, or null if none does. Throws if the holder is in another container or on another
  * machine: its pid and its loopback address would name something else here.
  */
-export function findHolder(folder: string): Holder | null {
+export function findHolder(folder: string): LockHolder | null {
   const locked = isLocked(join(folder, KERNEL_LOCK_FILE), 'shared')
   const holder = readFile(folder, LOCK_FILE)
   const isVisible = holder !== null && isAlive(holder)
@@ -112,9 +112,9 @@ export function findHolder(folder: string): Holder | null {
 }
 
 /** True if the holder runs in this PID namespace. */
-export function isAlive(holder: Holder): boolean {
+export function isAlive(holder: LockHolder): boolean {
   if (holder.namespace !== undefined && holder.namespace !== pidNamespace()) return false
-  return processMark(holder.pid) === holder.mark
+  return processStartTime(holder.pid) === holder.mark
 }
 
 /** Returns the locked file descriptor, or null if there are no file locks here. */
@@ -137,7 +137,7 @@ function openLockFile(folder: string, path: string): number {
   try {
     fd = openSync(path, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o644)
   } catch (error) {
-    throw folderError(folder, error)
+    throw dataDirectoryError(folder, error)
   }
   if (process.getuid?.() !== 0) return fd
   try {
@@ -167,7 +167,7 @@ function inUse(folder: string): BrokerError {
 }
 
 /** Only one process at a time may remove a stale pid file, or the second would remove the first one's new file. */
-function replaceStale(folder: string, own: Holder): void {
+function replaceStale(folder: string, own: LockHolder): void {
   refuseIfHeld(folder, own)
   if (!createExclusive(folder, TAKEOVER_FILE, own)) {
     const other = readFile(folder, TAKEOVER_FILE)
@@ -186,7 +186,7 @@ function replaceStale(folder: string, own: Holder): void {
   }
 }
 
-function refuseIfHeld(folder: string, own: Holder): void {
+function refuseIfHeld(folder: string, own: LockHolder): void {
   const holder = readFile(folder, LOCK_FILE)
   // The recorded holder used the kernel lock, which this process now holds, so that holder has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
@@ -200,7 +200,7 @@ function refuseIfHeld(folder: string, own: Holder): void {
   }
 }
 
-function createExclusive(folder: string, name: string, holder: Holder): boolean {
+function createExclusive(folder: string, name: string, holder: LockHolder): boolean {
   try {
     const handle = openSync(join(folder, name), 'wx', 0o644)
     try {
@@ -211,16 +211,16 @@ function createExclusive(folder: string, name: string, holder: Holder): boolean 
     return true
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
-    throw folderError(folder, error)
+    throw dataDirectoryError(folder, error)
   }
 }
 
 /** Formats the pid file. The pid is alone on the first line, as other tools expect. */
-function format(holder: Holder): string {
+function format(holder: LockHolder): string {
   return `${holder.pid}\n${holder.mark}\n${holder.api}\n${holder.namespace ?? ''}\n`
 }
 
-function readFile(folder: string, name: string): Holder | null {
+function readFile(folder: string, name: string): LockHolder | null {
   let text: string
   try {
     text = readFileSync(join(folder, name), 'utf8')

@@ -5,7 +5,7 @@ import { readFileSync, readlinkSync } from 'node:fs'
  * Returns a process's start time as text that distinguishes processes with the same pid, or null if the process is not
  * running. On Linux it is the boot id and the ticks since boot from /proc; elsewhere it comes from `ps`.
  */
-export function processMark(pid: number): string | null {
+export function processStartTime(pid: number): string | null {
   return process.platform === 'linux' ? linuxMark(pid) : otherMark(pid)
 }
 

@@ -19,7 +19,10 @@ const member: Schema = {
 }
 
 /** API routes for members and services. `status` returns the status of this node. */
-export function clusterRoutes({ roster, registry, control }: ClusterNode, status: () => object): ApiRoute[] {
+export function clusterRoutes(
+  { memberList: roster, registry, control }: ClusterNode,
+  status: () => object,
+): ApiRoute[] {
   const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
   return [
     {

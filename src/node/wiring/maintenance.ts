@@ -1,43 +1,51 @@
 import { Drain } from '../../admin/maintenance/drain.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
-import { Names } from '../../admin/node-names.ts'
+import { NodeNames } from '../../admin/node-names.ts'
 import type { ApiRoute } from '../../api/index.ts'
-import { upkeepRoutes } from '../../api/v1/maintenance.ts'
+import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Config } from '../../config/index.ts'
-import type { MoveOrder, MqttServer } from '../../mqtt/index.ts'
-import { Everywhere } from '../../rpc/broadcast.ts'
+import type { MqttServer, RedirectRequest } from '../../mqtt/index.ts'
+import { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import { eventLevel, type LeveledLogger } from '../../telemetry/logging.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Plugins } from '../plugins.ts'
 import type { RangeNode } from '../range-node.ts'
 
-export interface UpkeepParts {
+export interface MaintenanceParts {
   config: Config
   cluster: ClusterNode
   ranges: RangeNode
   /** Null if this node has no mqtt role. */
   mqtt: MqttServer | null
   plugins: Plugins
-  placesFor(node: HostId): Promise<MoveOrder['to'] | null>
+  placesFor(node: HostId): Promise<RedirectRequest['to'] | null>
   log: LeveledLogger
 }
 
 /** Wires draining and log level changes for this node, and returns their API routes. */
-export function openUpkeep({ config, cluster, ranges, mqtt, plugins, placesFor, log }: UpkeepParts): ApiRoute[] {
+export function maintenanceApiRoutes({
+  config,
+  cluster,
+  ranges,
+  mqtt,
+  plugins,
+  placesFor,
+  log,
+}: MaintenanceParts): ApiRoute[] {
   const { control } = cluster
-  const members = () => cluster.roster.list().members
-  const everywhere = new Everywhere(control, members, null)
-  const names = new Names(members)
+  const members = () => cluster.memberList.list().members
+  const everywhere = new ClusterBroadcast(control, members, null)
+  const names = new NodeNames(members)
   const levels = new LogLevels({
     ...{ control, everywhere, names, log, configured: config.log.level },
     changed: (level) => plugins.logEvents(eventLevel(level)),
   })
   const drain = new Drain({
-    ...{ control, names, placesFor, log, keeper: ranges.keeper, mover: mqtt?.mover ?? null },
+    ...{ control, names, placesFor, log, keeper: ranges.balanceController, mover: mqtt?.redirector ?? null },
     quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
     ...{ connections: () => mqtt?.connections ?? 0, perSecond: config.mqtt.rebalance.perSecond },
   })
-  return upkeepRoutes(levels, drain)
+  return maintenanceRoutes(levels, drain)
 }

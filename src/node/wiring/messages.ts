@@ -1,7 +1,7 @@
 import { messageBodyBytes } from '../../admin/messages/dto.ts'
-import { Publisher } from '../../admin/messages/publisher.ts'
-import { publishForOthers, Relay, type RelayParts, withClients } from '../../admin/messages/relay.ts'
-import { Retained } from '../../admin/messages/retained.ts'
+import { ApiPublisher } from '../../admin/messages/publisher.ts'
+import { handleRelayedPublishes, liveMqttNodes, PublishRelay, type RelayParts } from '../../admin/messages/relay.ts'
+import { RetainedAdmin } from '../../admin/messages/retained.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { publishRoutes } from '../../api/v1/messages.ts'
 import { retainedRoutes } from '../../api/v1/retained.ts'
@@ -35,20 +35,20 @@ export function messageRoutes({
 }: MessagesParts): ApiRoute[] {
   const { router, table, retain, hlc, traffic } = services
   const { quotas } = table
-  const publisher = new Publisher({ router, settings, traffic, quotas, hlc, clock, packetBytesMax })
+  const publisher = new ApiPublisher({ router, settings, traffic, quotas, hlc, clock, packetBytesMax })
   const retainer = new Retainer({ retain, settings, traffic, quotas, events })
-  const retained = new Retained({ retain, retainer, events, publisher, clock })
+  const retained = new RetainedAdmin({ retain, retainer, events, publisher, clock })
   const hasClients = roles.includes('mqtt')
-  if (hasClients) publishForOthers(cluster.control, publisher)
+  if (hasClients) handleRelayedPublishes(cluster.control, publisher)
   const live = new LiveMessages({
     table,
     retain,
     clock,
-    elsewhere: hasClients ? null : () => withClients(cluster.members()),
+    elsewhere: hasClients ? null : () => liveMqttNodes(cluster.members()),
   })
   const bodyBytesMax = messageBodyBytes(packetBytesMax)
   return [
-    ...publishRoutes(hasClients ? publisher : new Relay(cluster), live, bodyBytesMax),
+    ...publishRoutes(hasClients ? publisher : new PublishRelay(cluster), live, bodyBytesMax),
     ...retainedRoutes(retained, bodyBytesMax),
   ]
 }

@@ -23,8 +23,8 @@ export function startRebalance(
 ): Pick<Rebalance, 'placesFor'> & { routes: ApiRoute[]; stop(): void } {
   const { cluster, mqtt, health, settings, clock, log } = parts
   const rebalance = new Rebalance({
-    ...{ control: cluster.control, mover: mqtt?.mover ?? null, health, settings, clock, log },
-    members: () => cluster.roster.list().members,
+    ...{ control: cluster.control, mover: mqtt?.redirector ?? null, health, settings, clock, log },
+    members: () => cluster.memberList.list().members,
     connections: () => mqtt?.connections ?? 0,
   })
   rebalance.start()

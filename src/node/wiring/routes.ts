@@ -1,5 +1,5 @@
 import type { ApiRoute } from '../../api/index.ts'
-import { type Desk, rangeRoutes } from '../../api/v1/ranges.ts'
+import { type RangeAdminServices, rangeRoutes } from '../../api/v1/ranges.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
@@ -16,7 +16,7 @@ export interface RouteParts {
   config: Config
   cluster: ClusterNode
   ranges: RangeNode
-  desk: Desk
+  desk: RangeAdminServices
   services: Services
   plugins: Plugins
   /** Null if this node has no mqtt role. */
@@ -35,7 +35,7 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
     ...messageRoutes({
       services: services.parts,
       ...{ settings, events, clock, packetBytesMax, roles: config.node.roles },
-      cluster: { control: cluster.control, members: () => cluster.roster.list().members },
+      cluster: { control: cluster.control, members: () => cluster.memberList.list().members },
     }),
     ...tenantRoutes({
       ranges,
@@ -48,7 +48,7 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
     }),
     ...sessionRoutes({
       ...{ cluster, mqtt, services, settings, events, clock, roles: config.node.roles },
-      heard: () => ranges.tidings.ranges(),
+      heard: () => ranges.storeReports.ranges(),
     }),
   ]
 }

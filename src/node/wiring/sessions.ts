@@ -1,22 +1,22 @@
-import { Names } from '../../admin/node-names.ts'
+import { NodeNames } from '../../admin/node-names.ts'
 import { Explain } from '../../admin/sessions/explain.ts'
-import { awaySubscriptions } from '../../admin/sessions/offline-subscriptions.ts'
-import { answerForSessions } from '../../admin/sessions/rpc-handlers.ts'
-import { Sessions } from '../../admin/sessions/sessions.ts'
+import { offlineSubscriptions } from '../../admin/sessions/offline-subscriptions.ts'
+import { handleSessionRequests } from '../../admin/sessions/rpc-handlers.ts'
+import { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { TopClients } from '../../admin/sessions/top.ts'
 import { Traces } from '../../admin/sessions/traces.ts'
 import type { ApiRoute } from '../../api/index.ts'
-import { watchRoutes } from '../../api/v1/diagnostics.ts'
+import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
 import type { Clock } from '../../base/clock.ts'
 import { systemRandom } from '../../base/clock.ts'
-import { matches } from '../../cluster/roles.ts'
+import { hasMatchingRole } from '../../cluster/roles.ts'
 import type { EventBus } from '../../events/index.ts'
-import type { HeardRange } from '../../kv/controller/store-reports.ts'
+import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { type MqttServer, StoredSubscriptions } from '../../mqtt/index.ts'
-import { Everywhere } from '../../rpc/broadcast.ts'
+import { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Services } from '../services.ts'
@@ -27,7 +27,7 @@ export interface SessionParts {
   mqtt: MqttServer | null
   services: Services
   /** The ranges as their leaders last reported them. */
-  heard(): readonly HeardRange[]
+  heard(): readonly ReportedRange[]
   /** `node.roles` of this node. */
   roles: readonly string[]
   settings: SettingsSource
@@ -38,28 +38,28 @@ export interface SessionParts {
 /** Wires the admin services for sessions, subscriptions and traces, and returns their API routes. */
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const { cluster, mqtt, services, heard, roles, settings, events, clock } = parts
-  const { control, roster } = cluster
+  const { control, memberList: roster } = cluster
   const { dist, inbox, routes, table } = services.parts
   const open = mqtt?.sessions ?? null
   const members = () => roster.list().members
-  const names = new Names(members)
-  const everywhere = new Everywhere(control, members, 'mqtt')
-  answerForSessions(control, open)
-  const sessions = new Sessions({ everywhere, names, inbox, clock })
+  const names = new NodeNames(members)
+  const everywhere = new ClusterBroadcast(control, members, 'mqtt')
+  handleSessionRequests(control, open)
+  const sessions = new SessionAdmin({ everywhere, names, inbox, clock })
   const here = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
-  const stored = awaySubscriptions(here, control, everywhere)
+  const stored = offlineSubscriptions(here, control, everywhere)
   const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
   const explain = new Explain({
-    ...{ control, everywhere, names, inbox, dist: matches(roles) ? dist : null },
+    ...{ control, everywhere, names, inbox, dist: hasMatchingRole(roles) ? dist : null },
     heard: () => heard().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
-  const all = new Everywhere(control, members, null)
+  const all = new ClusterBroadcast(control, members, null)
   const traces = new Traces({ control, everywhere: all, sessions: open, events, clock, random: systemRandom })
   const top = new TopClients(control, everywhere, open)
   const tenants = new TenantLister({ control, everywhere: all, sessions, services, settings })
   return [
     tenantsRoute(tenants),
     ...clientRoutes(sessions, subscriptions),
-    ...watchRoutes({ explain, traces, top, clock }),
+    ...diagnosticRoutes({ explain, traces, top, clock }),
   ]
 }

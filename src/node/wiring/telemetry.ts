@@ -7,7 +7,7 @@ import type { EventBus } from '../../events/index.ts'
 import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
 import { InfluxPush } from '../../telemetry/influx.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
-import { figuresOf } from '../../telemetry/node-stats.ts'
+import { collectNodeStats } from '../../telemetry/node-stats.ts'
 import { SysPublisher } from '../../telemetry/sys-publisher.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
@@ -32,14 +32,14 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
   const { router, hlc, traffic } = services.parts
   const startedMs = clock.monotonic()
   const figures = () => {
-    return figuresOf(
+    return collectNodeStats(
       { traffic, stored: services.stored, events: parts.events },
       (clock.monotonic() - startedMs) / 1_000,
     )
   }
   const sys = new SysPublisher({
     ...{ options: config.mqtt.sys, version, figures, control: cluster.control, router, hlc, clock, log },
-    members: () => cluster.roster.list().members,
+    members: () => cluster.memberList.list().members,
   })
   sys.start()
   const own = { collect: (sink: MetricSink) => collectNode(sink, version, parts.health()) }

@@ -1,10 +1,10 @@
-import { answerForQuotas, QuotaDesk } from '../../admin/tenants/quota-admin.ts'
-import { SettingsDesk } from '../../admin/tenants/settings-admin.ts'
+import { handleQuotaRequests, QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
+import { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Retain } from '../../retain/index.ts'
-import { Everywhere } from '../../rpc/broadcast.ts'
+import { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import type { Quotas, SettingsSource } from '../../tenant/index.ts'
 import type { NodeLimits } from '../../tenant/settings-warnings.ts'
 import type { ClusterNode } from '../cluster-node.ts'
@@ -25,11 +25,11 @@ export interface TenantParts {
 /** Wires the admin services for tenant settings and quotas, and returns their API routes. */
 export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits, log }: TenantParts): ApiRoute[] {
   const { metaRanges: meta, meta: observer } = ranges
-  const { control, roster } = cluster
-  answerForQuotas(control, quotas)
-  const everywhere = new Everywhere(control, () => roster.list().members, null)
+  const { control, memberList: roster } = cluster
+  handleQuotaRequests(control, quotas)
+  const everywhere = new ClusterBroadcast(control, () => roster.list().members, null)
   return [
-    ...settingsRoutes(new SettingsDesk({ meta, state: () => observer.state, settings, limits, log })),
-    quotaRoute(new QuotaDesk({ everywhere, settings, retain })),
+    ...settingsRoutes(new SettingsAdmin({ meta, state: () => observer.state, settings, limits, log })),
+    quotaRoute(new QuotaAdmin({ everywhere, settings, retain })),
   ]
 }

@@ -1,7 +1,7 @@
-import { Names } from '../../admin/node-names.ts'
+import { NodeNames } from '../../admin/node-names.ts'
 import { followRules } from '../../admin/traffic-rules/records.ts'
 import { TrafficBalancer } from '../../admin/traffic-rules/traffic-balancer.ts'
-import { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.ts'
+import { TrafficRulesAdmin } from '../../admin/traffic-rules/traffic-rules-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { trafficRoutes } from '../../api/v1/traffic-rules.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -25,9 +25,9 @@ export function openTraffic({ cluster, ranges, plugin, log }: TrafficParts): {
 } {
   const directory = new ServiceDirectory(cluster.registry, 'mqtt')
   followRules(ranges.meta, directory, log)
-  const names = new Names(() => cluster.roster.list().members)
+  const names = new NodeNames(() => cluster.memberList.list().members)
   return {
     balancer: new TrafficBalancer({ directory, plugin, tags: cluster.tags }),
-    routes: trafficRoutes(new TrafficDesk({ meta: ranges.metaRanges, directory, names, log })),
+    routes: trafficRoutes(new TrafficRulesAdmin({ meta: ranges.metaRanges, directory, names, log })),
   }
 }

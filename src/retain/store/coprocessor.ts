@@ -5,7 +5,7 @@ import type { Message } from '../../base/message.ts'
 import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import { Overlay } from '../../kv/range/pending-writes-reader.ts'
+import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import {
   type ClearCommand,
   decodeCommands,
@@ -19,8 +19,7 @@ import {
 import { TopicMatcher } from './matcher.ts'
 import {
   afterSubtree,
-  behindBooks,
-  booksStart,
+  afterUsageIndex,
   cutNear,
   isLive,
   keyAfter,
@@ -33,19 +32,20 @@ import {
   tenantStart,
   timeKey,
   tombstoneSlot,
+  usageIndexStart,
 } from './schema.ts'
-import { Books, type Counted, needsRebuild, readUsage, type Usage } from './usage-index.ts'
+import { needsRebuild, readUsage, type Usage, UsageIndex, type UsageUpdate } from './usage-index.ts'
 
 export type RetainQuery =
   | { type: 'get'; key: Uint8Array }
   | { type: 'match'; tenant: TenantId; filter: string; from: Uint8Array; messagesMax: number; bytesMax: number }
   | { type: 'usage'; tenant: TenantId }
 
-export type RetainAnswer =
+export type RetainQueryResult =
   /** `next` is the key to continue from, which may be in the next range. It is null if nothing more can match. */
   { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage }
 
-export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>
+export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
 /**
  * Cost budget of a query. Stepping to the next key costs 1, returning a message 1 more, and a seek {@link SEEK_COST}.
@@ -102,7 +102,7 @@ function timestampOf(command: RetainCommand): number {
 class Entry {
   readonly #reader: Reader
   readonly #context: MutateContext
-  readonly #usageIndex: Books
+  readonly #usageIndex: UsageIndex
   readonly #writes: Write[] = []
   /** Slots written by this entry, which the reader does not see yet. Null means deleted. */
   readonly #written = new Map<string, Uint8Array | null>()
@@ -110,10 +110,10 @@ class Entry {
   constructor(reader: Reader, context: MutateContext) {
     this.#reader = reader
     this.#context = context
-    this.#usageIndex = new Books(reader, context.boundary)
+    this.#usageIndex = new UsageIndex(reader, context.boundary)
   }
 
-  run(commands: readonly RetainCommand[]): Mutation<RetainResponse, Counted> {
+  run(commands: readonly RetainCommand[]): Mutation<RetainResponse, UsageUpdate> {
     const responses = commands.map((command) => this.#apply(command))
     const counted = this.#usageIndex.finish(this.#writes)
     return { writes: this.#writes, responses, effects: counted === null ? [] : [counted] }
@@ -203,7 +203,7 @@ class Entry {
         next = key.slice()
         break
       }
-      const behind = behindBooks(key)
+      const behind = afterUsageIndex(key)
       if (behind === null) {
         const { message, timestamp } = readSlot(cursor.value)
         if (message && Math.floor(timestamp / 1024) <= beforeMs) keys.push(key.slice())
@@ -247,13 +247,13 @@ class Entry {
   /** Returns a reader that also sees this entry's writes so far, for commands that scan. */
   #readerNow(): Reader {
     if (this.#writes.length === 0) return this.#reader
-    const overlay = new Overlay(this.#reader)
+    const overlay = new PendingWritesReader(this.#reader)
     overlay.add(0, this.#writes.slice())
     return overlay
   }
 }
 
-function query(request: RetainQuery, reader: Reader, context: QueryContext): RetainAnswer {
+function query(request: RetainQuery, reader: Reader, context: QueryContext): RetainQueryResult {
   switch (request.type) {
     case 'get': {
       const value = reader.get(request.key)
@@ -271,12 +271,16 @@ function query(request: RetainQuery, reader: Reader, context: QueryContext): Ret
   }
 }
 
-function match(request: Extract<RetainQuery, { type: 'match' }>, reader: Reader, context: QueryContext): RetainAnswer {
+function match(
+  request: Extract<RetainQuery, { type: 'match' }>,
+  reader: Reader,
+  context: QueryContext,
+): RetainQueryResult {
   const matcher = new TopicMatcher(request.tenant, request.filter)
   const from = laterStart(laterStart(request.from, matcher.start), context.boundary.start)!
   const end = earlierEnd(matcher.end, context.boundary.end)!
   const messages: Message[] = []
-  const page = (next: Uint8Array | null): RetainAnswer => ({ type: 'page', messages, next })
+  const page = (next: Uint8Array | null): RetainQueryResult => ({ type: 'page', messages, next })
   const messagesMax = Math.min(request.messagesMax, ANSWER_MESSAGES_MAX)
   const bytesMax = Math.min(request.bytesMax, ANSWER_BYTES_MAX)
   let bytes = 0
@@ -287,7 +291,7 @@ function match(request: Extract<RetainQuery, { type: 'match' }>, reader: Reader,
       for (let found = cursor.seek(from); found; ) {
         const { key } = cursor
         if (cost >= QUERY_COST_MAX) return page(key.slice())
-        const behind = behindBooks(key)
+        const behind = afterUsageIndex(key)
         const verdict = behind === null ? matcher.visit(key) : 'seek'
         if (verdict === 'done') return page(null)
         if (verdict === 'seek') {
@@ -314,7 +318,7 @@ function match(request: Extract<RetainQuery, { type: 'match' }>, reader: Reader,
 
 function due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): RetainCommand[] {
   if (needsRebuild(reader, boundary)) return [{ type: 'rebuild' }]
-  const indexStart = booksStart(boundary)
+  const indexStart = usageIndexStart(boundary)
   if (indexStart === null) return []
   const commands: RetainCommand[] = []
   const cursor = reader.cursor({ start: timeKey(indexStart, 0), end: timeKey(indexStart, Math.floor(nowMs) + 1) })
@@ -328,7 +332,7 @@ function due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Re
 
 function nextDueMs(reader: Reader, boundary: Bounds): number | null {
   if (needsRebuild(reader, boundary)) return 0
-  const indexStart = booksStart(boundary)
+  const indexStart = usageIndexStart(boundary)
   if (indexStart === null) return null
   const cursor = reader.cursor({ start: timeKey(indexStart, 0), end: timeKey(indexStart, Number.MAX_SAFE_INTEGER) })
   const next = cursor.next() ? readTimeKey(indexStart, cursor.key).deadlineMs : null

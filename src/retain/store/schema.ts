@@ -170,7 +170,7 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
  * Returns the key prefix of a range's usage index, or null if the range is too narrow to contain it. Such a range has
  * at most one topic.
  */
-export function booksStart(boundary: Bounds): Buffer | null {
+export function usageIndexStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES
   const prefix = Buffer.concat([start, Buffer.of(INDEX)])
   const { end } = boundary
@@ -182,7 +182,7 @@ export function booksStart(boundary: Bounds): Buffer | null {
  * If `key` belongs to a usage index (of any range), returns the first key after that index. Returns null for a slot
  * key.
  */
-export function behindBooks(key: Uint8Array): Buffer | null {
+export function afterUsageIndex(key: Uint8Array): Buffer | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return null
   const behind = Buffer.from(key.subarray(0, at + 1))

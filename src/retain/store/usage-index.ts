@@ -3,14 +3,14 @@ import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { ByteReader, ByteWriter } from '../../kv/range/wire.ts'
 import {
-  behindBooks,
-  booksStart,
+  afterUsageIndex,
   damaged,
   headKey,
   readSlot,
   slotBytes,
   tenantLength,
   timeKey,
+  usageIndexStart,
   usageKey,
 } from './schema.ts'
 
@@ -21,13 +21,13 @@ export interface Usage {
 }
 
 /** The usage counters after a log entry, emitted as an effect for metrics. */
-export interface Counted {
+export interface UsageUpdate {
   /** The sum over all tenants. */
   total: Usage
   /** The new usage of each tenant that changed, identified by its key prefix. */
   tenants: readonly (Usage & { tenant: Uint8Array })[]
   /** True if the index was reset, so tenants that are not listed have no usage. */
-  anew: boolean
+  wasReset: boolean
 }
 
 interface Head {
@@ -57,7 +57,7 @@ const REBUILD_BYTES_MAX = 1024 * 1024
  * they keep serving. A slot that the rebuild has not reached yet is not counted and not subject to quotas. Expired
  * messages stay invisible regardless.
  */
-export class Books {
+export class UsageIndex {
   /** The key prefix of the index, or null if the range is too narrow to contain one. */
   readonly start: Buffer | null
   readonly #reader: Reader
@@ -78,7 +78,7 @@ export class Books {
   constructor(reader: Reader, boundary: Bounds) {
     this.#reader = reader
     this.#boundary = boundary
-    this.start = booksStart(boundary)
+    this.start = usageIndexStart(boundary)
     const stored = readHead(reader, boundary)
     this.#isNew = stored === null
     this.#foreign = stored === null && !isEmpty(reader)
@@ -138,7 +138,7 @@ export class Books {
           this.#head.position = key.slice()
           return
         }
-        const behind = behindBooks(key)
+        const behind = afterUsageIndex(key)
         slots++
         if (behind !== null) {
           if (!startsWith(key, this.start)) writes.push(this.#removeIndex(key, behind))
@@ -158,7 +158,7 @@ export class Books {
   }
 
   /** Appends the changed counters to `writes`. Returns the new counts, or null if nothing changed. */
-  finish(writes: Write[]): Counted | null {
+  finish(writes: Write[]): UsageUpdate | null {
     if (this.start === null) return null
     const tenants = [...this.#usages.values()].filter(({ changed }) => changed)
     for (const { tenant, topics, bytes } of tenants) {
@@ -166,7 +166,7 @@ export class Books {
       writes.push(topics === 0 ? { type: 'delete', key } : { type: 'put', key, value: encodeUsage({ topics, bytes }) })
     }
     if (this.#changed) writes.push({ type: 'put', key: headKey(this.start), value: encodeHead(this.#head) })
-    return this.#changed ? { total: { ...this.#head.total }, tenants, anew: this.#isNew } : null
+    return this.#changed ? { total: { ...this.#head.total }, tenants, wasReset: this.#isNew } : null
   }
 
   #clear(writes: Write[]): void {
@@ -222,7 +222,7 @@ export class Books {
 
 /** Returns the head of the usage index, or null if no index was built for these boundaries. */
 export function readHead(reader: Reader, boundary: Bounds): Head | null {
-  const start = booksStart(boundary)
+  const start = usageIndexStart(boundary)
   const stored = start === null ? undefined : reader.get(headKey(start))
   if (stored === undefined) return null
   const head = decodeHead(stored)
@@ -233,25 +233,25 @@ export function readHead(reader: Reader, boundary: Bounds): Head | null {
 
 /** Whether the range contains data that its usage index does not cover. */
 export function needsRebuild(reader: Reader, boundary: Bounds): boolean {
-  if (booksStart(boundary) === null) return false
+  if (usageIndexStart(boundary) === null) return false
   const head = readHead(reader, boundary)
   return head === null ? !isEmpty(reader) : head.position !== null
 }
 
 /** @param tenant the tenant's key prefix, including its terminator */
 export function readUsage(reader: Reader, boundary: Bounds, tenant: Uint8Array): Usage {
-  const start = booksStart(boundary)
+  const start = usageIndexStart(boundary)
   const known = start !== null && readHead(reader, boundary) !== null
   const stored = known ? reader.get(usageKey(start, tenant)) : undefined
   return stored === undefined ? { topics: 0, bytes: 0 } : decodeUsage(stored)
 }
 
 /** Reads the counters of all tenants, with one cursor step each. Returns null if the range has no valid usage index. */
-export function readCounted(reader: Reader, boundary: Bounds): Counted | null {
+export function readAllUsage(reader: Reader, boundary: Bounds): UsageUpdate | null {
   const head = readHead(reader, boundary)
   if (head === null) return null
-  const prefix = usageKey(booksStart(boundary)!, new Uint8Array(0))
-  const tenants: Counted['tenants'][number][] = []
+  const prefix = usageKey(usageIndexStart(boundary)!, new Uint8Array(0))
+  const tenants: UsageUpdate['tenants'][number][] = []
   const cursor = reader.cursor({ start: prefix })
   try {
     for (let found = cursor.seek(prefix); found && startsWith(cursor.key, prefix); found = cursor.next()) {
@@ -260,7 +260,7 @@ export function readCounted(reader: Reader, boundary: Bounds): Counted | null {
   } finally {
     cursor.close()
   }
-  return { total: head.total, tenants, anew: true }
+  return { total: head.total, tenants, wasReset: true }
 }
 
 function isEmpty(reader: Reader): boolean {

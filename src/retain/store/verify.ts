@@ -4,8 +4,7 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
 import {
-  behindBooks,
-  booksStart,
+  afterUsageIndex,
   headKey,
   readSlot,
   readSlotMessage,
@@ -15,6 +14,7 @@ import {
   timeKey,
   topicKey,
   topicOf,
+  usageIndexStart,
   usageKey,
 } from './schema.ts'
 import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
@@ -24,7 +24,7 @@ import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
  * being rebuilt is incomplete, so it is not checked.
  */
 export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyReport): void {
-  const indexStart = booksStart(boundary)
+  const indexStart = usageIndexStart(boundary)
   let complete = false
   attempt(indexStart, report, () => {
     complete = indexStart !== null && !needsRebuild(reader, boundary)
@@ -38,7 +38,7 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
   }
   const counters = complete ? usageKey(indexStart!, new Uint8Array(0)) : null
   visitRecords(reader, report, (key, value) => {
-    if (behindBooks(key) !== null) {
+    if (afterUsageIndex(key) !== null) {
       // Also check the counters of tenants that have no messages: they must be zero.
       const bytes = Buffer.from(key)
       if (counters !== null && bytes.indexOf(counters) === 0) usageOf(bytes.toString('latin1', counters.length))
@@ -72,7 +72,7 @@ function checkUsageIndex(
   usages: ReadonlyMap<string, Usage>,
   report: VerifyReport,
 ): void {
-  const indexStart = booksStart(boundary)!
+  const indexStart = usageIndexStart(boundary)!
   const total = { topics: 0, bytes: 0 }
   for (const [name, found] of usages) {
     const tenant = Buffer.from(name, 'latin1')

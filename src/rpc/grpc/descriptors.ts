@@ -7,7 +7,7 @@ import { FieldReader } from '../link/core/protobuf.ts'
 const FILES = ['flockmq/link.proto', 'grpc/health/v1/health.proto', 'grpc/reflection/v1/reflection.proto']
 
 /** A file of proto/, in the form that gRPC reflection needs. */
-export interface ContractFile {
+export interface ProtoFile {
   name: string
   services: readonly string[]
   /** Services, messages and enums, by full name. */
@@ -22,7 +22,7 @@ const definitions = FILES.map((file) => loadSync(file, { includeDirs: [protoFold
  * The descriptors of all files. This module is imported on the first reflection request, because parsing them is slower
  * than loading the rest of rpc.
  */
-export const CONTRACTS: readonly ContractFile[] = definitions.map((definition) => {
+export const PROTO_FILES: readonly ProtoFile[] = definitions.map((definition) => {
   const symbols = Object.keys(definition)
   const descriptor = descriptorOf(Object.values(definition))
   const reader = new FieldReader(descriptor)

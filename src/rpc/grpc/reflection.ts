@@ -6,7 +6,7 @@ import {
 } from '@grpc/grpc-js'
 import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
 import { bytesMethod } from './connect.ts'
-import type { ContractFile } from './descriptors.ts'
+import type { ProtoFile } from './descriptors.ts'
 
 /** Maximum number of responses that one call may leave unread. */
 const UNREAD_RESPONSES_MAX = 64
@@ -38,14 +38,14 @@ export function reflectionMethods(callsMax = 64): UntypedServiceImplementation {
       calls++
       call.on('close', () => calls--)
       import('./descriptors.ts').then(
-        ({ CONTRACTS }) => serveReflection(call, CONTRACTS),
+        ({ PROTO_FILES }) => serveReflection(call, PROTO_FILES),
         () => call.emit('error', { code: status.UNAVAILABLE, details: 'Cannot read the files in proto/' }),
       )
     },
   }
 }
 
-function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readonly ContractFile[]): void {
+function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readonly ProtoFile[]): void {
   call.on('data', (request: Buffer) => {
     if (call.writableEnded) return
     if (call.writableLength < UNREAD_RESPONSES_MAX) call.write(reflect(request, files))
@@ -54,7 +54,7 @@ function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readon
   call.on('end', () => call.end())
 }
 
-function reflect(request: Buffer, files: readonly ContractFile[]): Buffer {
+function reflect(request: Buffer, files: readonly ProtoFile[]): Buffer {
   const answer = new FieldWriter().message(2, request)
   const reader = new FieldReader(request)
   let [asked, name] = [0, '']

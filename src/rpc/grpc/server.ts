@@ -18,7 +18,7 @@ import { logTlsFailures } from '../../base/tls-failure.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { listenerTls, type TlsOptions } from './credentials.ts'
-import { Strangers } from './unauthenticated-connections.ts'
+import { UnauthenticatedConnections } from './unauthenticated-connections.ts'
 
 export interface GrpcServerOptions {
   host: string
@@ -64,7 +64,7 @@ export class GrpcServer {
   readonly #listener: Listener
   readonly #server = new Server(SERVER_OPTIONS)
   readonly #sockets = new Set<Socket>()
-  readonly #unauthenticated: Strangers
+  readonly #unauthenticated: UnauthenticatedConnections
   /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
   readonly #sessions = new Map<string, ServerHttp2Session>()
   /** The HTTP/2 sessions that have carried a link. */
@@ -73,7 +73,7 @@ export class GrpcServer {
   private constructor(options: GrpcServerOptions, listener: Listener) {
     const { tls, accept, methods, connectionsMax, strangersMax } = options
     this.#listener = listener
-    this.#unauthenticated = new Strangers(strangersMax)
+    this.#unauthenticated = new UnauthenticatedConnections(strangersMax)
     // Disable the logging of grpc-js, which would print data from unauthenticated peers.
     setLogVerbosity(logVerbosity.NONE)
     this.#server.addService(

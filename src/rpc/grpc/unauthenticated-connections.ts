@@ -7,7 +7,7 @@ type Connection = Pick<Socket, 'destroy'>
  * that has the most. A flood from one address therefore only evicts its own connections, and real nodes have time to
  * finish the handshake.
  */
-export class Strangers {
+export class UnauthenticatedConnections {
   /** Connections by IP address, then by `address:port`, oldest first. */
   readonly #byAddress = new Map<string, Map<string, Connection>>()
   readonly #max: number

@@ -1,13 +1,13 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { AnswerCallback, Codec, PendingCall, StreamCall, StreamOptions, StreamReceiver } from '../contract.ts'
+import type { Codec, PendingCall, ResponseCallback, StreamCall, StreamOptions, StreamReceiver } from '../contract.ts'
 import type { Deadlines, Timed } from './deadlines.ts'
 import { errorCodec } from './error-codec.ts'
-import type { Outlet } from './frame-sender.ts'
+import type { FrameSender } from './frame-sender.ts'
 import { type BodyReader, TYPE } from './message.ts'
 
 /** The dependencies shared by all outgoing calls on one link. */
-export interface CallerContext {
-  sender: Outlet
+export interface ClientCallsContext {
+  sender: FrameSender
   deadlines: Deadlines
   nowMs: () => number
   /** Runs `work` later, so that a callback never fires before its call has returned. */
@@ -23,13 +23,13 @@ export interface CallerContext {
 type Waiting = WaitingCall | WaitingStream
 
 /** The client side of calls and streams on one link. It matches responses to pending calls by id. */
-export class Caller {
-  readonly #context: CallerContext
+export class ClientCalls {
+  readonly #context: ClientCallsContext
   readonly #waiting = new Map<number, Waiting>()
   readonly #head = { channel: 0, id: 0, extra: 0 }
   #lastId = 0
 
-  constructor(context: CallerContext) {
+  constructor(context: ClientCallsContext) {
     this.#context = context
   }
 
@@ -41,10 +41,10 @@ export class Caller {
     channel: { number: number; name: string; request: Codec<Request>; answer: Codec<Answer> },
     request: Request,
     deadlineMs: number,
-    callback: AnswerCallback<Answer>,
+    callback: ResponseCallback<Answer>,
   ): PendingCall {
     const { deadlines, nowMs } = this.#context
-    const call = new WaitingCall(this, this.#nextId(), channel, callback as AnswerCallback<unknown>)
+    const call = new WaitingCall(this, this.#nextId(), channel, callback as ResponseCallback<unknown>)
     const refusal = this.#write(TYPE.request, channel, call.id, Math.max(1, Math.ceil(deadlineMs)), request)
     if (refusal !== null) {
       call.settled = true
@@ -209,14 +209,14 @@ class WaitingCall implements PendingCall, Timed {
   later: Timed | null = null
   readonly id: number
   readonly channel: { name: string; answer: Codec<unknown> }
-  readonly callback: AnswerCallback<unknown>
-  readonly #caller: Caller
+  readonly callback: ResponseCallback<unknown>
+  readonly #caller: ClientCalls
 
   constructor(
-    caller: Caller,
+    caller: ClientCalls,
     id: number,
     channel: { name: string; answer: Codec<unknown> },
-    callback: AnswerCallback<unknown>,
+    callback: ResponseCallback<unknown>,
   ) {
     this.#caller = caller
     this.id = id
@@ -248,10 +248,10 @@ class WaitingStream implements StreamCall, Timed {
   readonly channel: { name: string; chunk: Codec<unknown> }
   readonly options: StreamOptions
   readonly receiver: StreamReceiver<unknown>
-  readonly #caller: Caller
+  readonly #caller: ClientCalls
 
   constructor(
-    caller: Caller,
+    caller: ClientCalls,
     id: number,
     channel: { name: string; chunk: Codec<unknown> },
     options: StreamOptions,

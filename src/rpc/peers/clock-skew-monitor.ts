@@ -6,7 +6,7 @@ import { CLOCKS_APART_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
 import { ClockSync } from './clock-sync.ts'
 
 /** Tracks the clock skew that links have measured to each peer, and logs each change once. */
-export class ComparedClocks implements PeerClocks {
+export class ClockSkewMonitor implements PeerClocks {
   readonly apart = new Map<HostId, number>()
   readonly skewed = new Map<HostId, number>()
   readonly #watchers = new Set<() => void>()
@@ -50,7 +50,7 @@ export class ComparedClocks implements PeerClocks {
     } else this.apart.set(host, Math.round(aheadMs))
     if (wasApart !== agree) return
     if (agree) this.#log.info({ host }, `The clock of node "${host}" is in sync with this node's again`)
-    else this.#log.warn({ host }, clockSentence(host, aheadMs))
+    else this.#log.warn({ host }, describeRefusedClock(host, aheadMs))
     this.#notify()
   }
 
@@ -71,7 +71,7 @@ export class ComparedClocks implements PeerClocks {
     const wasSkewed = this.skewed.has(host)
     if (Math.abs(aheadMs) > CLOCKS_APART_MS_MAX) {
       this.skewed.set(host, Math.round(aheadMs))
-      if (!wasSkewed) this.#log.warn({ host, aheadMs: Math.round(aheadMs) }, skewSentence(host, aheadMs))
+      if (!wasSkewed) this.#log.warn({ host, aheadMs: Math.round(aheadMs) }, describeClockSkew(host, aheadMs))
     } else if (this.skewed.delete(host)) {
       this.#log.info({ host }, `The clock of node "${host}" is in sync with this node's again`)
     }
@@ -83,13 +83,13 @@ export class ComparedClocks implements PeerClocks {
 }
 
 /** Describes a node in {@link PeerClocks.apart} for the log and the health check. */
-export function clockSentence(node: string, aheadMs: number): string {
+export function describeRefusedClock(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The clock of node "${node}" is ${difference} this node's: links between them are refused until the wrong clock is corrected. Check NTP on both`
 }
 
 /** Describes a node in {@link PeerClocks.skewed} for the log and the health check. */
-export function skewSentence(node: string, aheadMs: number): string {
+export function describeClockSkew(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The wall clock of node "${node}" is ${difference} this node's: token checks, certificate checks and displayed times differ between them. Check NTP on both`
 }

@@ -3,10 +3,10 @@ import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { LinkKind, LinkState } from '../contract.ts'
-import type { Authenticator, ClockVerdict, LinkMeters, LinkOptions } from '../link/core/index.ts'
+import type { Authenticator, ClockVerdict, LinkMetrics, LinkOptions } from '../link/core/index.ts'
 import type { LinkTransport } from '../link/transport.ts'
 import type { Deadlines } from './deadlines.ts'
-import type { Outlet } from './frame-sender.ts'
+import type { FrameSender } from './frame-sender.ts'
 import type { Handlers } from './handlers.ts'
 
 export interface PeersOptions {
@@ -38,11 +38,11 @@ export interface PeersOptions {
 
 /** State and callbacks shared by all links of a node. */
 export interface PeersContext extends PeersOptions {
-  meters: { readonly [Kind in LinkKind]: LinkMeters }
+  meters: { readonly [Kind in LinkKind]: LinkMetrics }
   handlers: Handlers
   deadlines: Deadlines
   /** Schedules a sender to be flushed at the end of this turn. */
-  schedule: (sender: Outlet) => void
+  schedule: (sender: FrameSender) => void
   stateChanged: (peer: HostId, kind: LinkKind, state: LinkState) => void
   clockCompared: (peer: HostId, verdict: ClockVerdict) => void
   unreadable: () => void

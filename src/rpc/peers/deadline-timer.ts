@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 
 /** A single timer for a state machine's next deadline. It is only rescheduled if the deadline moves earlier. */
-export class Wake {
+export class DeadlineTimer {
   readonly #clock: Clock
   readonly #wake: () => void
   #cancel: (() => void) | null = null

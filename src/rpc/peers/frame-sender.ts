@@ -1,17 +1,17 @@
 import type { Codec, SendResult } from '../contract.ts'
-import { FrameWriter, type LinkMeters, type OutFrame } from '../link/core/index.ts'
+import { FrameWriter, type LinkMetrics, type OutFrame } from '../link/core/index.ts'
 import { headerBytes, type MessageType, TYPE, writeHeader } from './message.ts'
 
-export interface OutletOptions {
+export interface FrameSenderOptions {
   frameBytesMax: number
   bufferBytesMax: number
   /** Maximum size of a message, including its header. */
   messageBytesMax: number
-  meters: LinkMeters
+  meters: LinkMetrics
   /** Monotonic milliseconds. */
   nowMs: () => number
   /** Schedules a call of `flush` for the end of this turn. */
-  schedule: (sender: Outlet) => void
+  schedule: (sender: FrameSender) => void
   /** Receives each finished frame. */
   push: (frame: OutFrame) => void
   /** Returns the bytes that the peer has not acknowledged. */
@@ -24,12 +24,12 @@ export interface OutletOptions {
  *
  * Hot path: see frame-writer.ts.
  */
-export class Outlet {
-  readonly #options: OutletOptions
+export class FrameSender {
+  readonly #options: FrameSenderOptions
   readonly #writer: FrameWriter
   #scheduled = false
 
-  constructor(options: OutletOptions) {
+  constructor(options: FrameSenderOptions) {
     this.#options = options
     this.#writer = new FrameWriter(options.frameBytesMax)
   }
@@ -40,7 +40,7 @@ export class Outlet {
   }
 
   /** True while the send buffer is at most half full. Streams pause while it is false. */
-  get roomy(): boolean {
+  get hasCapacity(): boolean {
     return this.bufferedBytes * 2 <= this.#options.bufferBytesMax
   }
 

@@ -1,11 +1,11 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type {
-  AnswerCallback,
   Codec,
   IncomingCall,
   PendingCall,
   RequestChannel,
+  ResponseCallback,
   StreamCall,
   StreamChannel,
   StreamOptions,
@@ -15,7 +15,7 @@ import type {
 import type { Deadlines, Timed } from './deadlines.ts'
 import { type Handlers, runRequest, runStream } from './handlers.ts'
 
-export interface LocalContext {
+export interface InProcessContext {
   node: HostId
   handlers: Handlers
   deadlines: Deadlines
@@ -28,14 +28,14 @@ export interface LocalContext {
  * Handles calls to the local node by passing values to the handler without encoding. As on a link, a response never
  * arrives before the call returns, deadlines apply, and the handler is notified of cancellation.
  */
-export class Local {
+export class InProcessCalls {
   calls = 0
-  readonly #context: LocalContext
+  readonly #context: InProcessContext
   /** The results to deliver at the end of this turn, as flat triples of call, error and response. */
   #results: (LocalCall | unknown)[] = []
   readonly #deliver = () => this.#deliverResults()
 
-  constructor(context: LocalContext) {
+  constructor(context: InProcessContext) {
     this.#context = context
   }
 
@@ -43,12 +43,12 @@ export class Local {
     channel: RequestChannel<Request, Answer>,
     request: Request,
     deadlineMs: number,
-    callback: AnswerCallback<Answer>,
+    callback: ResponseCallback<Answer>,
   ): PendingCall {
     const { node, deadlines, nowMs, handlers } = this.#context
     this.calls++
     const endMs = nowMs() + deadlineMs
-    const call = new LocalCall(this, node, endMs, channel.name, callback as AnswerCallback<unknown>)
+    const call = new LocalCall(this, node, endMs, channel.name, callback as ResponseCallback<unknown>)
     const handler = handlers.get(channel.number)?.request ?? null
     if (handler === null) {
       call.fail(new BrokerError('NOT_FOUND', `Channel "${channel.name}" is not served by this node`))
@@ -127,11 +127,17 @@ class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
   earlier: Timed | null = null
   later: Timed | null = null
   readonly from: HostId
-  readonly callback: AnswerCallback<unknown>
-  readonly #local: Local
+  readonly callback: ResponseCallback<unknown>
+  readonly #local: InProcessCalls
   readonly #name: string
 
-  constructor(local: Local, from: HostId, deadlineMs: number, name: string, callback: AnswerCallback<unknown>) {
+  constructor(
+    local: InProcessCalls,
+    from: HostId,
+    deadlineMs: number,
+    name: string,
+    callback: ResponseCallback<unknown>,
+  ) {
     this.#local = local
     this.from = from
     this.deadlineMs = deadlineMs
@@ -182,7 +188,7 @@ class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
   earlier: Timed | null = null
   later: Timed | null = null
   readonly from: HostId
-  readonly #local: Local
+  readonly #local: InProcessCalls
   readonly #channel: { name: string; chunk: Codec<unknown> }
   readonly #options: StreamOptions
   readonly #receiver: StreamReceiver<unknown>
@@ -192,7 +198,7 @@ class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
   #waiting = false
 
   constructor(
-    local: Local,
+    local: InProcessCalls,
     from: HostId,
     channel: { name: string; chunk: Codec<unknown> },
     options: StreamOptions,

@@ -2,15 +2,15 @@ import type { HostId } from '../../base/ids.ts'
 import { type AcceptedSession, Acceptor, type AcceptorInput } from '../link/core/index.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
 import type { PeersContext } from './context.ts'
-import { Wake } from './deadline-timer.ts'
-import { Outlet } from './frame-sender.ts'
+import { DeadlineTimer } from './deadline-timer.ts'
+import { FrameSender } from './frame-sender.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
-import { Answerer } from './server-calls.ts'
+import { ServerCalls } from './server-calls.ts'
 
 interface Served {
   session: AcceptedSession
-  sender: Outlet
-  serverCalls: Answerer
+  sender: FrameSender
+  serverCalls: ServerCalls
   assembler: Assembler
 }
 
@@ -21,18 +21,18 @@ interface Served {
 export class IncomingLinks {
   readonly #context: PeersContext
   readonly #machine: Acceptor
-  readonly #wake: Wake
+  readonly #wake: DeadlineTimer
   readonly #wires = new Map<number, AcceptedWire>()
   readonly #served = new Map<AcceptedSession, Served>()
   /** The sessions that have open streams. */
-  readonly #streaming = new Set<Answerer>()
+  readonly #streaming = new Set<ServerCalls>()
   readonly #reader = new BodyReader()
   #lastConnection = 0
 
   constructor(context: PeersContext) {
     this.#context = context
     this.#machine = new Acceptor(context)
-    this.#wake = new Wake(context.clock, () => this.#step({ type: 'tick' }))
+    this.#wake = new DeadlineTimer(context.clock, () => this.#step({ type: 'tick' }))
   }
 
   /** Number of authenticated connections. */
@@ -125,7 +125,7 @@ export class IncomingLinks {
     const { clock, schedule, links, meters, handlers, streamsMax } = this.#context
     const { draining, unknown, unreadable, unanswered } = this.#context
     const options = links[session.kind]
-    const sender = new Outlet({
+    const sender = new FrameSender({
       ...options,
       meters: meters[session.kind],
       nowMs: clock.monotonic,
@@ -133,7 +133,7 @@ export class IncomingLinks {
       push: (frame) => this.#step({ type: 'frame', session, frame }),
       bufferedBytes: () => session.bufferedBytes,
     })
-    const serverCalls = new Answerer({
+    const serverCalls = new ServerCalls({
       from: session.peer,
       sender,
       handlers,

@@ -1,12 +1,12 @@
 import type { MetricSink } from '../../base/metrics.ts'
 import type { LinkKind, LinkState } from '../contract.ts'
-import type { LinkMeters } from '../link/core/index.ts'
+import type { LinkMetrics } from '../link/core/index.ts'
 
 const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 const STATES: readonly LinkState[] = ['idle', 'connecting', 'open', 'waiting', 'refused']
 
 interface LinkStatistics {
-  meters: { readonly [Kind in LinkKind]: LinkMeters }
+  meters: { readonly [Kind in LinkKind]: LinkMetrics }
   outgoing: readonly { kind: LinkKind; state: LinkState; bufferedBytes: number; pending: number }[]
   incoming: { open: number; pending: number; bufferedBytes: number }
   counts: { unreadable: number; unknown: number; unanswered: number }
@@ -50,7 +50,7 @@ export function collectLinks(sink: MetricSink, statistics: LinkStatistics): void
   }
 }
 
-function collectMeters(sink: MetricSink, meters: LinkMeters, labels: { kind: LinkKind }): void {
+function collectMeters(sink: MetricSink, meters: LinkMetrics, labels: { kind: LinkKind }): void {
   const count = (name: string, help: string, value: number, more: { [name: string]: string } = {}) =>
     sink.counter(`flockmq_rpc_${name}_total`, help, value, { ...labels, ...more })
   count('frames_sent', 'RPC frames sent, including resent ones.', meters.framesSent)

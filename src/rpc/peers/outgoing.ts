@@ -3,23 +3,23 @@ import type { HostId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
 import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } from '../link/core/index.ts'
 import type { DialledWire } from '../link/transport.ts'
-import { Caller } from './client-calls.ts'
+import { ClientCalls } from './client-calls.ts'
 import type { PeersContext } from './context.ts'
-import { Wake } from './deadline-timer.ts'
-import { Outlet } from './frame-sender.ts'
+import { DeadlineTimer } from './deadline-timer.ts'
+import { FrameSender } from './frame-sender.ts'
 import { LinkLog } from './link-log.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
 
 /** Drives one outgoing link: the initiator state machine, its connection, and the calls waiting for responses. */
 export class OutgoingLink {
-  readonly caller: Caller
+  readonly caller: ClientCalls
   readonly kind: LinkKind
   readonly #context: PeersContext
   readonly #peer: HostId
   readonly #addressOf: () => string
   readonly #machine: Initiator
-  readonly #sender: Outlet
-  readonly #wake: Wake
+  readonly #sender: FrameSender
+  readonly #wake: DeadlineTimer
   readonly #log: LinkLog
   readonly #reader = new BodyReader()
   readonly #assembler: Assembler
@@ -39,14 +39,14 @@ export class OutgoingLink {
     const shared = { ...options, meters }
     this.#machine = new Initiator({ ...shared, cluster, node, incarnation, peer, kind, random, authenticator })
     this.#assembler = new Assembler(options.messageBytesMax)
-    this.#sender = new Outlet({
+    this.#sender = new FrameSender({
       ...shared,
       nowMs: clock.monotonic,
       schedule,
       push: (frame) => this.#step({ type: 'frame', frame }),
       bufferedBytes: () => this.#machine.bufferedBytes,
     })
-    this.caller = new Caller({
+    this.caller = new ClientCalls({
       sender: this.#sender,
       deadlines,
       nowMs: clock.monotonic,
@@ -55,7 +55,7 @@ export class OutgoingLink {
       pendingMax: context.pendingMax,
       unreadable: context.unreadable,
     })
-    this.#wake = new Wake(clock, () => this.#step({ type: 'tick' }))
+    this.#wake = new DeadlineTimer(clock, () => this.#step({ type: 'tick' }))
   }
 
   get state(): LinkState {

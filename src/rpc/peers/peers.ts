@@ -3,7 +3,6 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type {
-  AnswerCallback,
   CallOptions,
   DiscardObserver,
   LinkKind,
@@ -15,6 +14,7 @@ import type {
   PendingCall,
   RequestChannel,
   RequestHandler,
+  ResponseCallback,
   SendResult,
   StreamCall,
   StreamChannel,
@@ -22,14 +22,14 @@ import type {
   StreamOptions,
   StreamReceiver,
 } from '../contract.ts'
-import { LinkMeters } from '../link/core/index.ts'
+import { LinkMetrics } from '../link/core/index.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
-import { ComparedClocks } from './clock-skew-monitor.ts'
+import { ClockSkewMonitor } from './clock-skew-monitor.ts'
 import type { PeersContext, PeersOptions } from './context.ts'
 import { DEADLINE_STEP_MS, Deadlines } from './deadlines.ts'
-import type { Outlet } from './frame-sender.ts'
+import type { FrameSender } from './frame-sender.ts'
 import { Handlers } from './handlers.ts'
-import { Local } from './in-process.ts'
+import { InProcessCalls } from './in-process.ts'
 import { IncomingLinks } from './incoming.ts'
 import { collectLinks } from './metrics.ts'
 import { OutgoingLink } from './outgoing.ts'
@@ -50,16 +50,16 @@ const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
  */
 export class LinkedPeers implements Peers {
   readonly node: HostId
-  readonly clocks: ComparedClocks
+  readonly clocks: ClockSkewMonitor
   readonly #context: PeersContext
   readonly #incoming: IncomingLinks
-  readonly #local: Local
+  readonly #local: InProcessCalls
   readonly #probe: PortProbe
   readonly #peers = new Map<HostId, Peer>()
   readonly #banned = new Set<HostId>()
   readonly #watchers = new Set<LinkWatcher>()
   readonly #counts = { unreadable: 0, unknown: 0, unanswered: 0 }
-  #flushing: Outlet[] = []
+  #flushing: FrameSender[] = []
   #beforeFrames: (() => void)[] = []
   #flushPlanned = false
   #draining = false
@@ -71,10 +71,10 @@ export class LinkedPeers implements Peers {
     const deadlines = new Deadlines(options.clock.monotonic())
     const handlers = new Handlers()
     const counts = this.#counts
-    this.clocks = new ComparedClocks(options.log)
+    this.clocks = new ClockSkewMonitor(options.log)
     this.#context = {
       ...options,
-      meters: { raft: new LinkMeters(), deliveries: new LinkMeters(), bulk: new LinkMeters() },
+      meters: { raft: new LinkMetrics(), deliveries: new LinkMetrics(), bulk: new LinkMetrics() },
       handlers,
       deadlines,
       schedule: (sender) => this.#schedule(sender),
@@ -89,7 +89,7 @@ export class LinkedPeers implements Peers {
     this.#incoming = new IncomingLinks(this.#context)
     const { node, clock, defer } = options
     this.#probe = new PortProbe(options.transport, clock)
-    this.#local = new Local({ node, handlers, deadlines, nowMs: clock.monotonic, defer })
+    this.#local = new InProcessCalls({ node, handlers, deadlines, nowMs: clock.monotonic, defer })
     if (options.clusterClock !== undefined) this.clocks.synchronize(this, options.clusterClock)
   }
 
@@ -160,7 +160,7 @@ export class LinkedPeers implements Peers {
     channel: RequestChannel<Request, Answer>,
     request: Request,
     options: CallOptions,
-    callback: AnswerCallback<Answer>,
+    callback: ResponseCallback<Answer>,
   ): PendingCall {
     const { deadlineMs } = options
     assert(deadlineMs > 0, 'The deadline of a call must be positive')
@@ -286,7 +286,7 @@ export class LinkedPeers implements Peers {
     return new BrokerError('UNAVAILABLE', `Cannot send "${name}": node "${to}" is not a known peer`)
   }
 
-  #schedule(sender: Outlet): void {
+  #schedule(sender: FrameSender): void {
     this.#flushing.push(sender)
     this.#planFlush()
   }

@@ -3,13 +3,13 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Codec, IncomingCall, StreamSink } from '../contract.ts'
 import { errorCodec } from './error-codec.ts'
-import type { Outlet } from './frame-sender.ts'
+import type { FrameSender } from './frame-sender.ts'
 import { type Handlers, runRequest, runStream } from './handlers.ts'
 import { type BodyReader, TYPE } from './message.ts'
 
-export interface AnswererContext {
+export interface ServerCallsContext {
   from: HostId
-  sender: Outlet
+  sender: FrameSender
   handlers: Handlers
   nowMs: () => number
   /** True once this node is draining and rejects new requests. */
@@ -24,13 +24,13 @@ export interface AnswererContext {
 }
 
 /** The server side of one link session. It dispatches incoming messages, requests and streams to their handlers. */
-export class Answerer {
-  readonly #context: AnswererContext
+export class ServerCalls {
+  readonly #context: ServerCallsContext
   readonly #calls = new Map<number, Call>()
   readonly #sinks = new Map<number, Sink>()
   readonly #head = { channel: 0, id: 0, extra: 0 }
 
-  constructor(context: AnswererContext) {
+  constructor(context: ServerCallsContext) {
     this.#context = context
   }
 
@@ -67,7 +67,7 @@ export class Answerer {
 
   /** Resumes paused streams if an acknowledgement has freed enough buffer space. */
   drained(): void {
-    if (!this.#context.sender.roomy) return
+    if (!this.#context.sender.hasCapacity) return
     for (const sink of this.#sinks.values()) sink.poke()
   }
 
@@ -99,8 +99,8 @@ export class Answerer {
     else this.#write(TYPE.fail, sink.id, errorCodec, error)
   }
 
-  get roomy(): boolean {
-    return this.#context.sender.roomy
+  get hasCapacity(): boolean {
+    return this.#context.sender.hasCapacity
   }
 
   #send(number: number, payload: Buffer): void {
@@ -210,10 +210,10 @@ class Call implements IncomingCall<unknown> {
   readonly id: number
   readonly from: HostId
   readonly deadlineMs: number
-  readonly #serverCalls: Answerer
+  readonly #serverCalls: ServerCalls
   readonly #codec: Codec<unknown>
 
-  constructor(serverCalls: Answerer, id: number, from: HostId, deadlineMs: number, codec: Codec<unknown>) {
+  constructor(serverCalls: ServerCalls, id: number, from: HostId, deadlineMs: number, codec: Codec<unknown>) {
     this.#serverCalls = serverCalls
     this.id = id
     this.from = from
@@ -241,14 +241,14 @@ class Sink implements StreamSink<unknown> {
   onReady: (() => void) | null = null
   readonly id: number
   readonly from: HostId
-  readonly #serverCalls: Answerer
+  readonly #serverCalls: ServerCalls
   readonly #codec: Codec<unknown>
   #credit: number
   #ended = false
   /** True if `ready` last returned false, so `onReady` must be called when that changes. */
   #waiting = false
 
-  constructor(serverCalls: Answerer, id: number, from: HostId, credit: number, codec: Codec<unknown>) {
+  constructor(serverCalls: ServerCalls, id: number, from: HostId, credit: number, codec: Codec<unknown>) {
     this.#serverCalls = serverCalls
     this.id = id
     this.from = from
@@ -258,7 +258,7 @@ class Sink implements StreamSink<unknown> {
 
   get ready(): boolean {
     if (this.#ended || this.cancelled) return false
-    const ready = this.#credit > 0 && this.#serverCalls.roomy
+    const ready = this.#credit > 0 && this.#serverCalls.hasCapacity
     this.#waiting = !ready
     return ready
   }

@@ -1,19 +1,19 @@
 import type { TenantId } from '../../base/ids.ts'
-import { limitOf, type QuotaLimits, RATES, type Resource, STORED, type StoredUse, TOTALS } from './resources.ts'
+import { limitOf, type QuotaLimits, RATES, type Resource, STORED, type StoredUsage, TOTALS } from './resources.ts'
 import { fairShare } from './shares.ts'
-import { TenantUse } from './tenant-usage.ts'
+import { TenantQuotaUsage } from './tenant-usage.ts'
 
-export interface LedgerOptions {
+export interface QuotaAllocatorOptions {
   /** Returns the tenant's settings. The object stays the same until a value changes. */
   limitsOf(tenant: TenantId): QuotaLimits
   /** Asks the throttle plugin whether the tenant may use more of a resource. Null if there is no such plugin. */
   allows: ((tenant: TenantId, resource: Resource) => boolean) | null
   /** Called if a request was refused or delayed by this quota since the last scan. */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
-  /** Requests that {@link Ledger.reportOf} be sent to the other nodes now, ahead of the next periodic report. */
-  hurry(tenant: TenantId): void
+  /** Requests that {@link QuotaAllocator.reportOf} be sent to the other nodes now, ahead of the next periodic report. */
+  reportNow(tenant: TenantId): void
   /** Returns the tenant's usage in the ranges that this node leads. Absent if the node has no ranges. */
-  storedOf?(tenant: TenantId): StoredUse
+  storedOf?(tenant: TenantId): StoredUsage
 }
 
 /** A node's usage of each total, and its demand per second for each rate. */
@@ -53,33 +53,33 @@ const IDLE_MAX = 10
  * Nodes report their demand to each other four times per second. Nodes that have the same reports compute shares that
  * add up to the quota. There is no coordinator and reports lag, so a quota is accurate to about 10 %.
  */
-export class Ledger {
-  readonly #options: LedgerOptions
-  readonly #uses = new Map<TenantId, TenantUse>()
+export class QuotaAllocator {
+  readonly #options: QuotaAllocatorOptions
+  readonly #uses = new Map<TenantId, TenantQuotaUsage>()
   /** The latest report of each other node. */
   readonly #reports = new Map<string, { atMs: number; report: Report }>()
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
   /** The tenants that had waiting clients at the last tick, and the time up to which their buckets are refilled. */
-  readonly #waiting = new Set<TenantUse>()
+  readonly #waiting = new Set<TenantQuotaUsage>()
   #dripAtMs = 0
   #nowMs = 0
   #reallocatedAtMs = 0
   #scanAtMs = 0
   /** The scan in progress: the remaining tenants, the number scanned, and the time since the previous scan. */
-  #scan: { rest: Iterator<TenantUse>; seen: number; elapsedMs: number } | null = null
+  #scan: { rest: Iterator<TenantQuotaUsage>; seen: number; elapsedMs: number } | null = null
   #polledAtMs = 0
 
-  constructor(options: LedgerOptions) {
+  constructor(options: QuotaAllocatorOptions) {
     this.#options = options
   }
 
-  of(tenant: TenantId): TenantUse {
+  of(tenant: TenantId): TenantQuotaUsage {
     const known = this.#uses.get(tenant)
     if (known !== undefined) return known
-    const use = new TenantUse(
+    const use = new TenantQuotaUsage(
       tenant,
-      () => this.#options.hurry(tenant),
+      () => this.#options.reportNow(tenant),
       (name) => this.#cachedThrottle(tenant, name),
     )
     use.limit(this.#options.limitsOf(tenant), this.#nodes)
@@ -113,7 +113,7 @@ export class Ledger {
    * Records the report of another node, which may be one that only stores ranges.
    * @param whole false for a partial report, which leaves the other tenants unchanged
    */
-  heard(node: string, report: Report, whole: boolean, nowMs: number): void {
+  receiveReport(node: string, report: Report, whole: boolean, nowMs: number): void {
     const before = this.#reports.get(node)?.report ?? {}
     this.#reports.set(node, { atMs: nowMs, report: whole ? report : { ...before, ...report } })
     for (const tenant of new Set([...(whole ? Object.keys(before) : []), ...Object.keys(report)])) {
@@ -164,12 +164,12 @@ export class Ledger {
     return report
   }
 
-  reportOf(use: TenantUse): ResourceUsage {
+  reportOf(use: TenantQuotaUsage): ResourceUsage {
     const lines: ResourceUsage = {}
     const nodes = this.#nodes
     for (const name of use.limitedTotals) {
       const total = use.totals[name]
-      if (total.tell() * nodes * REPORT_THRESHOLD_DIVISOR > total.limit) lines[name] = total.own
+      if (total.markReported() * nodes * REPORT_THRESHOLD_DIVISOR > total.limit) lines[name] = total.own
     }
     for (const name of use.limitedRates) {
       const { limit, wanted } = use.rates[name]
@@ -200,7 +200,7 @@ export class Ledger {
         // Use the demand that this node last reported, so that all nodes compute from the same input.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
-        rate.beat(elapsedMs, rate.limit / this.#nodes)
+        rate.estimateDemand(elapsedMs, rate.limit / this.#nodes)
       }
     }
   }
@@ -224,21 +224,21 @@ export class Ledger {
     }
   }
 
-  #scanTenant(use: TenantUse, elapsedMs: number): void {
+  #scanTenant(use: TenantQuotaUsage, elapsedMs: number): void {
     const { tenant } = use
     const limits = this.#options.limitsOf(tenant)
     if (limits !== use.limits) use.limit(limits, this.#nodes)
     let quiet = use.held === 0
     for (const name of TOTALS) {
       const total = use.totals[name]
-      total.look()
+      total.ageClaims()
       quiet &&= total.own === 0
       if (total.exceeded) this.#options.exceeded(tenant, name, total.limit)
       total.exceeded = false
     }
     for (const name of RATES) {
       const rate = use.rates[name]
-      rate.look(elapsedMs)
+      rate.measure(elapsedMs)
       quiet &&= rate.perSecond === 0 && rate.waiting === 0
       if (rate.exceeded) this.#options.exceeded(tenant, name, rate.limit)
       rate.exceeded = false
@@ -259,12 +259,12 @@ export class Ledger {
     }
   }
 
-  #addStored(use: TenantUse): void {
+  #addStored(use: TenantQuotaUsage): void {
     const stored = this.#options.storedOf?.(use.tenant)
     if (stored !== undefined) for (const name of STORED) use.totals[name].setStored(stored[name])
   }
 
-  #addOthers(use: TenantUse): void {
+  #addOthers(use: TenantQuotaUsage): void {
     for (const name of TOTALS) {
       let sum = 0
       for (const { report } of this.#reports.values()) sum += report[use.tenant]?.[name] ?? 0

@@ -2,7 +2,7 @@
  * A quota on the amount of a resource that a tenant holds at a time. It adds this node's usage to what other nodes
  * report.
  */
-export class Total {
+export class GaugeQuota {
   /** The tenant's cluster-wide limit. */
   limit = Number.POSITIVE_INFINITY
   /** True if a request was refused since the last scan. */
@@ -37,14 +37,14 @@ export class Total {
     return this.#others
   }
 
-  hasRoom(amount = 1): boolean {
+  hasCapacity(amount = 1): boolean {
     const has = this.own + this.#others + this.#claimed + this.#claimedBefore
     return has + amount <= this.limit && this.#allows()
   }
 
-  /** Like {@link hasRoom}, but records a refusal. */
+  /** Like {@link hasCapacity}, but records a refusal. */
   fits(amount = 1): boolean {
-    if (this.hasRoom(amount)) return true
+    if (this.hasCapacity(amount)) return true
     this.refused += amount
     this.exceeded = true
     return false
@@ -81,12 +81,12 @@ export class Total {
     this.#stepMax = nodes > 1 ? Math.max(1, limit / 20 / nodes) : Number.POSITIVE_INFINITY
   }
 
-  tell(): number {
+  markReported(): number {
     this.#reported = this.own
     return this.#reported
   }
 
-  look(): void {
+  ageClaims(): void {
     this.#claimedBefore = this.#claimed
     this.#claimed = 0
   }

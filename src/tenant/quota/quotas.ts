@@ -6,9 +6,9 @@ import type { EventBus } from '../../events/event-bus.ts'
 import type { ThrottlePlugin } from '../../plugin/contract.ts'
 import { unlimited } from '../../plugin/defaults.ts'
 import type { SettingsSource } from '../settings-source.ts'
-import { DRIP_MS, Ledger, type Report, TICK_MS } from './allocator.ts'
-import { RATES, type Resource, type StoredUse, TOTALS } from './resources.ts'
-import type { QuotaBook, TenantUse } from './tenant-usage.ts'
+import { DRIP_MS, QuotaAllocator, type Report, TICK_MS } from './allocator.ts'
+import { RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
+import type { QuotaIndex, TenantQuotaUsage } from './tenant-usage.ts'
 
 export interface QuotasOptions {
   clock: Clock
@@ -20,19 +20,19 @@ export interface QuotasOptions {
 /** Sends usage reports to the other nodes. */
 export interface QuotaExchange {
   /** @param whole false for a partial report, with only the tenants whose usage changed sharply */
-  tell(report: Report, whole: boolean): void
+  send(report: Report, whole: boolean): void
 }
 
 /** Provides each tenant's usage in the ranges that this node leads. */
 export interface StoredSource {
   /** Returns the tenants whose usage has changed since the last call. */
   changes(): Iterable<TenantId>
-  of(tenant: TenantId): StoredUse
+  of(tenant: TenantId): StoredUsage
 }
 
 /** `tenant.quota` is emitted at most once in this period for each tenant and resource. */
 const EVENT_PERIOD_MS = 60_000
-const NOTHING_STORED: StoredUse = {
+const NOTHING_STORED: StoredUsage = {
   persistentSessions: 0,
   persistentSessionBytes: 0,
   persistentSubscriptions: 0,
@@ -43,12 +43,12 @@ const NOTHING_STORED: StoredUse = {
 const TENANTS_MAX = 1_000
 
 /**
- * The driver of {@link Ledger}. It runs the timers, exchanges reports with other nodes, and emits `tenant.quota`
+ * The driver of {@link QuotaAllocator}. It runs the timers, exchanges reports with other nodes, and emits `tenant.quota`
  * events.
  */
-export class Quotas implements QuotaBook, MetricSource {
+export class Quotas implements QuotaIndex, MetricSource {
   readonly #options: QuotasOptions
-  readonly #ledger: Ledger
+  readonly #ledger: QuotaAllocator
   readonly #reported = new Set<string>()
   #reportedSinceMs = 0
   /** Seconds in which a quota was exceeded, by tenant and resource. */
@@ -61,11 +61,11 @@ export class Quotas implements QuotaBook, MetricSource {
   constructor(options: QuotasOptions) {
     this.#options = options
     const { settings, throttle = unlimited } = options
-    this.#ledger = new Ledger({
+    this.#ledger = new QuotaAllocator({
       limitsOf: (tenant) => settings.of(tenant),
       allows: throttle === unlimited ? null : (tenant, resource) => throttle.hasResource(tenant, resource),
       exceeded: (tenant, resource, limit) => this.#noteExceeded(tenant, resource, limit),
-      hurry: (tenant) => this.#reportNow(tenant),
+      reportNow: (tenant) => this.#reportNow(tenant),
       storedOf: (tenant) => this.#stored?.of(tenant) ?? NOTHING_STORED,
     })
     settings.onChange((tenant) => this.#ledger.storedChanged(tenant))
@@ -79,7 +79,7 @@ export class Quotas implements QuotaBook, MetricSource {
     this.#endTicks()
   }
 
-  of(tenant: TenantId): TenantUse {
+  of(tenant: TenantId): TenantQuotaUsage {
     return this.#ledger.of(tenant)
   }
 
@@ -103,8 +103,8 @@ export class Quotas implements QuotaBook, MetricSource {
     this.#ledger.setOthers(nodes)
   }
 
-  heard(node: string, report: Report, whole: boolean): void {
-    this.#ledger.heard(node, report, whole, this.#options.clock.monotonic())
+  receiveReport(node: string, report: Report, whole: boolean): void {
+    this.#ledger.receiveReport(node, report, whole, this.#options.clock.monotonic())
   }
 
   collect(sink: MetricSink): void {
@@ -127,7 +127,7 @@ export class Quotas implements QuotaBook, MetricSource {
         return this.#tickIn(Math.ceil(tickAtMs - nowMs))
       }
       for (const tenant of this.#stored?.changes() ?? []) this.#ledger.storedChanged(tenant)
-      if (this.#ledger.tick(nowMs)) this.#exchange?.tell(this.#ledger.report(), true)
+      if (this.#ledger.tick(nowMs)) this.#exchange?.send(this.#ledger.report(), true)
       this.#tickIn(TICK_MS)
     })
   }
@@ -140,7 +140,7 @@ export class Quotas implements QuotaBook, MetricSource {
     this.#options.clock.after(0, () => {
       const report = Object.fromEntries([...this.#urgent].map((each) => [each, this.#ledger.reportOf(this.of(each))]))
       this.#urgent.clear()
-      this.#exchange?.tell(report, false)
+      this.#exchange?.send(report, false)
     })
   }
 

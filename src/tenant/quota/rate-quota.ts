@@ -20,13 +20,13 @@ interface Waiter {
  * Hot path: {@link take} and {@link TenantUse.charge} run for every socket read and every batch of messages. They do not
  * read the clock, because the ticks of {@link Ledger} refill the bucket.
  */
-export class Rate {
+export class RateQuota {
   /** The total amount used since this node first saw the tenant. */
   used = 0
   /** The total amount refused. */
   refused = 0
   /** The tokens in the bucket. Negative after an overdraft, and Infinity if there is no limit. */
-  room = Number.POSITIVE_INFINITY
+  tokens = Number.POSITIVE_INFINITY
   /** The tenant's cluster-wide limit per second. */
   limit = Number.POSITIVE_INFINITY
   /** This node's share of the limit. */
@@ -61,12 +61,12 @@ export class Rate {
    * Takes tokens and returns true, unless the bucket is empty. It may overdraw the bucket, which delays later requests.
    */
   take(amount: number): boolean {
-    if (this.room <= 0) {
+    if (this.tokens <= 0) {
       this.refused += amount
       this.starved = true
       return false
     }
-    this.room -= amount
+    this.tokens -= amount
     this.used += amount
     return true
   }
@@ -76,9 +76,9 @@ export class Rate {
    * @param standbyMs extra time during which the request gets only tokens that newer requests leave over. A client that
    * has waited long may have left unnoticed, and in a plain FIFO queue such clients would get all the tokens.
    */
-  ask(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
+  acquire(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())
-    if (this.#waiters.length === 0 && this.room > 0) return done(this.take(amount))
+    if (this.#waiters.length === 0 && this.tokens > 0) return done(this.take(amount))
     this.starved = true
     if (this.#waiters.length < WAITERS_MAX) return this.#waiters.push({ amount, untilMs, standbyMs, done })
     this.refused += amount
@@ -94,8 +94,8 @@ export class Rate {
     if (share === this.share) return
     const whole = this.share === Number.POSITIVE_INFINITY || share === Number.POSITIVE_INFINITY
     this.share = share
-    this.room = whole ? this.#capacity : Math.min(this.room, this.#capacity)
-    if (this.denied) this.room = Math.min(0, this.room)
+    this.tokens = whole ? this.#capacity : Math.min(this.tokens, this.#capacity)
+    if (this.denied) this.tokens = Math.min(0, this.tokens)
   }
 
   /** Polls the throttle plugin, if the resource was used since the last poll or is currently denied. */
@@ -117,7 +117,7 @@ export class Rate {
 
   fill(elapsedMs: number, nowMs: number): void {
     if (!this.denied && this.share < Number.POSITIVE_INFINITY) {
-      this.room = Math.min(this.#capacity, this.room + (this.share * elapsedMs) / 1000)
+      this.tokens = Math.min(this.#capacity, this.tokens + (this.share * elapsedMs) / 1000)
     }
     this.#serveWaiters(nowMs)
     this.#serveStandby(nowMs)
@@ -127,7 +127,7 @@ export class Rate {
    * Estimates demand from the usage since the last reallocation. A rate that was starved throughout requests four times
    * its usage, and at least an even share. One that was starved only occasionally requests slightly more than it used.
    */
-  beat(elapsedMs: number, evenShare: number): void {
+  estimateDemand(elapsedMs: number, evenShare: number): void {
     const used = ((this.used - this.#usedAtReallocation) * 1000) / elapsedMs
     const starved = this.#starvedTicks / Math.max(1, this.#ticks)
     this.wanted = Math.max(used * (1.05 + 3 * starved ** 2), starved * evenShare, this.wanted / 4)
@@ -136,24 +136,24 @@ export class Rate {
     this.#starvedTicks = 0
   }
 
-  look(elapsedMs: number): void {
+  measure(elapsedMs: number): void {
     this.perSecond = ((this.used - this.#usedAtScan) * 1000) / elapsedMs
     this.#usedAtScan = this.used
   }
 
   #serveWaiters(nowMs: number): void {
     for (let waiter = this.#waiters.peek(); waiter !== undefined; waiter = this.#waiters.peek()) {
-      if (this.room <= 0 && waiter.untilMs > nowMs) return
+      if (this.tokens <= 0 && waiter.untilMs > nowMs) return
       this.#waiters.shift()
-      if (this.room <= 0 && waiter.standbyMs > 0 && this.#standby.length < STANDBY_MAX) this.#standby.push(waiter)
+      if (this.tokens <= 0 && waiter.standbyMs > 0 && this.#standby.length < STANDBY_MAX) this.#standby.push(waiter)
       else waiter.done(this.take(waiter.amount))
     }
   }
 
   #serveStandby(nowMs: number): void {
     for (let oldest = this.#standby[0]; oldest !== undefined; oldest = this.#standby[0]) {
-      if (this.room <= 0 && oldest.untilMs + oldest.standbyMs > nowMs) return
-      const waiter = this.room > 0 ? this.#standby.pop()! : this.#standby.shift()!
+      if (this.tokens <= 0 && oldest.untilMs + oldest.standbyMs > nowMs) return
+      const waiter = this.tokens > 0 ? this.#standby.pop()! : this.#standby.shift()!
       waiter.done(this.take(waiter.amount))
     }
   }
@@ -161,8 +161,8 @@ export class Rate {
   #deny(denied: boolean): void {
     if (denied === this.denied) return
     this.denied = denied
-    if (denied) this.room = Math.min(0, this.room)
-    else if (this.share === Number.POSITIVE_INFINITY) this.room = this.share
+    if (denied) this.tokens = Math.min(0, this.tokens)
+    else if (this.share === Number.POSITIVE_INFINITY) this.tokens = this.share
   }
 
   /** The bucket's capacity: enough for a burst, but too small to distort the rate of the following second. */

@@ -45,7 +45,7 @@ export const STORED = [
   'persistentSubscriptions',
   'sharedSubscriptions',
 ] as const satisfies TotalName[]
-export type StoredUse = Readonly<Record<(typeof STORED)[number], number>>
+export type StoredUsage = Readonly<Record<(typeof STORED)[number], number>>
 
 /** For these limits, 0 allows nothing. For all other quotas, 0 means no limit. */
 type ZeroAllowsNothing = 'connections' | 'retainTopics' | 'retainBytes'

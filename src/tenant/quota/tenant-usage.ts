@@ -1,6 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
-import { Total } from './gauge-quota.ts'
-import { Rate } from './rate-quota.ts'
+import { GaugeQuota } from './gauge-quota.ts'
+import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
 /** One second of the inbound quota is processed in at least this many batches. */
@@ -9,15 +9,15 @@ const BATCHES_PER_SECOND = 50
 const PACKET_BYTES = 64
 
 /** A publisher that is paused until its tenant is within its quotas again. */
-export interface Held {
+export interface PausedPublisher {
   resume(): void
 }
 
 /** One tenant's resource usage and remaining quota on this node. */
-export class TenantUse {
+export class TenantQuotaUsage {
   readonly tenant: TenantId
-  readonly totals: Readonly<Record<TotalName, Total>>
-  readonly rates: Readonly<Record<RateName, Rate>>
+  readonly totals: Readonly<Record<TotalName, GaugeQuota>>
+  readonly rates: Readonly<Record<RateName, RateQuota>>
   /** True while the tenant is over a publish rate quota. Its publishers must then pause: see {@link hold}. */
   slowed = false
   /** Maximum messages to process between quota checks. A lower quota needs smaller batches to avoid overshooting. */
@@ -33,22 +33,22 @@ export class TenantUse {
   /** The number of consecutive scans that found no activity. */
   idle = 0
   /** Paused publishers, in arrival order. */
-  readonly #held = new Set<Held>()
+  readonly #held = new Set<PausedPublisher>()
   #memoryBytes = 0
   #memoryRound = 0
-  #limited: Rate[] = []
+  #limited: RateQuota[] = []
 
   constructor(tenant: TenantId, hurry: () => void, allows: (resource: Resource) => () => boolean) {
     this.tenant = tenant
-    this.totals = record(TOTALS, (name) => new Total(hurry, allows(name)))
-    this.rates = record(RATES, (name) => new Rate(allows(name)))
+    this.totals = record(TOTALS, (name) => new GaugeQuota(hurry, allows(name)))
+    this.rates = record(RATES, (name) => new RateQuota(allows(name)))
   }
 
   /** Charges usage that can no longer be refused. If it exceeds the quota, the tenant's publishers are paused. */
-  charge(rate: Rate, amount: number): void {
+  charge(rate: RateQuota, amount: number): void {
     rate.used += amount
-    rate.room -= amount
-    if (rate.room >= 0) return
+    rate.tokens -= amount
+    if (rate.tokens >= 0) return
     rate.starved = true
     this.slowed = true
   }
@@ -66,7 +66,7 @@ export class TenantUse {
   spent(names: readonly RateName[]): RateName | null {
     for (const name of names) {
       const rate = this.rates[name]
-      if (rate.room >= 0 && !rate.denied) continue
+      if (rate.tokens >= 0 && !rate.denied) continue
       rate.starved = rate.exceeded = true
       return name
     }
@@ -74,12 +74,12 @@ export class TenantUse {
   }
 
   /** Pauses a publisher until the tenant is within its quotas. Publishers are resumed one at a time, in order. */
-  hold(who: Held): void {
+  hold(who: PausedPublisher): void {
     this.#held.add(who)
   }
 
   /** Removes a paused publisher that has disconnected. */
-  release(who: Held): void {
+  release(who: PausedPublisher): void {
     this.#held.delete(who)
   }
 
@@ -153,7 +153,7 @@ export class TenantUse {
 
   /** Resumes paused publishers in order. Each uses quota immediately, which may keep the next one paused. */
   #resumePublishers(): void {
-    this.slowed = PUBLISH_RATES.some((name) => this.rates[name].room < 0 || this.rates[name].denied)
+    this.slowed = PUBLISH_RATES.some((name) => this.rates[name].tokens < 0 || this.rates[name].denied)
     for (const next of this.#held) {
       if (this.slowed) return
       this.#held.delete(next)
@@ -163,18 +163,18 @@ export class TenantUse {
 }
 
 /** Looks up a tenant's usage on this node. */
-export interface QuotaBook {
-  of(tenant: TenantId): TenantUse
+export interface QuotaIndex {
+  of(tenant: TenantId): TenantQuotaUsage
 }
 
-const sharedUsage = new TenantUse(
+const sharedUsage = new TenantQuotaUsage(
   '' as TenantId,
   () => {},
   () => () => true,
 )
 
 /** An index without limits, in which all tenants share one usage object. */
-export const NO_QUOTAS: QuotaBook = { of: () => sharedUsage }
+export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
 
 /** The rates that pause publishers when they are exceeded. */
 const PUBLISH_RATES = [

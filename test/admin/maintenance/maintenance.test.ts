@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { Drain } from '../../../src/admin/maintenance/drain.ts'
 import { LogLevels } from '../../../src/admin/maintenance/log-levels.ts'
-import { Names } from '../../../src/admin/node-names.ts'
+import { NodeNames } from '../../../src/admin/node-names.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
-import { Everywhere } from '../../../src/rpc/broadcast.ts'
+import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
@@ -14,17 +14,17 @@ const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
 
 /** Two live nodes that can send admin requests to each other. */
 function flock() {
-  const answerers = new Map<string, Map<string, Answerer>>()
-  const names = new Names(() => MEMBERS)
+  const answerers = new Map<string, Map<string, AdminHandler>>()
+  const names = new NodeNames(() => MEMBERS)
   return MEMBERS.slice(0, 2).map(({ id }) => {
-    const own = new Map<string, Answerer>()
+    const own = new Map<string, AdminHandler>()
     answerers.set(id, own)
     const control = {
-      handle: (ask: string, answerer: Answerer) => void own.set(ask, answerer),
-      ask: async (to: HostId, question: Question) => answerers.get(to)!.get(question.ask)!(question),
-    } as unknown as Control
+      handle: (ask: string, answerer: AdminHandler) => void own.set(ask, answerer),
+      ask: async (to: HostId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
+    } as unknown as AdminRpc
     const log = { ...recordingLogger(), level: 'info' }
-    const everywhere = new Everywhere(control, () => MEMBERS, null)
+    const everywhere = new ClusterBroadcast(control, () => MEMBERS, null)
     const done: unknown[] = []
     const levels = new LogLevels({
       control,

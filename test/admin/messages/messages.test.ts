@@ -6,10 +6,10 @@ import type { InboxId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { messageRoutes } from '../../../src/node/wiring/messages.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
-import { figuresOf } from '../../plugin/helpers.ts'
+import { metricsOf } from '../../plugin/helpers.ts'
 import { LocalRanges } from '../../retain/harness.ts'
 
 /** An in-memory broker with the message routes. Call them as `ask('POST /publish', { body })`. */
@@ -17,7 +17,7 @@ class TestNode {
   readonly harness: Harness
   readonly ranges = new LocalRanges()
   /** Handles admin requests from other nodes. */
-  asked: Answerer = () => ({})
+  asked: AdminHandler = () => ({})
   readonly routes: ApiRoute[]
 
   /** @param through the node to forward publishes to, as a node without the `mqtt` role does */
@@ -31,11 +31,11 @@ class TestNode {
       cluster: {
         members: () => [{ name: 'n1', state: 'alive', roles: ['mqtt'] } as unknown as Member],
         control: {
-          handle: (_ask: string, answerer: Answerer) => void (this.asked = answerer),
-          ask: async (_node: string, question: Question) => {
+          handle: (_ask: string, answerer: AdminHandler) => void (this.asked = answerer),
+          ask: async (_node: string, question: AdminRequest) => {
             return JSON.parse(JSON.stringify(await through!.asked(JSON.parse(JSON.stringify(question)))))
           },
-        } as unknown as Control,
+        } as unknown as AdminRpc,
       },
     })
   }
@@ -361,7 +361,7 @@ test.each([
   expect(await set('b')).toMatch(/^QUOTA_EXCEEDED/)
   await node.harness.run(1_100)
   expect(node.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
-  expect(figuresOf(node.harness.quotas)).toEqual({
+  expect(metricsOf(node.harness.quotas)).toEqual({
     [`flockmq_quota_exceeded_seconds_total{tenant=default,resource=${resource}}`]: 1,
   })
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../../src/admin/node-names.ts'
-import { Steering } from '../../../src/admin/ranges/balancer-admin.ts'
+import { NodeNames } from '../../../src/admin/node-names.ts'
+import { BalancerAdmin } from '../../../src/admin/ranges/balancer-admin.ts'
 import { formatBalancers, formatRules } from '../../../src/cli/commands/balancers.ts'
 import { BALANCERS, rulesFrom } from '../../../src/kv/balance/index.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
@@ -35,11 +35,11 @@ function world({ late = false } = {}) {
     return { type: 'setting', setting: state.setting(section, name) }
   }
   const known = late ? new MetaObserver().state : state
-  const steering = new Steering({
+  const steering = new BalancerAdmin({
     ...{ meta: { mutate, query } as unknown as MetaRanges, replication: REPLICATION, now: () => 0, state: () => known },
     rules: () => rulesOf(REPLICATION, state),
     landscape: () => ({ self: null, stores: [], ranges: [] }),
-    names: new Names(() => []),
+    names: new NodeNames(() => []),
   })
   const race = () => {
     raced = true

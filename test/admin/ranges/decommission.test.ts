@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../../src/admin/node-names.ts'
-import { Departure } from '../../../src/admin/ranges/decommission.ts'
+import { NodeNames } from '../../../src/admin/node-names.ts'
+import { Decommissioner } from '../../../src/admin/ranges/decommission.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import type { Landscape } from '../../../src/kv/balance/index.ts'
+import type { ClusterState } from '../../../src/kv/balance/index.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import { rulesFromTexts } from '../../../src/kv/controller/rules.ts'
 import { META_LIMITS, type MetaCommand, MetaObserver, type MetaResponse } from '../../../src/kv/meta/index.ts'
@@ -35,7 +35,7 @@ function world(leadsMeta = false) {
     heard: true,
     led: true,
   }
-  const landscape = (): Landscape => ({
+  const landscape = (): ClusterState => ({
     self: null,
     stores: view.hosts.map((id) => ({
       ...{ id, zone: '', alive: !view.dead.includes(id), deadForMs: view.deadForMs, draining: false, full: false },
@@ -74,7 +74,7 @@ function world(leadsMeta = false) {
   })
   let departed = false
   const members = HOSTS.map((id) => ({ name: `n${id}`, id, state: 'alive' }) as unknown as Member)
-  const departure = new Departure({
+  const departure = new Decommissioner({
     ...{
       meta: { mutate } as unknown as MetaRanges,
       state: () => state,
@@ -83,7 +83,7 @@ function world(leadsMeta = false) {
       clock: time.clock,
     },
     ...{ landscape, rules: () => rulesFromTexts(null, []), leadsMeta: () => leadsMeta, held: () => view.held },
-    names: new Names(() => members),
+    names: new NodeNames(() => members),
     depart: () => {
       departed = true
     },

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../../src/admin/node-names.ts'
-import { type Act, ByHand } from '../../../src/admin/ranges/range-admin.ts'
-import type { Gather } from '../../../src/admin/ranges/range-collector.ts'
+import { NodeNames } from '../../../src/admin/node-names.ts'
+import { RangeAdmin, type RangeOperation } from '../../../src/admin/ranges/range-admin.ts'
+import type { RangeCollector } from '../../../src/admin/ranges/range-collector.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as HostId[] as [HostId, HostId, HostId]
 
@@ -29,23 +29,23 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
     },
     ...{ leads: leader === A, lag: { B: 0, C: 1 }, lastIndex: 9 },
   } as unknown as RangeStats
-  let answerer: Answerer | null = null
+  let answerer: AdminHandler | null = null
   const control = {
-    handle: (_ask: string, given: Answerer) => {
+    handle: (_ask: string, given: AdminHandler) => {
       answerer = given
     },
-    ask: async (to: HostId, question: Question) => {
+    ask: async (to: HostId, question: AdminRequest) => {
       did.push(['ask', to, question.act])
       return { done: true, message: 'told' }
     },
-  } as unknown as Control
+  } as unknown as AdminRpc
   const range = { leader: leader === null ? null : { node: `n${leader}`, id: leader } }
-  const byHand = new ByHand({
-    ...{ control, self: A, log: silentLogger, names: new Names(() => []) },
+  const byHand = new RangeAdmin({
+    ...{ control, self: A, log: silentLogger, names: new NodeNames(() => []) },
     gather: {
       range: async () => ({ range, nodes: [] }),
       list: async () => ({ ranges: [], next: null, nodes: [] }),
-    } as unknown as Gather,
+    } as unknown as RangeCollector,
     store: {
       ranges: () => [stats],
       split: note('split'),
@@ -61,7 +61,7 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
     isLeaving: (node) => node === 'leaving',
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
-  return { byHand, did, asked: (question: Question) => answerer!(question) }
+  return { byHand, did, asked: (question: AdminRequest) => answerer!(question) }
 }
 
 test("an operation runs on the range's leader, local or remote", async () => {
@@ -75,7 +75,7 @@ test("an operation runs on the range's leader, local or remote", async () => {
     ['split', 'dist', Uint8Array.of(8)],
   ])
   const there = world(B)
-  const act: Act = { type: 'move', from: B, to: C }
+  const act: RangeOperation = { type: 'move', from: B, to: C }
   expect(await there.byHand.act('dist-1', act)).toEqual({ done: true, message: 'told' })
   expect(there.did).toEqual([['ask', 'B', act]])
 })
@@ -107,7 +107,7 @@ test('a node that matches against the range keeps a learner when its vote moves'
   ])
 })
 
-test.each<[string, Act, RegExp]>([
+test.each<[string, RangeOperation, RegExp]>([
   ['a key outside', { type: 'split', key: '01' }, /Key 01 is not inside range "dist-1"/],
   ['the first key', { type: 'split', key: '05' }, /Key 05 is not inside range "dist-1"/],
   ['a key that separates related keys', { type: 'split', key: '07' }, /cannot be split at 07/],

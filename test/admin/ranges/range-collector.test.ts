@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../../src/admin/node-names.ts'
-import { Gather, PAGE_MAX } from '../../../src/admin/ranges/range-collector.ts'
-import type { ToldPage } from '../../../src/admin/ranges/views.ts'
+import { NodeNames } from '../../../src/admin/node-names.ts'
+import { PAGE_MAX, RangeCollector } from '../../../src/admin/ranges/range-collector.ts'
+import type { ReplicaReportPage } from '../../../src/admin/ranges/views.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { RULES } from '../../../src/kv/balance/index.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 
 function member(name: string, given: Partial<Member> = {}): Member {
   return {
@@ -15,21 +15,21 @@ function member(name: string, given: Partial<Member> = {}): Member {
   }
 }
 
-const EMPTY: ToldPage = { ranges: [], more: false }
+const EMPTY: ReplicaReportPage = { ranges: [], more: false }
 
 function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
-  const answerers = new Map<string, Answerer>()
+  const answerers = new Map<string, AdminHandler>()
   const control = {
-    handle: (ask: string, answerer: Answerer) => void answerers.set(ask, answerer),
+    handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
     ask: (to: HostId) => answer(to),
-  } as unknown as Control
-  const gather = new Gather({
-    ...{ control, members: () => members, names: new Names(() => members), ranges: () => [], heard: () => [] },
+  } as unknown as AdminRpc
+  const gather = new RangeCollector({
+    ...{ control, members: () => members, names: new NodeNames(() => members), ranges: () => [], heard: () => [] },
     landscape: () => ({ self: null, stores: [], ranges: [] }),
     rules: () => RULES,
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
-  return { gather, answered: (question: Question) => answerers.get(question.ask)!(question) as ToldPage }
+  return { gather, answered: (question: AdminRequest) => answerers.get(question.ask)!(question) as ReplicaReportPage }
 }
 
 test('nodes that do not respond are listed by name, and the query still succeeds', async () => {
@@ -62,13 +62,13 @@ test("the page size of another node's query is clamped", () => {
 })
 
 test('nodes are found by name or id', () => {
-  const names = new Names(() => [
+  const names = new NodeNames(() => [
     member('n1'),
     member('twin', { id: 'a' as HostId, state: 'dead' }),
     member('twin', { id: 'b' as HostId }),
   ])
   expect([names.find('n1'), names.find('id-n1'), names.find('b')]).toEqual(['id-n1', 'id-n1', 'b'])
-  const long = new Names(() =>
+  const long = new NodeNames(() =>
     ['2c41d86b-1', '2c41d86b-2', 'e07a5f39-3'].map((id) => member('n', { id: id as HostId })),
   )
   // The id prefix that `flockmq members` shows.
@@ -80,9 +80,9 @@ test('nodes are found by name or id', () => {
   expect(() => names.find('twin')).toThrow('2 nodes have the name "twin": give the id, one of a (dead), b (alive)')
   expect(() => names.find('n9')).toThrow('Unknown node "n9"; the nodes are n1, twin')
   expect([names.of('id-n1'), names.of('?')]).toEqual(['n1', '?'])
-  expect([names.of('a'), long.inText('e07a5f39-3 leads')]).toEqual(['twin (a)', 'n (e07a5f39) leads'])
+  expect([names.of('a'), long.replaceIds('e07a5f39-3 leads')]).toEqual(['twin (a)', 'n (e07a5f39) leads'])
   // A node that has left frees its name for a new node.
-  const heirs = new Names(() => [
+  const heirs = new NodeNames(() => [
     member('n', { id: 'old' as HostId, state: 'left' }),
     member('n', { id: 'new' as HostId }),
   ])

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { storesOf } from '../../../src/admin/ranges/stores.ts'
 import { formatStores } from '../../../src/cli/commands/stores.ts'
-import type { Landscape, RangeView, StoreView } from '../../../src/kv/balance/index.ts'
+import type { ClusterState, RangeView, StoreView } from '../../../src/kv/balance/index.ts'
 
 function store(id: string, given: Partial<StoreView> = {}): StoreView {
   return {
@@ -20,7 +20,7 @@ function range(id: string, leaderStore: string | null, ...holders: string[]): Ra
 }
 
 test('stores are listed by name with their state, replicas and leaders', () => {
-  const landscape: Landscape = {
+  const landscape: ClusterState = {
     self: null,
     stores: [
       store('C', { alive: false, freeBytes: 0 }),

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { type AskedNode, mergePages, pageOf, type RangeQuery, rangeOf } from '../../../src/admin/ranges/views.ts'
+import { mergePages, pageOf, type QueriedNode, type RangeQuery, rangeOf } from '../../../src/admin/ranges/views.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { formatExplained, formatRanges } from '../../../src/cli/commands/ranges.ts'
-import type { HeardRange } from '../../../src/kv/controller/store-reports.ts'
+import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 
@@ -34,7 +34,7 @@ function stats(id: string, given: Partial<RangeStats> = {}): RangeStats {
 
 const leading = (id: string) => stats(id, { role: 'leader', leads: true, lag: { B: 7, C: null } })
 
-function heard(id: string): HeardRange {
+function heard(id: string): ReportedRange {
   return {
     ...{ descriptor: descriptor(id), term: 3, sizeBytes: 2_048, writeLoad: 12, queryLoad: 3, splitHint: null },
     ...{ middleKey: null, lag: {}, busy: false, leader: 'A' as HostId, changedForMs: 0, ledForMs: 0 },
@@ -125,7 +125,7 @@ test('formats the range table and the explanation of one range', () => {
   ])
   const { groups } = mergePages(pages, [heard('dist-1')], ALL)
   const range = rangeOf(groups[0]!, nameOf, (store) => store !== 'C')
-  const node = (id: string, error: string | null): AskedNode => {
+  const node = (id: string, error: string | null): QueriedNode => {
     return { name: nameOf(id), id: id as HostId, state: 'alive', error }
   }
   const nodes = [node('A', null), node('B', null), node('C', 'too late')]

@@ -1,5 +1,11 @@
 import { expect, test } from 'vitest'
-import { LOOK_MS, type NodeLoad, nextLookMs, planEmptying, planMoves } from '../../../src/admin/rebalance/plan.ts'
+import {
+  type NodeLoad,
+  nextCheckMs,
+  planDrainTargets,
+  planMoves,
+  REBALANCE_CHECK_MS,
+} from '../../../src/admin/rebalance/plan.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 
 const load = (id: string, connections: number, reference: string | null = null): NodeLoad => {
@@ -44,13 +50,13 @@ test("clients are redirected in proportion to each node's shortfall", () => {
 
 test('a drained node redirects to all others, most to the least loaded', () => {
   const nodes = [load('a', 90, 'a:1'), load('b', 0, 'b:1'), load('c', 30, 'c:1'), load('d', 60)]
-  expect(planEmptying(nodes, 'a' as HostId)).toEqual([
+  expect(planDrainTargets(nodes, 'a' as HostId)).toEqual([
     { reference: 'b:1', count: 60 },
     { reference: 'c:1', count: 30 },
   ])
   // Even an empty node needs a target for the clients that connect later.
-  expect(planEmptying([load('a', 0), load('b', 9, 'b:1')], 'a' as HostId)).toEqual([{ reference: 'b:1', count: 1 }])
-  expect(planEmptying([load('a', 90, 'a:1')], 'a' as HostId)).toBeNull()
+  expect(planDrainTargets([load('a', 0), load('b', 9, 'b:1')], 'a' as HostId)).toEqual([{ reference: 'b:1', count: 1 }])
+  expect(planDrainTargets([load('a', 90, 'a:1')], 'a' as HostId)).toBeNull()
 })
 
 test('for any counts, the plan evens the nodes out and moves no more connections than exist', () => {
@@ -70,11 +76,11 @@ test('for any counts, the plan evens the nodes out and moves no more connections
 })
 
 test('the check interval backs off to an hour while moves do not help, and resets when they do', () => {
-  let waited = LOOK_MS
-  for (let i = 0; i < 20; i++) waited = nextLookMs(100, 100, waited)
+  let waited = REBALANCE_CHECK_MS
+  for (let i = 0; i < 20; i++) waited = nextCheckMs(100, 100, waited)
   expect(waited).toBe(3_600_000)
-  expect(nextLookMs(100, 51, LOOK_MS)).toBe(2 * LOOK_MS)
-  expect(nextLookMs(100, 50, waited)).toBe(LOOK_MS)
-  expect(nextLookMs(0, 100, waited)).toBe(LOOK_MS)
-  expect(nextLookMs(100, 0, waited)).toBe(LOOK_MS)
+  expect(nextCheckMs(100, 51, REBALANCE_CHECK_MS)).toBe(2 * REBALANCE_CHECK_MS)
+  expect(nextCheckMs(100, 50, waited)).toBe(REBALANCE_CHECK_MS)
+  expect(nextCheckMs(0, 100, waited)).toBe(REBALANCE_CHECK_MS)
+  expect(nextCheckMs(100, 0, waited)).toBe(REBALANCE_CHECK_MS)
 })

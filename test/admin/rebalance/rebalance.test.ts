@@ -5,8 +5,8 @@ import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatRebalance } from '../../../src/cli/commands/rebalance.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import type { MoveOrder, Mover } from '../../../src/mqtt/index.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import type { Redirector, RedirectRequest } from '../../../src/mqtt/index.ts'
+import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 import { World } from '../../sim/world.ts'
 
 interface Node {
@@ -14,8 +14,8 @@ interface Node {
   connections: number
   ready: boolean
   /** The orders that the node received. */
-  orders: (MoveOrder | 'stop')[]
-  answer(question: Question): unknown
+  orders: (RedirectRequest | 'stop')[]
+  answer(question: AdminRequest): unknown
 }
 
 /** Nodes that can send admin requests to each other. Their connections are only counts. */
@@ -29,11 +29,11 @@ function flock(
   const serves = (i: number) => options.clientless?.includes(i) !== true
   counts.forEach((connections, i) => {
     const own = `n${i}`
-    const answerers = new Map<string, Answerer>()
+    const answerers = new Map<string, AdminHandler>()
     const control = {
-      handle: (ask: string, answerer: Answerer) => void answerers.set(ask, answerer),
-      ask: async (to: HostId, question: Question) => nodes.get(to)!.answer(question),
-    } as unknown as Control
+      handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
+      ask: async (to: HostId, question: AdminRequest) => nodes.get(to)!.answer(question),
+    } as unknown as AdminRpc
     const orders: Node['orders'] = []
     const node: Node = {
       ...{ connections, ready: true, orders },
@@ -56,18 +56,18 @@ function memberOf(name: string, state: Member['state'], self: boolean, serves: b
   return { name, id: name, state, self, roles: serves ? ['mqtt'] : ['dist'] } as unknown as Member
 }
 
-function moverOf(orders: Node['orders']): Mover {
+function moverOf(orders: Node['orders']): Redirector {
   let progress = { left: 0, moved: 0 }
   return {
     get progress() {
       return progress
     },
-    begin: (order: MoveOrder) => {
+    begin: (order: RedirectRequest) => {
       orders.push(order)
       progress = { left: 0, moved: order.count }
     },
     stop: () => void orders.push('stop'),
-  } as unknown as Mover
+  } as unknown as Redirector
 }
 
 const ANY = { spreadPercent: null, perSecond: null }

@@ -4,15 +4,15 @@ import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { Dist, TopicEntry } from '../../../src/dist/index.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
-import type { HeardRange } from '../../../src/kv/controller/store-reports.ts'
-import { flock } from './local-cluster.ts'
+import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
+import { localAdminCluster } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 const bytes = (text: string) => new TextEncoder().encode(text)
 
 /** Nodes of which only the first has a route table. Inboxes of clients whose id starts with `x` have no quorum. */
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
-  const nodes = flock('n1', 'n2')
+  const nodes = localAdminCluster('n1', 'n2')
   const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], ...entry })
   const dist = { isSure: () => sure, match } as unknown as Dist
   const inbox = {
@@ -30,7 +30,7 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
     [
       { descriptor: { id: 'inbox-1', end: bytes('acme\0m') }, leader: 'id-n1' },
       { descriptor: { id: 'inbox-2', start: bytes('acme\0m') }, leader: 'id-n2' },
-    ] as unknown as HeardRange[]
+    ] as unknown as ReportedRange[]
   for (const { control } of nodes) {
     control.handle('subscribers', ({ filters }) => ({
       subscribers: (filters as string[]).map(() => ({ total: clients.length, clients: clients.slice(0, 2) })),

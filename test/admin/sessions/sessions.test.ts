@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest'
-import { Sessions } from '../../../src/admin/sessions/sessions.ts'
+import { SessionAdmin } from '../../../src/admin/sessions/sessions.ts'
 import { SessionSubscriptions } from '../../../src/admin/sessions/subscriptions.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { Inbox } from '../../../src/inbox/index.ts'
 import type { StoredSubscriptions } from '../../../src/mqtt/index.ts'
 import { World } from '../../sim/world.ts'
-import { flock } from './local-cluster.ts'
+import { localAdminCluster } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 
 test('without an inbox leader, connected clients are still shown and others are not reported as unknown', async () => {
-  const nodes = flock('n1', 'n2')
+  const nodes = localAdminCluster('n1', 'n2')
   for (const { control } of nodes) {
     control.handle('session', ({ client }) => {
       const session = { client, protocol: 5, persistent: true, connectedAtMs: 1, subscriptions: 2 }
@@ -21,13 +21,13 @@ test('without an inbox leader, connected clients are still shown and others are 
   const head = () => Promise.reject(new BrokerError('NO_QUORUM', 'Cannot read in time: no leader'))
   const { everywhere, names } = nodes[0]!
   const { clock } = new World({ seed: 1 })
-  const sessions = new Sessions({ everywhere, names, clock, inbox: { head } as unknown as Inbox })
+  const sessions = new SessionAdmin({ everywhere, names, clock, inbox: { head } as unknown as Inbox })
   expect(await sessions.one(acme, 'here')).toMatchObject({ state: 'online', subscriptions: 2, queuedMessages: null })
   await expect(sessions.one(acme, 'away')).rejects.toMatchObject({ code: 'NO_QUORUM' })
 })
 
 test("an operation on a client's node may be slow, and a timeout is reported as an unknown outcome", async () => {
-  const nodes = flock('n1', 'n2', 'n3')
+  const nodes = localAdminCluster('n1', 'n2', 'n3')
   for (const [index, { control }] of nodes.entries()) {
     control.handle('session', () => ({ session: index === 1 ? { client: 'a', connectedAtMs: 1 } : null }))
     control.handle('session-subscribe', () => ({ reasonCode: index === 1 ? 1 : null }))
@@ -38,7 +38,7 @@ test("an operation on a client's node may be slow, and a timeout is reported as 
   const { everywhere, names } = nodes[0]!
   const { clock } = new World({ seed: 1 })
   const inbox = { head: async () => ({ connection: 1 }) } as unknown as Inbox
-  const sessions = new Sessions({ everywhere, names, clock, inbox })
+  const sessions = new SessionAdmin({ everywhere, names, clock, inbox })
   const subscriptions = new SessionSubscriptions({ sessions, inbox, clock, stored: {} as StoredSubscriptions })
   const options = { noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
   const wish = { filter: 'x', qos: 1, ...options } as const

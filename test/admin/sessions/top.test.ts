@@ -3,12 +3,12 @@ import { TopClients } from '../../../src/admin/sessions/top.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { formatTop } from '../../../src/cli/commands/top.ts'
 import type { Connection } from '../../../src/mqtt/connection/connection.ts'
-import type { FrontEnd } from '../../../src/mqtt/connection/context.ts'
+import type { BrokerContext } from '../../../src/mqtt/connection/context.ts'
 import { type BusyQuery, findBusy } from '../../../src/mqtt/connection/top-clients.ts'
-import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
+import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
 import type { OpenSessions } from '../../../src/mqtt/index.ts'
 import { World } from '../../sim/world.ts'
-import { flock } from './local-cluster.ts'
+import { localAdminCluster } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 
@@ -19,11 +19,11 @@ function front(...clients: [tenant: string, clientId: string][]) {
     const output = { writtenBytes: 1_000 }
     return { tenant, clientId, readBytes: 1_000, lostMessages: 1_000, heldBytes: 0, output } as unknown as Connection
   })
-  const traffic = new Map(clients.map(([tenant]) => [tenant, new Traffic()]))
+  const traffic = new Map(clients.map(([tenant]) => [tenant, new TrafficCounters()]))
   const parts = {
     ...{ clock: sim.clock, defer: sim.defer, traffic: { tenants: () => traffic } },
     registry: { all: () => connections.map((connection) => ({ connection })) },
-  } as unknown as FrontEnd
+  } as unknown as BrokerContext
   const look = async (query: Partial<BusyQuery>, meanwhile: () => void) => {
     sim.clock.after(500, meanwhile)
     return sim.resolve(findBusy(parts, { tenant: null, limit: 10, ms: 2_000, ...query }))
@@ -62,7 +62,7 @@ test('busy clients are ranked by current bytes, slow ones by drops and backlog',
 })
 
 test('merges the busiest clients of all nodes and sums tenants', async () => {
-  const nodes = flock('n1', 'n2')
+  const nodes = localAdminCluster('n1', 'n2')
   const tops = nodes.map(({ control, everywhere }, index) => {
     const client = {
       tenant: 'acme',
@@ -76,7 +76,7 @@ test('merges the busiest clients of all nodes and sums tenants', async () => {
     const sessions = { busiest: async () => ({ clients: [client], slow: [], tenants }) } as unknown as OpenSessions
     return new TopClients(control, everywhere, sessions)
   })
-  expect(formatTop(await tops[0]!.look(null, 5))).toBe(
+  expect(formatTop(await tops[0]!.sample(null, 5))).toBe(
     [
       'TENANT  CONNECTIONS  IN/S  OUT/S',
       'acme             10    20      1',
@@ -87,7 +87,7 @@ test('merges the busiest clients of all nodes and sums tenants', async () => {
       '',
     ].join('\n'),
   )
-  expect((await tops[0]!.look(null, 1)).clients).toMatchObject([{ client: 'c1', node: 'n2' }])
+  expect((await tops[0]!.sample(null, 1)).clients).toMatchObject([{ client: 'c1', node: 'n2' }])
   nodes[1]!.up = false
-  expect(formatTop(await tops[0]!.look(null, 5))).toMatch(/\nnode n2 did not respond: it is away\n$/)
+  expect(formatTop(await tops[0]!.sample(null, 5))).toMatch(/\nnode n2 did not respond: it is away\n$/)
 })

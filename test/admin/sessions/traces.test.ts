@@ -1,25 +1,25 @@
 import { describe, expect, test } from 'vitest'
-import { Trace, type TraceWish } from '../../../src/admin/sessions/trace.ts'
+import { Trace, type TraceFilter } from '../../../src/admin/sessions/trace.ts'
 import { Traces } from '../../../src/admin/sessions/traces.ts'
 import type { ApiRequest, EventSink } from '../../../src/api/index.ts'
-import { watchRoutes } from '../../../src/api/v1/diagnostics.ts'
+import { diagnosticRoutes } from '../../../src/api/v1/diagnostics.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { EventBus } from '../../../src/events/event-bus.ts'
 import type { OpenSessions } from '../../../src/mqtt/index.ts'
 import type { BrokerEvent } from '../../../src/plugin/index.ts'
 import { World } from '../../sim/world.ts'
-import { flock } from './local-cluster.ts'
+import { localAdminCluster } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
-const noFilter: TraceWish = { client: null, topic: null, address: null }
+const noFilter: TraceFilter = { client: null, topic: null, address: null }
 
 const event = (clientId: string, detail: BrokerEvent['detail'] = {}): BrokerEvent => ({
   ...{ type: 'publish.acknowledged', tenant: acme, clientId, timeMs: 0, reasonCode: 0, detail },
 })
 
 /** Returns the client ids of the events that a trace records. */
-function heard(filter: Partial<TraceWish>, events: BrokerEvent[], clients: string[] = []): string[] {
+function heard(filter: Partial<TraceFilter>, events: BrokerEvent[], clients: string[] = []): string[] {
   const trace = new Trace(acme, { ...noFilter, ...filter }, { clients })
   for (const each of events) trace.report(each)
   return trace.read(0, 100).events.map(({ clientId }) => clientId)
@@ -62,7 +62,7 @@ describe('a trace on one node', () => {
 function world(...names: string[]) {
   const sim = new World({ seed: 1 })
   const { clock, random } = sim
-  const nodes = flock(...names).map((node) => {
+  const nodes = localAdminCluster(...names).map((node) => {
     const events = new EventBus({ clock, logger: silentLogger })
     const sessions = { at: () => ['here'] } as unknown as OpenSessions
     const { control, everywhere } = node
@@ -112,8 +112,8 @@ describe('cluster-wide traces', () => {
     const { sim, nodes, publish } = world('n1', 'n2')
     const { traces } = nodes[0]!
     const { id } = await traces.begin(acme, { ...noFilter, client: 'a' }, 60)
-    const parts = { traces, clock: sim.clock } as Parameters<typeof watchRoutes>[0]
-    const route = watchRoutes(parts).find(({ path }) => path.endsWith('/:id/events'))!
+    const parts = { traces, clock: sim.clock } as Parameters<typeof diagnosticRoutes>[0]
+    const route = diagnosticRoutes(parts).find(({ path }) => path.endsWith('/:id/events'))!
     if (!('stream' in route)) throw new Error('It is a stream')
     const told: string[] = []
     const sink: EventSink = {

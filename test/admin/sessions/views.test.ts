@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { mergePages, mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
-import { compareTexts, FirstTexts } from '../../../src/base/top-k.ts'
+import { compareUtf8, TopKStrings } from '../../../src/base/top-k.ts'
 import type { InboxHead } from '../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../src/mqtt/index.ts'
 
@@ -27,8 +27,8 @@ const nameOf = (id: string) => id.toUpperCase()
 
 /** Returns one page of client ids, as a node or range would. */
 function pageOf(clients: Iterable<string>, after: string, limit: number): { page: string[]; until: string | null } {
-  const first = new FirstTexts(limit)
-  for (const client of clients) if (compareTexts(client, after) > 0) first.add(client)
+  const first = new TopKStrings(limit)
+  for (const client of clients) if (compareUtf8(client, after) > 0) first.add(client)
   const { texts, more } = first.finish()
   return { page: texts, until: more ? texts.at(-1)! : null }
 }
@@ -54,11 +54,11 @@ test.each([1, 2, 7, 50])(
       expect(known.length).toBeLessThanOrEqual(limit)
       seen.push(...known.map(({ client }) => client))
       if (next === null) break
-      expect(compareTexts(next, after)).toBeGreaterThan(0)
+      expect(compareUtf8(next, after)).toBeGreaterThan(0)
       after = next
     }
-    expect(seen).toEqual([...new Set(seen)].sort(compareTexts))
-    expect(seen.filter((client) => client.startsWith('s'))).toEqual(stay.toSorted(compareTexts))
+    expect(seen).toEqual([...new Set(seen)].sort(compareUtf8))
+    expect(seen.filter((client) => client.startsWith('s'))).toEqual(stay.toSorted(compareUtf8))
   },
 )
 

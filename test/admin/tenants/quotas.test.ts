@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
-import { answerForQuotas, QuotaDesk } from '../../../src/admin/tenants/quota-admin.ts'
-import { decodeLetter, encodeLetters } from '../../../src/admin/tenants/quota-sync.ts'
+import { handleQuotaRequests, QuotaAdmin } from '../../../src/admin/tenants/quota-admin.ts'
+import { decodeUsageMessage, encodeUsageMessages } from '../../../src/admin/tenants/quota-sync.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatQuotas } from '../../../src/cli/commands/quotas.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { EventBus } from '../../../src/events/index.ts'
-import type { Control, Question } from '../../../src/rpc/admin-rpc.ts'
-import { Everywhere } from '../../../src/rpc/broadcast.ts'
+import type { AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
 import { Quotas, SettingsSource } from '../../../src/tenant/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 
@@ -26,17 +26,19 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
       const quotas = new Quotas({ clock, settings, events: new EventBus({ clock, logger: silentLogger }) })
       quotas.of(acme).totals.connections.setOwn(20 + i)
       quotas.of(acme).totals.sessionMemoryBytes.setOwn(1024)
-      let answer: (question: Question) => object = () => ({})
-      answerForQuotas({ handle: (_ask, answerer) => void (answer = answerer as typeof answer) }, quotas)
-      return [id, (question: Question) => answer(question)] as const
+      let answer: (question: AdminRequest) => object = () => ({})
+      handleQuotaRequests({ handle: (_ask, answerer) => void (answer = answerer as typeof answer) }, quotas)
+      return [id, (question: AdminRequest) => answer(question)] as const
     }),
   )
-  const control = { ask: async (node: string, question: Question) => nodes.get(node)!(question) } as unknown as Control
+  const control = {
+    ask: async (node: string, question: AdminRequest) => nodes.get(node)!(question),
+  } as unknown as AdminRpc
   const member = (id: string, state: string) => ({ id, name: id, state, roles: [] }) as unknown as Member
   const members = [member('n1', 'alive'), member('n2', 'alive'), member('n3', 'dead')]
-  const everywhere = new Everywhere(control, () => members, null)
+  const everywhere = new ClusterBroadcast(control, () => members, null)
   let usage = async () => ({ topics: 7, bytes: 70 })
-  const desk = new QuotaDesk({ everywhere, settings, retain: { usage: () => usage() } })
+  const desk = new QuotaAdmin({ everywhere, settings, retain: { usage: () => usage() } })
   const list = await desk.list(acme)
   expect(list.quotas).toHaveLength(22)
   const used = list.quotas.filter((quota) => quota.used !== 0)
@@ -60,11 +62,11 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
 
 test('large usage reports are split, and malformed ones are ignored', () => {
   const report = Object.fromEntries(Array.from({ length: 600 }, (_, i) => [`t${i}`, { connections: i }]))
-  const letters = encodeLetters(report, true).map((bytes) => decodeLetter(bytes)!)
+  const letters = encodeUsageMessages(report, true).map((bytes) => decodeUsageMessage(bytes)!)
   expect(letters.map(({ whole }) => whole)).toEqual([true, false, false])
   expect(Object.assign({}, ...letters.map((letter) => letter.report))).toEqual(report)
-  expect(encodeLetters({}, true)).toHaveLength(1)
+  expect(encodeUsageMessages({}, true)).toHaveLength(1)
   for (const text of ['', '{}', '{"whole":true,"report":{"a":{"connections":"x"}}}', '{"whole":1,"report":{}}']) {
-    expect(decodeLetter(Buffer.from(text))).toBeNull()
+    expect(decodeUsageMessage(Buffer.from(text))).toBeNull()
   }
 })

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type SettingList, SettingsDesk } from '../../../src/admin/tenants/settings-admin.ts'
+import { type SettingList, SettingsAdmin } from '../../../src/admin/tenants/settings-admin.ts'
 import { checkAllowed } from '../../../src/api/auth.ts'
 import type { ApiRequest } from '../../../src/api/index.ts'
 import { settingsRoutes } from '../../../src/api/v1/tenants.ts'
@@ -36,7 +36,7 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
   } as unknown as MetaRanges
   const { observer } = late ? new LocalMeta().found('n1') : meta
   const limits = { packetBytesMax: 2 ** 20 }
-  const desk = new SettingsDesk({ meta: ranges, state: () => observer.state, settings, limits, log: silentLogger })
+  const desk = new SettingsAdmin({ meta: ranges, state: () => observer.state, settings, limits, log: silentLogger })
   const routes = settingsRoutes(desk)
   const ask = async (method: string, path: string, request: { body?: unknown; caller?: Caller } = {}) => {
     const [, name] = /\/settings\/(.+)$/.exec(path) ?? []

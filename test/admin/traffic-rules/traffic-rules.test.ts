@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
-import { Names } from '../../../src/admin/node-names.ts'
+import { NodeNames } from '../../../src/admin/node-names.ts'
 import { followRules } from '../../../src/admin/traffic-rules/records.ts'
 import { TrafficBalancer } from '../../../src/admin/traffic-rules/traffic-balancer.ts'
-import { TrafficDesk } from '../../../src/admin/traffic-rules/traffic-rules-admin.ts'
+import { TrafficRulesAdmin } from '../../../src/admin/traffic-rules/traffic-rules-admin.ts'
 import type { HostId, TenantId } from '../../../src/base/ids.ts'
 import { formatTraffic } from '../../../src/cli/commands/traffic-rules.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } from '../../../src/kv/meta/index.ts'
-import { stay } from '../../../src/plugin/index.ts'
+import { noRedirect } from '../../../src/plugin/index.ts'
 import { ServiceDirectory, type ServiceInstance } from '../../../src/rpc/index.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 
@@ -45,7 +45,7 @@ function world(instances: ServiceInstance[] = []) {
       return { type: 'setting', setting: state.setting(section, name) }
     },
   } as unknown as MetaRanges
-  const desk = new TrafficDesk({ meta, directory, names: new Names(() => []), log })
+  const desk = new TrafficRulesAdmin({ meta, directory, names: new NodeNames(() => []), log })
   return { desk, directory, log, put }
 }
 
@@ -59,7 +59,7 @@ test("clients are redirected to their tenant's nodes, or else served locally or 
     instance('n2', ['gold']),
     instance('n3', ['dark'], null),
   ])
-  const balancer = new TrafficBalancer({ directory, tags: ['here'], plugin: stay })
+  const balancer = new TrafficBalancer({ directory, tags: ['here'], plugin: noRedirect })
   expect(balancer.redirect(client('acme'))).toBeNull()
   await desk.set({ prefix: 'acme', tag: 'gold', otherwise: 'any' }, 'me')
   await desk.set({ prefix: 'strict', tag: 'gold', otherwise: 'none' }, 'me')

@@ -89,7 +89,7 @@ test('in a cluster, wrong and stepping wall clocks change no retained order and 
       await slow.setClock(offsetMs)
       // The warning takes a round of the clock exchange, so the nodes run for a while with the stepped clock.
       if (offsetMs === HOUR_MS)
-        await eventually(async () => /node "n2".* ahead of/.test(correct.node.said), 'a warning')
+        await eventually(async () => /node "n2".* ahead of/.test(correct.node.allOutput), 'a warning')
       await expectLastWins()
     }
     expect(clients.map(({ mqtt }) => mqtt.connected)).toEqual([true, true, true])

@@ -36,7 +36,7 @@ export class Fleet {
   }
 
   /** Waits until all running nodes are in one cluster and see each other as alive. Returns each node's member list. */
-  async whole(): Promise<MemberList[]> {
+  async waitUntilFormed(): Promise<MemberList[]> {
     const up = this.nodes.filter((node) => node.up)
     let lists: MemberList[] = []
     await eventually(async () => {
@@ -52,7 +52,7 @@ export class Fleet {
   async agreed(): Promise<MemberList[]> {
     let lists: MemberList[] = []
     await eventually(async () => {
-      lists = await this.whole()
+      lists = await this.waitUntilFormed()
       return new Set(lists.map((list) => JSON.stringify(facts(list)))).size === 1
     }, 'all see the same')
     return lists
@@ -123,7 +123,7 @@ export class NodeProcess {
   }
 
   /** The output of all processes that have run on this data directory. */
-  get said(): string {
+  get allOutput(): string {
     return this.#earlierOutput + this.output + (this.#cli?.stderr ?? '')
   }
 

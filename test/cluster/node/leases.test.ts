@@ -72,7 +72,7 @@ test('the sessions and routes of a killed node are released, and its wills fire 
     expect(watcher.got.toSorted()).toEqual(['will/late dead', 'will/now dead', 'will/plain dead'])
 
     await c.start()
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const back = await connect(c, 'late', KEPT)
     await publisher.mqtt.publishAsync('will/after', '', { qos: 1 })
     await eventually(async () => watcher.got.includes('will/after '), 'what comes after')

@@ -10,7 +10,7 @@ const tolerated = (node: NodeProcess) => node.metric('flockmq_cluster_tolerated_
 test('two of five nodes crash: the others stay in the balancer, and no command destroys the range', async () => {
   await using(async (fleet) => {
     const nodes = await fleet.star(5, ['--set', 'store.engine=auto'])
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const [first] = nodes as [NodeProcess]
     expect(await first.run('balancers', 'off', 'range-spread')).toMatchObject({ code: 0 })
     const votersOf = async (service: string) => {

@@ -6,7 +6,7 @@ import { Network } from './network.ts'
 vi.setConfig({ testTimeout: 150_000 })
 
 const TOKEN = 'hush'
-const reason = Network.whyNot()
+const reason = Network.unavailableReason()
 const fleet = new Fleet(TOKEN)
 let network: Network
 
@@ -31,14 +31,14 @@ test.skipIf(reason !== null)(
       await node.start()
     }
     const [a, b, c] = fleet.nodes as [NodeProcess, NodeProcess, NodeProcess]
-    await fleet.whole()
+    await fleet.waitUntilFormed()
 
     // a cannot reach b, but c can, so indirect probes keep everyone alive.
     network.cut(0, 1)
     const asked = () => a.metric('flockmq_cluster_probes_indirect_total')
     const before = await asked()
     await eventually(async () => (await asked()) >= before + 3, 'a probes b through c')
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     for (const node of fleet.nodes) {
       expect(await node.metric('flockmq_cluster_state_changes_total', 'state="dead"')).toBe(0)
     }

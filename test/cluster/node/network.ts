@@ -16,7 +16,7 @@ export class Network {
   #slowWays: ChildProcess | null = null
 
   /** Returns why namespaces are unavailable on this machine, or null if they work. */
-  static whyNot(): string | null {
+  static unavailableReason(): string | null {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'needs root on Linux'
     const network = new Network(1)
     try {
@@ -59,7 +59,7 @@ export class Network {
   }
 
   /** Starts the helper process that delays packets. Returns why it failed, or null. */
-  async openSlowWays(): Promise<string | null> {
+  async enableDelays(): Promise<string | null> {
     const spaces = Array.from({ length: this.#count }, (_, i) => [this.#space(i), this.address(i)]).flat()
     const child = spawn('python3', [SLOW_WAYS, ...spaces], { stdio: ['pipe', 'pipe', 'pipe'] })
     let said = ''

@@ -13,7 +13,7 @@ beforeAll(async () => {
 test('ranges can be inspected and changed from any node, and a decommissioned node cannot restart', async () => {
   await using(async (fleet) => {
     const [first, second, third] = await fleet.star(4)
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const whole = async () => {
       const list = (await third!.get('/api/v1/ranges')) as RangeList
       const isWhole = ({ leader, replicas }: RangeInfo) =>

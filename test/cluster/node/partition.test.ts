@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { dialTcp } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
-import { Talker } from '../../durability/test-client.ts'
+import { TestClient } from '../../durability/test-client.ts'
 import { eventually, Fleet, type NodeProcess } from './fleet.ts'
 import { Network } from './network.ts'
 
@@ -18,7 +18,7 @@ const NOT_NOW = 0x83
 const SERVER_UNAVAILABLE = 0x88
 const SERVER_BUSY = 0x89
 
-const reason = Network.whyNot()
+const reason = Network.unavailableReason()
 const fleet = new Fleet(TOKEN)
 let network: Network
 
@@ -36,7 +36,7 @@ beforeAll(async () => {
     const seed = index === 0 ? [] : ['--seed', fleet.nodes[0]!.address]
     await fleet.add([...set.flatMap((text) => ['--set', text]), ...seed], network.prefix(index)).start()
   }
-  await fleet.whole()
+  await fleet.waitUntilFormed()
   await fleet.replicated(3)
 }, 120_000)
 
@@ -45,8 +45,12 @@ afterAll(async () => {
   network?.end()
 })
 
-async function client(node: number, clientId: string, fields: Parameters<Talker['connect']>[1] = {}): Promise<Talker> {
-  const talker = new Talker(
+async function client(
+  node: number,
+  clientId: string,
+  fields: Parameters<TestClient['connect']>[1] = {},
+): Promise<TestClient> {
+  const talker = new TestClient(
     dialTcp(() => MQTT_PORT, network.address(node)),
     untilReal,
   )
@@ -59,7 +63,7 @@ let packetId = 0
 
 /** Sends a packet, and returns the response's reason code and the latency in ms. */
 async function ask(
-  talker: Talker,
+  talker: TestClient,
   packet: Packet,
   answer: 'puback' | 'suback' | 'disconnect',
 ): Promise<[number, number]> {
@@ -70,13 +74,13 @@ async function ask(
   return [code, performance.now() - beganMs]
 }
 
-function publish(talker: Talker, topic: string, payload = 'x'): Promise<[number, number]> {
+function publish(talker: TestClient, topic: string, payload = 'x'): Promise<[number, number]> {
   const messageId = (++packetId % 60_000) + 1
   return ask(talker, { cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, messageId }, 'puback')
 }
 
 const whole = async () => {
-  await fleet.whole()
+  await fleet.waitUntilFormed()
   await eventually(async () => (await Promise.all(fleet.nodes.map(isReady))).every(Boolean), 'all are ready')
 }
 
@@ -112,7 +116,7 @@ test.skipIf(reason !== null)(
     const subscriptions = [{ topic: 'new', qos: 1 as const }]
     const subscribe = { cmd: 'subscribe', messageId: 9, subscriptions } as const
     const [subscribeCode, subscribeMs] = await ask(subscriber, subscribe, 'disconnect')
-    const late = new Talker(
+    const late = new TestClient(
       dialTcp(() => MQTT_PORT, network.address(2)),
       untilReal,
     )
@@ -132,7 +136,7 @@ test.skipIf(reason !== null)(
     expect(again.closed).toBe(false)
     await eventually(async () => (await publish(minority, 'kept/third'))[0] === SUCCESS, 'it accepts again')
     expect((await ask(minority, { ...subscribe, messageId: 10 }, 'suback'))[0]).toBe(1)
-    const topics = () => session.heard.flatMap((packet) => (packet.cmd === 'publish' ? [packet.topic] : []))
+    const topics = () => session.received.flatMap((packet) => (packet.cmd === 'publish' ? [packet.topic] : []))
     await untilReal(() => topics().includes('kept/third'))
     // Retried messages may be duplicated, but one that the minority refused never arrives.
     expect([...new Set(topics())]).toEqual(['kept/first', 'kept/third'])

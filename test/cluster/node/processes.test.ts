@@ -60,7 +60,7 @@ test('each node discovers the services of all nodes, their addresses, and their 
   await using(async (fleet) => {
     const nodes = await fleet.star(3, ['--set', 'node.zone=here'])
     const [first, second, third] = nodes as [NodeProcess, NodeProcess, NodeProcess]
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const instances = async (node: NodeProcess, service: string) => {
       const { services } = (await node.get('/api/v1/services')) as { services: Record<string, ServiceInstance[]> }
       return services[service]!
@@ -96,7 +96,7 @@ test('three nodes with one list of seeds and cluster.expect found one cluster to
     expect(await ready.text()).toMatch(/Waiting for 3 nodes that all see each other; this one sees [12]/)
     expect(first.output).toMatch(/^started .*\nnot ready {2}/m)
     await third.start()
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const founders = fleet.nodes.filter(({ output }) => output.includes('Founded cluster'))
     expect(founders).toHaveLength(1)
     await eventually(async () => (await fetch(`${first.api}/readyz`)).status === 200, 'it is ready')
@@ -124,7 +124,7 @@ test('the seed founds the cluster in any start order, and rejoins with its own o
     await seed.kill()
     rmSync(seed.data, { recursive: true })
     await seed.start()
-    const [last] = await fleet.whole()
+    const [last] = await fleet.waitUntilFormed()
     expect(last!.cluster).toEqual(before!.cluster)
     expect((await seed.members()).members.find(({ self }) => self)!.id).not.toBe(
       before!.members.find(({ name }) => name === seed.name)!.id,
@@ -135,7 +135,7 @@ test('the seed founds the cluster in any start order, and rejoins with its own o
 test('a killed node is declared dead in time, and rejoins as the same member', async () => {
   await using(async (fleet) => {
     const [first, second, killed] = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const before = (await first.sees(killed))!
     await killed.kill('SIGKILL')
     const deadMs = await eventually(async () => {
@@ -148,7 +148,7 @@ test('a killed node is declared dead in time, and rejoins as the same member', a
     expect((await first.get(`/api/v1/members/${before.id}`)) as object).toMatchObject({ code: 'TIMEOUT' })
 
     await killed.start()
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     await eventually(async () => {
       const { status } = (await first.get(`/api/v1/members/${before.id}`)) as { status?: object }
       return status !== undefined
@@ -163,7 +163,7 @@ test('a killed node is declared dead in time, and rejoins as the same member', a
 test('a clean stop is announced immediately and logs no warning on the peer', async () => {
   await using(async (fleet) => {
     const [first, paused] = (await fleet.star(2)) as [NodeProcess, NodeProcess]
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const { address } = (await first.sees(paused))!
     expect(await paused.kill('SIGTERM')).toMatchObject({ code: 0, stderr: '' })
     await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it is known to have stopped', 5_000)
@@ -189,7 +189,7 @@ test('a clean stop is announced immediately and logs no warning on the peer', as
 test('a paused node is suspected, refutes that, and stays a member', async () => {
   await using(async (fleet) => {
     const [first, still] = (await fleet.star(3)) as [NodeProcess, NodeProcess]
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const { incarnation } = (await first.sees(still))!
     still.signal('SIGSTOP')
     await eventually(async () => (await first.sees(still))!.state === 'suspect', 'suspected')
@@ -198,7 +198,7 @@ test('a paused node is suspected, refutes that, and stays a member', async () =>
       const seen = (await first.sees(still))!
       return seen.state === 'alive' && seen.incarnation > incarnation
     }, 'alive again')
-    await fleet.whole()
+    await fleet.waitUntilFormed()
   })
 })
 
@@ -236,7 +236,7 @@ test('with mutual TLS, a node with a certificate from another CA cannot make cal
       const second = fleet.add(['--seed', first.address, ...tls(own, 'n2')])
       const outsider = fleet.add(['--seed', first.address, ...tls(foreign, 'n3')])
       await Promise.all([second.start(), outsider.start()])
-      await fleet.whole()
+      await fleet.waitUntilFormed()
       const ask = async (asked: NodeProcess) => {
         const { id } = (await first.sees(asked))!
         return (await first.get(`/api/v1/members/${id}`)) as { status?: object; code?: string }

@@ -53,7 +53,7 @@ test('a node whose disk has lost writes discards its replicas and rebuilds them 
     const largest = logs.map((name) => join(folder, name)).sort((a, b) => statSync(b).size - statSync(a).size)[0]!
     truncateSync(largest, statSync(largest).size >> 1)
     await third.start()
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     expect(third.output).toMatch(/Replica dropped: .*the disk has lost writes/)
     await fleet.replicated(3)
     // Killing the first node loses nothing, because the third has been rebuilt.

@@ -22,7 +22,7 @@ test('a copy of a running node and a decommissioned node refuse to start', async
   await using(async (fleet) => {
     const disk = ['--set', 'store.engine=lmdb']
     const [first, , third] = (await fleet.star(3, disk)) as [NodeProcess, NodeProcess, NodeProcess]
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     await fleet.replicated(3)
 
     const before = await first.sees(third)

@@ -61,7 +61,7 @@ async function workloads(fleet: Fleet): Promise<{ fronts: NodeProcess[]; stores:
   const stores = [first, fleet.add([...STORES, ...seed]), fleet.add([...STORES, ...seed])]
   const fronts = [fleet.add([...FRONT, ...seed]), fleet.add([...FRONT, ...seed])]
   await Promise.all([...stores.slice(1), ...fronts].map((node) => node.start()))
-  await fleet.whole()
+  await fleet.waitUntilFormed()
   await eventually(async () => {
     const expected = ['cluster-1', 'dist-1', 'inbox-1', 'retain-1'].map((id) => `${id} n1,n2,n3`)
     const seen = await Promise.all(fleet.nodes.map((node) => voters(node)))
@@ -116,7 +116,7 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
     expect(came(back.got, 'away')).toEqual(['t/away 1', 't/away 2', 't/away 3'])
     await publisher.mqtt.publishAsync('kept/x', 'k', { qos: 1, retain: true })
     await leader.start()
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     const late = await connect(b, { clientId: 'late' })
     await late.mqtt.subscribeAsync('kept/#', { qos: 1 })
     await eventually(async () => late.got.includes('kept/x k'), 'what is retained')

@@ -51,7 +51,7 @@ async function connect(node: NodeProcess, clientId: string, got: string[] = []):
 async function restart(fleet: Fleet, node: NodeProcess, program?: string): Promise<void> {
   expect(await node.kill('SIGTERM')).toMatchObject({ code: 0 })
   await node.start(program)
-  await fleet.whole()
+  await fleet.waitUntilFormed()
   await fleet.replicated(3)
 }
 
@@ -83,7 +83,7 @@ test('a rolling upgrade can be rolled back until all nodes are upgraded, and the
     await first.start()
     for (const node of [second, third]) node.args = ['--seed', first.address, ...ON_DISK]
     await Promise.all([second.start(next), third.start(next)])
-    await fleet.whole()
+    await fleet.waitUntilFormed()
     await fleet.replicated(3)
     const versions = async (seenBy: NodeProcess) => (await seenBy.members()).members.map(({ version }) => version)
     const [old] = await versions(third)

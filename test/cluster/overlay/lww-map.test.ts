@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
-import { bucketOf, type Hint, HintMap, isNewer, TOMBSTONE_TTL_MS } from '../../../src/cluster/overlay/core/lww-map.ts'
+import { bucketOf, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from '../../../src/cluster/overlay/core/lww-map.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from '../../../src/cluster/overlay/core/options.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes } from './sim-overlay.ts'
@@ -15,8 +15,8 @@ function hint(fields: Partial<Hint>): Hint {
   return { key: 'x', value: bytes('v'), timestamp: NOW * 1024, by: h1, ttlMs: 10_000, ...fields }
 }
 
-function map(): HintMap {
-  return new HintMap(DRIFT_MS)
+function map(): LwwMap {
+  return new LwwMap(DRIFT_MS)
 }
 
 test('writes are ordered by timestamp, node id, tombstone, value and then TTL', () => {
@@ -100,7 +100,7 @@ test('a hint inserted among the eviction candidates is evicted in order', () => 
 test('a full map keeps the newest hints in any insertion order', () => {
   const random = seededRandom(3)
   const all = Array.from({ length: HINTS_MAX + 1_000 }, (_, i) => hint({ key: `k${i}`, timestamp: NOW * 1024 + i }))
-  const show = (hints: HintMap) => [...hints.values()].map(({ key }) => key).sort()
+  const show = (hints: LwwMap) => [...hints.values()].map(({ key }) => key).sort()
   const newest = all
     .slice(1_000)
     .map(({ key }) => key)
@@ -128,7 +128,7 @@ test.each(seeds(50))('the same hints in any order give the same map and checksum
     while (rest.length > 0) hints.merge(rest.splice(random.below(rest.length), 1)[0]!, NOW)
     return hints
   })
-  const show = (hints: HintMap) => [...hints.values()].sort((a, b) => (a.key < b.key ? -1 : 1))
+  const show = (hints: LwwMap) => [...hints.values()].sort((a, b) => (a.key < b.key ? -1 : 1))
   for (const other of maps.slice(1)) {
     expect(show(other)).toEqual(show(maps[0]!))
     expect([other.sum, other.sums]).toEqual([maps[0]!.sum, maps[0]!.sums])

@@ -169,7 +169,7 @@ describe('hosts', () => {
     expect(a!.core.counters.foreignDeltas).toBe(1)
     const other: Delta = { ...delta, host: 'h1' as HostId }
     a!.step({ type: 'payload', from: 'h9' as HostId, payload: encodePayload([other]) })
-    expect(a!.core.counters.strangers).toBe(1)
+    expect(a!.core.counters.fromNonMembers).toBe(1)
     expect(keys(a!)).toEqual([])
     a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([other]) })
     expect(keys(a!)).toEqual(['x h1 1'])

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
-import { OwnEntries } from '../../../src/cluster/overlay/core/local-state.ts'
+import { LocalState } from '../../../src/cluster/overlay/core/local-state.ts'
 import type { Delta } from '../../../src/cluster/overlay/core/message.ts'
 import {
   HOST_BYTES_MAX,
@@ -9,7 +9,7 @@ import {
   VALUE_BYTES_MAX,
   VERSION_LEAP_MAX,
 } from '../../../src/cluster/overlay/core/options.ts'
-import { makeDelta, markOf, Replica, type Source } from '../../../src/cluster/overlay/core/peer-state.ts'
+import { makeDelta, markOf, PeerState, type Source } from '../../../src/cluster/overlay/core/peer-state.ts'
 import type { Entry } from '../../../src/cluster/overlay/core/versioned-map.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes, text } from './sim-overlay.ts'
@@ -17,16 +17,16 @@ import { bytes, text } from './sim-overlay.ts'
 const OWNER = 'h1' as HostId
 const KEEP_MS = 1_000
 
-function owner(): OwnEntries {
-  return new OwnEntries(OWNER, 7, KEEP_MS)
+function owner(): LocalState {
+  return new LocalState(OWNER, 7, KEEP_MS)
 }
 
-function copy(): Replica {
-  return new Replica(OWNER, 7)
+function copy(): PeerState {
+  return new PeerState(OWNER, 7)
 }
 
 /** Applies a delta of at most `bytesMax` from the source to the copy. */
-function pull(to: Replica, from: Source, bytesMax = 1e9): ReturnType<Replica['apply']> | null {
+function pull(to: PeerState, from: Source, bytesMax = 1e9): ReturnType<PeerState['apply']> | null {
   const delta = makeDelta(from, to.position, bytesMax)
   return delta === null ? null : to.apply(delta)
 }
@@ -208,9 +208,9 @@ test.each(seeds(150))('copies of copies of an owner, seed %i', (seed) => {
   const own = owner()
   const copies = Array.from({ length: 4 }, copy)
   const sources = [own, ...copies]
-  const late: { to: Replica; delta: Delta }[] = []
+  const late: { to: PeerState; delta: Delta }[] = []
   const written = new Map<string, { version: number; value: string | null }>()
-  const check = (replica: Replica) => {
+  const check = (replica: PeerState) => {
     for (const [key, { version, value }] of written) {
       if (version > replica.entries.version) continue
       const found = replica.entries.get(key)?.value ?? null

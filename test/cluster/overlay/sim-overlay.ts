@@ -7,7 +7,7 @@ import {
   type OverlayOptions,
   type Write,
 } from '../../../src/cluster/overlay/core/index.ts'
-import { hostInput } from '../../../src/cluster/overlay/membership-events.ts'
+import { toMembershipInput } from '../../../src/cluster/overlay/membership-events.ts'
 import type { UnderlayEvent } from '../../../src/cluster/underlay/core/index.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from '../underlay/sim-cluster.ts'
 
@@ -190,7 +190,7 @@ export class OverlayHost {
   #heard(event: UnderlayEvent): void {
     if (event.type === 'payload') this.step({ type: 'payload', from: event.from, payload: event.payload })
     else {
-      const input = hostInput(event)
+      const input = toMembershipInput(event)
       if (input !== null) this.step(input)
     }
   }

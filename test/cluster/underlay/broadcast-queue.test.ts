@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
-import { GossipQueue } from '../../../src/cluster/underlay/core/broadcast-queue.ts'
+import { BroadcastQueue } from '../../../src/cluster/underlay/core/broadcast-queue.ts'
 import { decodePacket, encodeHeader, joinPacket } from '../../../src/cluster/underlay/core/wire.ts'
 
 const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'h1' as HostId, life: 1 })
@@ -12,7 +12,7 @@ const suspect = (index: number, by: number, incarnation = 1) =>
   ({ type: 'suspect', id: host(index), incarnation, by: host(by) }) as const
 
 /** Takes updates from the queue and formats them like `dead h2@1`. */
-function taken(queue: GossipQueue, room = 10_000, limit = 3): string[] {
+function taken(queue: BroadcastQueue, room = 10_000, limit = 3): string[] {
   const packet = decodePacket(joinPacket(header, queue.take(room, limit)), 100_000)
   if (typeof packet === 'string') throw new Error(packet)
   return packet.messages.map((message) => {
@@ -22,7 +22,7 @@ function taken(queue: GossipQueue, room = 10_000, limit = 3): string[] {
 }
 
 test('each update is transmitted up to the limit and then dropped', () => {
-  const queue = new GossipQueue()
+  const queue = new BroadcastQueue()
   queue.put(dead(2))
   for (let i = 0; i < 3; i++) expect(taken(queue)).toEqual(['dead h2@1'])
   expect(taken(queue)).toEqual([])
@@ -30,7 +30,7 @@ test('each update is transmitted up to the limit and then dropped', () => {
 })
 
 test('the least transmitted updates come first, and among those the newest', () => {
-  const queue = new GossipQueue()
+  const queue = new BroadcastQueue()
   queue.put(dead(2))
   queue.put(dead(3))
   const one = queue.take(10_000, 3)[0]!.length
@@ -41,7 +41,7 @@ test('the least transmitted updates come first, and among those the newest', () 
 })
 
 test('an update replaces earlier ones about its node, except suspicions from other accusers', () => {
-  const queue = new GossipQueue()
+  const queue = new BroadcastQueue()
   queue.put(suspect(2, 3))
   queue.put(suspect(2, 4))
   queue.put(suspect(2, 3, 2))
@@ -55,7 +55,7 @@ test('an update replaces earlier ones about its node, except suspicions from oth
 
 test('the size limit is never exceeded, and no update starves', () => {
   const random = seededRandom(1)
-  const queue = new GossipQueue()
+  const queue = new BroadcastQueue()
   const told = new Map<string, number>()
   for (let i = 0; i < 200; i++) queue.put(dead(100 + i, 10 ** random.below(9)))
   for (let i = 0; !queue.empty && i < 1_000; i++) {
@@ -72,7 +72,7 @@ test('the size limit is never exceeded, and no update starves', () => {
 })
 
 test('lowering the limit drops updates that have already reached it', () => {
-  const queue = new GossipQueue()
+  const queue = new BroadcastQueue()
   queue.put(dead(2))
   taken(queue, 10_000, 8)
   taken(queue, 10_000, 8)

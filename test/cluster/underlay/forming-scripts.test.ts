@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { describe } from 'vitest'
 import type { HostId } from '../../../src/base/ids.ts'
-import { Forming } from '../../../src/cluster/underlay/core/bootstrap.ts'
+import { ClusterBootstrap } from '../../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../../src/cluster/underlay/core/index.ts'
 import { goldenScripts } from '../../golden.ts'
 import { place, placeOf } from './text.ts'
@@ -12,7 +12,7 @@ interface Host {
   name: string
   id: HostId
   life: number
-  forming: Forming
+  forming: ClusterBootstrap
 }
 
 /**
@@ -63,7 +63,7 @@ function interpreter(): (command: string) => string[] {
     const life = Number(option('life') ?? 1_000 + hosts.size)
     const cluster = option('cluster')
     const formedAtMs = Number(option('formed') ?? 0)
-    const forming = new Forming(
+    const forming = new ClusterBootstrap(
       {
         self: id,
         life,
@@ -120,7 +120,7 @@ function interpreter(): (command: string) => string[] {
   }
 }
 
-function show(event: Forming['events'][number]): string {
+function show(event: ClusterBootstrap['events'][number]): string {
   switch (event.type) {
     case 'waiting':
       return `waits: ${event.reason}, sees ${event.sees} of ${event.expect}`

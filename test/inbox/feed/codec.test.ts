@@ -1,6 +1,12 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import { type Letter, LetterWriter, NewsWriter, readLetters, readNews } from '../../../src/inbox/feed/remote/codec.ts'
+import {
+  FeedUpdateWriter,
+  readFeedUpdates,
+  readWatchRequests,
+  type WatchRequest,
+  WatchRequestWriter,
+} from '../../../src/inbox/feed/remote/codec.ts'
 import type { FeedEntry } from '../../../src/inbox/index.ts'
 import { message } from '../harness.ts'
 
@@ -12,7 +18,7 @@ const entry = (sequence: number, of = message('x'), fields: Partial<FeedEntry> =
 })
 
 test('watch requests round-trip', () => {
-  const letters: Letter[] = [
+  const letters: WatchRequest[] = [
     { type: 'watch', name: NAME, connection: '' },
     { type: 'watch', name: NAME, connection: 'n1/7' },
     { type: 'limit', name: NAME, upTo: 2 ** 40 },
@@ -22,17 +28,17 @@ test('watch requests round-trip', () => {
       message: message('payload', { qos: 0, properties: Buffer.from([1, 2]) }),
     },
   ]
-  const writer = new LetterWriter()
+  const writer = new WatchRequestWriter()
   expect(writer.length).toBe(0)
   for (const letter of letters) writer.write(77, letter)
-  const read = readLetters(writer.finish())
+  const read = readWatchRequests(writer.finish())
   expect(read).toEqual({ stream: 77, letters })
   expect(writer.length).toBe(0)
 })
 
 test('updates round-trip, and a shared payload is encoded once', () => {
   const big = message('y'.repeat(1_000))
-  const writer = new NewsWriter()
+  const writer = new FeedUpdateWriter()
   writer.watch('watching', NAME, 'n1/7')
   writer.watch('lost', NAME, '')
   writer.tail(NAME, 9, 12)
@@ -44,8 +50,8 @@ test('updates round-trip, and a shared payload is encoded once', () => {
   writer.ended(NAME, 12, 'removed')
   const bytes = writer.finish()
   expect(bytes.length).toBeLessThan(3_600)
-  const bytesOf = (news: ReturnType<typeof readNews>[number]) => (news.type === 'grown' ? news.bytes : 0)
-  const news = readNews(bytes)
+  const bytesOf = (news: ReturnType<typeof readFeedUpdates>[number]) => (news.type === 'grown' ? news.bytes : 0)
+  const news = readFeedUpdates(bytes)
   expect(news.map(bytesOf).map((count) => count > 1_000)).toEqual([
     false,
     false,
@@ -74,15 +80,15 @@ test('updates round-trip, and a shared payload is encoded once', () => {
 })
 
 test('an empty chunk is valid', () => {
-  expect(readNews(new NewsWriter().finish())).toEqual([])
+  expect(readFeedUpdates(new FeedUpdateWriter().finish())).toEqual([])
 })
 
 test('corrupt bytes only cause an exception', () => {
-  const writer = new NewsWriter()
+  const writer = new FeedUpdateWriter()
   writer.grown(NAME, entry(1), 12)
   writer.assigned(NAME, 'm', 'c', entry(2))
   writer.ended(NAME, 1, 'expired')
-  const letters = new LetterWriter()
+  const letters = new WatchRequestWriter()
   letters.write(1, { type: 'watch', name: NAME, connection: 'c' })
   letters.write(1, {
     ...{ type: 'pass', name: NAME, incarnation: 1, hops: 0, retain: false, subscriptionIds: [9] },
@@ -90,8 +96,8 @@ test('corrupt bytes only cause an exception', () => {
   })
   const random = seededRandom(7)
   for (const [whole, read] of [
-    [writer.finish(), readNews],
-    [letters.finish(), readLetters],
+    [writer.finish(), readFeedUpdates],
+    [letters.finish(), readWatchRequests],
   ] as const) {
     let refused = 0
     for (let i = 0; i < 2_000; i++) {

@@ -3,7 +3,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { WATCH } from '../../../src/inbox/feed/remote/channels.ts'
-import type { FeedOptions, GroupKey, Inbox, InboxKey, InboxRanges, Owner } from '../../../src/inbox/index.ts'
+import type { FeedOptions, GroupKey, Inbox, InboxKey, InboxRanges, SessionHandle } from '../../../src/inbox/index.ts'
 import { createInbox } from '../../../src/inbox/index.ts'
 import type { InboxObserver } from '../../../src/inbox/observer.ts'
 import type { RangeObserver } from '../../../src/kv/range/coprocessor.ts'
@@ -55,7 +55,7 @@ class Apart {
     })
   }
 
-  async attach(inbox: string, cleanStart = false): Promise<Owner> {
+  async attach(inbox: string, cleanStart = false): Promise<SessionHandle> {
     const attached = await this.front.attach({
       ...{ tenant: TENANT, inbox: inbox as InboxId, connection: `n2/${++this.#connections}`, node: 'n2' },
       ...{ cleanStart, expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 } },
@@ -64,25 +64,25 @@ class Apart {
     return attached.owner
   }
 
-  async open(owner: Owner, options: Partial<FeedOptions> = {}): Promise<Client> {
+  async open(owner: SessionHandle, options: Partial<FeedOptions> = {}): Promise<Client> {
     const client = new Client()
     client.feed = this.front.open(owner, { ...OPTIONS, ...options }, client)
     await this.settle()
     return client
   }
 
-  async session(inbox: string, options: Partial<FeedOptions> = {}): Promise<{ owner: Owner; client: Client }> {
+  async session(inbox: string, options: Partial<FeedOptions> = {}): Promise<{ owner: SessionHandle; client: Client }> {
     const owner = await this.attach(inbox)
     return { owner, client: await this.open(owner, options) }
   }
 
-  async insertAll(owner: Owner, payloads: readonly string[]): Promise<void> {
+  async insertAll(owner: SessionHandle, payloads: readonly string[]): Promise<void> {
     await Promise.all(payloads.map((payload) => this.store.insert(payload, [owner])))
     await this.settle()
   }
 
   /** Detaches the session, as when its connection has closed. */
-  giveUp(owner: Owner): Promise<void> {
+  giveUp(owner: SessionHandle): Promise<void> {
     return this.front.detach({ owner, expirySeconds: null, discardWill: true, sentUpTo: 0 })
   }
 

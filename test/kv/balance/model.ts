@@ -1,6 +1,6 @@
-import type { Landscape, Proposal, RangeView, ReplicaChange, StoreView } from '../../../src/kv/balance/index.ts'
+import type { ClusterState, Proposal, RangeView, ReplicaChange, StoreView } from '../../../src/kv/balance/index.ts'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
-import type { Replica, ServiceName } from '../../../src/kv/range/coprocessor.ts'
+import type { ReplicaDescriptor, ServiceName } from '../../../src/kv/range/coprocessor.ts'
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] }
 export type ModelStore = Mutable<StoreView>
@@ -26,7 +26,7 @@ export class Cluster {
   }
 
   addRange(id: string, service: ServiceName, voters: string[], learners: string[] = []): ModelRange {
-    const replicas: Replica[] = [
+    const replicas: ReplicaDescriptor[] = [
       ...voters.map((store, i) => ({ store, replica: i + 1, role: 'voter' as const })),
       ...learners.map((store, i) => ({ store, replica: voters.length + i + 1, role: 'learner' as const })),
     ]
@@ -47,7 +47,7 @@ export class Cluster {
     return range
   }
 
-  landscape(self: string | null = null): Landscape {
+  landscape(self: string | null = null): ClusterState {
     return { self, stores: [...this.stores.values()], ranges: [...this.ranges.values()] }
   }
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
-import { balance, type Landscape, type Proposal, RULES, type Rules } from '../../../src/kv/balance/index.ts'
+import { balance, type ClusterState, type Proposal, RULES, type Rules } from '../../../src/kv/balance/index.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { Cluster, type ModelRange, votersOf } from './model.ts'
 
@@ -42,7 +42,7 @@ class BalancedWorld {
   readonly random: Random
   readonly rules: Rules
   #stores = 0
-  #past: Landscape[] = []
+  #past: ClusterState[] = []
 
   constructor(seed: number) {
     this.random = seededRandom(seed)
@@ -110,7 +110,7 @@ class BalancedWorld {
     }
   }
 
-  plan(landscape: Landscape): Proposal[] {
+  plan(landscape: ClusterState): Proposal[] {
     return balance(landscape, this.cluster.nowMs, this.rules)
   }
 
@@ -207,7 +207,7 @@ function said({ balancer, range, action, reason }: Proposal): string {
   return `${range} ${balancer} ${JSON.stringify(action)} ${reason}`
 }
 
-function shuffle(landscape: Landscape, random: Random): Landscape {
+function shuffle(landscape: ClusterState, random: Random): ClusterState {
   return { ...landscape, stores: shuffled(landscape.stores, random), ranges: shuffled(landscape.ranges, random) }
 }
 

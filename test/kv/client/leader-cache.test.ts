@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import { Leaders } from '../../../src/kv/client/leader-cache.ts'
+import { LeaderCache } from '../../../src/kv/client/leader-cache.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 
 const range = (...stores: string[]): RangeDescriptor => ({
@@ -10,18 +10,18 @@ const range = (...stores: string[]): RangeDescriptor => ({
 const silent = new BrokerError('TIMEOUT', 'No answer')
 
 test('unresponsive replicas are tried in rotation', () => {
-  const leaders = new Leaders()
+  const leaders = new LeaderCache()
   const asked = [1, 2, 3, 4].map(() => {
     const store = leaders.of(range('s1', 's2', 's3'))
-    leaders.doubt(range('s1', 's2', 's3'), silent)
+    leaders.tryNextReplica(range('s1', 's2', 's3'), silent)
     return store
   })
   expect(asked).toEqual(['s1', 's2', 's3', 's1'])
 })
 
 test('finds the only remaining replica when the cached leader was removed', () => {
-  const leaders = new Leaders()
+  const leaders = new LeaderCache()
   leaders.learn(new BrokerError('NOT_LEADER', '', { hint: { range: 'r1', leader: 's1' } }))
-  leaders.doubt(range('s3'), silent)
+  leaders.tryNextReplica(range('s3'), silent)
   expect(leaders.of(range('s3'))).toBe('s3')
 })

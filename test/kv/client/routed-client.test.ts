@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { BrokerError, type ErrorCode } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { Landscape } from '../../../src/kv/client/range-cache.ts'
+import { RangeCache } from '../../../src/kv/client/range-cache.ts'
 import { type ClientLimits, RoutedClient } from '../../../src/kv/client/routed-client.ts'
-import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest } from '../../../src/kv/client/transport.ts'
+import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest } from '../../../src/kv/client/transport.ts'
 import { LOST } from '../../../src/kv/range/client-sessions.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
@@ -21,14 +21,14 @@ const range = (id: string, version: number, start?: string, end?: string): Range
 interface Sent {
   store: string
   batch: CommandBatch<string>
-  answer: BatchAnswer<string>
+  answer: BatchCallback<string>
 }
 
 /** Creates a client whose transport the test answers manually. Commands are words, and the first letter is the key. */
 function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], commandBytes?: () => number) {
   const world = new World({ seed: 1 })
   const sent: Sent[] = []
-  const asked: { store: string; request: QueryRequest<string>; answer: QueryAnswer<string> }[] = []
+  const asked: { store: string; request: QueryRequest<string>; answer: QueryCallback<string> }[] = []
   const known = { ranges, majority: true }
   const client = new RoutedClient<string, string, string, string>({
     service: 'inbox',
@@ -36,7 +36,7 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
       here: 's1',
       propose: (store, batch, answer) => void sent.push({ store, batch, answer }),
       query: (store, request, answer) => void asked.push({ store, request, answer }),
-      landscape: () => known.ranges,
+      knownRanges: () => known.ranges,
       reachesMajority: () => known.majority,
       schedule: world.defer,
     },
@@ -652,7 +652,7 @@ describe('queries', () => {
 })
 
 describe('landscape', () => {
-  const shape = (landscape: Landscape) =>
+  const shape = (landscape: RangeCache) =>
     landscape
       .list()
       .map(
@@ -664,7 +664,7 @@ describe('landscape', () => {
     const all = [range('r1', 1), range('r1', 2, undefined, 'm'), range('r2', 3, 'm', 's'), range('r3', 3, 's')]
     const orders = [all, all.toReversed(), [all[2]!, all[0]!, all[1]!, all[3]!], [all[1]!, all[3]!, all[0]!, all[2]!]]
     for (const order of orders) {
-      const landscape = new Landscape()
+      const landscape = new RangeCache()
       for (const each of order) landscape.update([each])
       expect(landscape.locate(bytes('a'))?.id).toBe('r1')
       expect(landscape.locate(bytes('m'))?.id).toBe('r2')
@@ -674,7 +674,7 @@ describe('landscape', () => {
   })
 
   test('the remainder of an old descriptor stays until its replacement is known', () => {
-    const landscape = new Landscape()
+    const landscape = new RangeCache()
     landscape.update([range('r1', 1)])
     expect(landscape.update([range('r2', 2, 'g', 'm')])).toBe(true)
     expect(shape(landscape)).toEqual(['r1@1 -g', 'r2@2 g-m', 'r1@1 m-'])

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Sizes } from '../../../src/kv/controller/size-estimator.ts'
+import { SizeEstimator } from '../../../src/kv/controller/size-estimator.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
@@ -19,7 +19,7 @@ async function setup(valueBytes: number, cutNear = (_service: string, at: Uint8A
   const descriptor = (start?: Uint8Array, end?: Uint8Array, version = 1): RangeDescriptor => ({
     ...{ id: 'r1', service: 'inbox', epoch: { version, confVersion: 1 }, start, end, replicas: [] },
   })
-  return { world, engine, sizes: new Sizes(engine, world.clock, cutNear), descriptor }
+  return { world, engine, sizes: new SizeEstimator(engine, world.clock, cutNear), descriptor }
 }
 
 test('a range in a small family gets the size of the family without a scan', async () => {

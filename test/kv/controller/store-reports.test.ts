@@ -3,13 +3,13 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import type { KeyEntry, KeyEvent, Keys } from '../../../src/cluster/overlay/index.ts'
 import {
-  decodeRangeTiding,
-  decodeStoreTiding,
-  encodeRangeTiding,
-  encodeStoreTiding,
-  type RangeTiding,
+  decodeRangeReport,
+  decodeStoreReport,
+  encodeRangeReport,
+  encodeStoreReport,
+  type RangeLeaderReport,
 } from '../../../src/kv/controller/store-report-codec.ts'
-import { Tidings } from '../../../src/kv/controller/store-reports.ts'
+import { StoreReports } from '../../../src/kv/controller/store-reports.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
 
@@ -21,7 +21,7 @@ const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({
   ],
 })
 
-const tiding = (id: string, rest: Partial<RangeTiding> = {}): RangeTiding => ({
+const tiding = (id: string, rest: Partial<RangeLeaderReport> = {}): RangeLeaderReport => ({
   ...{ descriptor: descriptor(id), term: 3, sizeBytes: 10_000_000_000, writeLoad: 12, queryLoad: 0 },
   ...{ splitHint: null, middleKey: Uint8Array.of(109), lag: { h2: 7 }, busy: true },
   ...rest,
@@ -55,58 +55,58 @@ function board() {
 }
 
 test('a report survives encoding and decoding', () => {
-  expect(decodeRangeTiding(encodeRangeTiding(tiding('r1')))).toEqual(tiding('r1'))
+  expect(decodeRangeReport(encodeRangeReport(tiding('r1')))).toEqual(tiding('r1'))
   const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: false }
-  expect(decodeStoreTiding(encodeStoreTiding(store))).toEqual(store)
-  const before = encodeStoreTiding({ ...store, diskBytes: 0 }).slice(0, -1)
-  expect(decodeStoreTiding(before)).toEqual({ ...store, diskBytes: 0 })
+  expect(decodeStoreReport(encodeStoreReport(store))).toEqual(store)
+  const before = encodeStoreReport({ ...store, diskBytes: 0 }).slice(0, -1)
+  expect(decodeStoreReport(before)).toEqual({ ...store, diskBytes: 0 })
 })
 
 test('arbitrary bytes decode to null and never throw', () => {
   const random = seededRandom(5)
   const [range, store] = [
-    encodeRangeTiding(tiding('r1')),
-    encodeStoreTiding({ freeBytes: 1, diskBytes: 9, full: false, draining: true }),
+    encodeRangeReport(tiding('r1')),
+    encodeStoreReport({ freeBytes: 1, diskBytes: 9, full: false, draining: true }),
   ]
   for (const whole of [range, store]) {
     for (let i = 0; i < 2_000; i++) {
       const bytes = new Uint8Array(whole.subarray(0, random.below(whole.length + 1)))
       for (let n = random.below(4); n > 0 && bytes.length > 0; n--)
         bytes[random.below(bytes.length)] = random.below(256)
-      decodeRangeTiding(bytes)
-      decodeStoreTiding(bytes)
+      decodeRangeReport(bytes)
+      decodeStoreReport(bytes)
     }
   }
-  expect(decodeRangeTiding(new Uint8Array(0))).toBeNull()
+  expect(decodeRangeReport(new Uint8Array(0))).toBeNull()
   const newer = new Uint8Array(range)
   newer[0] = 99
-  expect(decodeRangeTiding(newer)).toBeNull()
+  expect(decodeRangeReport(newer)).toBeNull()
 })
 
 test('the higher term wins between two leaders, and a former leader withdraws its report', async () => {
   const world = new World({ seed: 1 })
   const { keysOf } = board()
-  const [first, second] = [new Tidings(keysOf('h1'), world.clock), new Tidings(keysOf('h2'), world.clock)]
-  first.tell([tiding('r1', { term: 3 })])
-  expect(second.landscape('inbox').map(({ epoch }) => epoch.confVersion)).toEqual([1])
-  expect(second.landscape('dist')).toEqual([])
-  second.tell([tiding('r1', { term: 4, descriptor: descriptor('r1', 2) })])
+  const [first, second] = [new StoreReports(keysOf('h1'), world.clock), new StoreReports(keysOf('h2'), world.clock)]
+  first.publishRanges([tiding('r1', { term: 3 })])
+  expect(second.rangesOf('inbox').map(({ epoch }) => epoch.confVersion)).toEqual([1])
+  expect(second.rangesOf('dist')).toEqual([])
+  second.publishRanges([tiding('r1', { term: 4, descriptor: descriptor('r1', 2) })])
   expect(first.ranges().map(({ leader, term }) => [leader, term])).toEqual([['h2', 4]])
-  expect(first.landscape('inbox')[0]!.epoch.confVersion).toBe(2)
-  first.tell([])
-  second.tell([])
+  expect(first.rangesOf('inbox')[0]!.epoch.confVersion).toBe(2)
+  first.publishRanges([])
+  second.publishRanges([])
   expect(first.ranges()).toEqual([])
 })
 
 test('tracks the time since the last descriptor change and since the election', async () => {
   const world = new World({ seed: 1 })
-  const tidings = new Tidings(board().keysOf('h1'), world.clock)
+  const tidings = new StoreReports(board().keysOf('h1'), world.clock)
   const ages = () => tidings.ranges().map(({ changedForMs, ledForMs }) => [changedForMs, ledForMs].map(Math.round))
-  tidings.tell([tiding('r1')])
+  tidings.publishRanges([tiding('r1')])
   ages()
   await world.run(5_000)
   expect(ages()).toEqual([[5_000, 5_000]])
-  tidings.tell([tiding('r1', { descriptor: descriptor('r1', 2) })])
+  tidings.publishRanges([tiding('r1', { descriptor: descriptor('r1', 2) })])
   ages()
   await world.run(1_000)
   expect(ages()).toEqual([[1_000, 6_000]])
@@ -115,12 +115,12 @@ test('tracks the time since the last descriptor change and since the election', 
 test('publishes placement changes immediately, and rate limits size and load', async () => {
   const world = new World({ seed: 1 })
   const { keysOf } = board()
-  const tidings = new Tidings(keysOf('h1'), world.clock)
+  const tidings = new StoreReports(keysOf('h1'), world.clock)
   let told = 0
   tidings.watch(() => told++)
-  const tell = (rest: Partial<RangeTiding>) => {
+  const tell = (rest: Partial<RangeLeaderReport>) => {
     const before = told
-    tidings.tell([tiding('r1', rest)])
+    tidings.publishRanges([tiding('r1', rest)])
     return told - before
   }
   expect(tell({})).toBe(1)

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { Forgotten } from '../../../src/kv/controller/unknown-stores.ts'
+import { UnknownStores } from '../../../src/kv/controller/unknown-stores.ts'
 
 test('tracks how long a store has been unknown to gossip, until it is known again or no longer referenced', () => {
-  const forgotten = new Forgotten()
+  const forgotten = new UnknownStores()
   const look = (nowMs: number, known: string[], named = ['a', 'b', 'lost', 'b', 'lost']) =>
-    Object.fromEntries(forgotten.look(named, new Set(known), nowMs))
+    Object.fromEntries(forgotten.update(named, new Set(known), nowMs))
   expect(look(1_000, ['a'])).toEqual({ b: 0, lost: 0 })
   expect(look(61_000, ['a', 'b'])).toEqual({ lost: 60_000 })
   expect(look(62_000, ['a'])).toEqual({ b: 0, lost: 61_000 })

@@ -39,14 +39,14 @@ describe('the cache of a family', () => {
     for (const key of ['a', 'b', 'd']) expect(find(cache, key)).toBeUndefined()
     keep(cache, 'b', 'either')
     keep(cache, 'd', 'either')
-    cache.landed()
+    cache.onWritten()
     expect(find(cache, 'a')?.value).toEqual(bytes('2'))
     for (const key of ['b', 'c', 'd']) expect(find(cache, key)).toBeUndefined()
     keep(cache, 'd')
     expect(find(cache, 'd')).toMatchObject({ value: undefined })
     cache.begin({ type: 'delete', key: bytes('a') })
     cache.begin(put('d', '3'))
-    cache.landed()
+    cache.onWritten()
     expect([find(cache, 'a'), find(cache, 'd')].map((each) => each?.value)).toEqual([undefined, bytes('3')])
   })
 
@@ -59,13 +59,13 @@ describe('the cache of a family', () => {
       keep(cache, key, 'old')
       expect(find(cache, key)).toBeUndefined()
     }
-    cache.landed()
+    cache.onWritten()
     expect(
       [find(cache, 'a'), find(cache, 'b'), find(cache, 'bb'), find(cache, 'c')].map((each) => each !== undefined),
     ).toEqual([true, false, false, true])
     for (let n = 0; n < 64; n++) {
       cache.begin(deleteRange('x', 'y'))
-      cache.landed()
+      cache.onWritten()
       expect(find(cache, 'a')).toBeDefined()
     }
     expect(find(cache, 'c')).toBeDefined()
@@ -86,7 +86,7 @@ describe('the cache of a family', () => {
     keep(cache, 'still', 'x')
     for (let n = 0; n < 10_000; n++) {
       cache.begin(put('used', `${n}`))
-      cache.landed()
+      cache.onWritten()
     }
     expect(find(cache, 'still')).toBeDefined()
   })
@@ -99,7 +99,7 @@ describe('the cache of a family', () => {
     keep(cache, second, '2')
     expect([find(cache, first), find(cache, second)?.value]).toEqual([undefined, bytes('2')])
     cache.begin(put(first, '3'))
-    cache.landed()
+    cache.onWritten()
     expect([find(cache, first), find(cache, second)?.value]).toEqual([undefined, bytes('2')])
   })
 
@@ -121,7 +121,7 @@ describe('the cache of a family', () => {
       cache.keep(bytes(name), bytes(name))
       for (let i = 0; i < 20; i++) {
         cache.begin({ type: 'put', key: bytes('hot'), value: new Uint8Array(1_000) })
-        cache.landed()
+        cache.onWritten()
       }
       for (const each of names) find(cache, each)
     }

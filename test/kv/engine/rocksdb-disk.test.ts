@@ -249,8 +249,8 @@ describe('a large deleteRange', () => {
     const engine = await filled(path)
     await engine.close()
     // Build the pending record of a batch with a deleteRange and a put, using the engine's own code.
-    const { Group } = await import('../../../src/kv/engine/disk/write-group.ts')
-    const group = new Group(new ArrayBuffer(64))
+    const { WriteGroup } = await import('../../../src/kv/engine/disk/write-group.ts')
+    const group = new WriteGroup(new ArrayBuffer(64))
     const after: Write = { type: 'put', key: bytes('00000005'), value: bytes('after') }
     group.add({
       writes: [
@@ -322,7 +322,7 @@ test('cursors opened in between() all see the same batch', async () => {
     const { data, index, number } = await engine.between(() => ({
       data: engine.cursor('inbox', {}),
       index: engine.get('meta', key(1)),
-      number: engine.landed(),
+      number: engine.lastWritten(),
     }))
     const found = data.next() ? data.value : undefined
     expect(found).toEqual(index)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { whatLacks } from '../../../src/kv/engine/rocksdb/platform.ts'
+import { missingRequirement } from '../../../src/kv/engine/rocksdb/platform.ts'
 
 const flags = ['sse2', 'avx2', 'bmi2', 'fma', 'movbe']
 
@@ -10,7 +10,7 @@ test.each([
   ['linux', 'x64', undefined, undefined],
   ['darwin', 'arm64', undefined, undefined],
 ] as const)('%s-%s with glibc %s has all that the binary needs', (name, arch, glibc, cpu) => {
-  expect(whatLacks({ name, arch, flags: cpu, ...(glibc === undefined ? {} : { glibc }) })).toBeNull()
+  expect(missingRequirement({ name, arch, flags: cpu, ...(glibc === undefined ? {} : { glibc }) })).toBeNull()
 })
 
 test.each([
@@ -31,5 +31,5 @@ test.each([
     'needs GLIBCXX 3.4.30',
   ],
 ] as const)('names the missing requirement of %j', (platform, text) => {
-  expect(whatLacks(platform)).toContain(text)
+  expect(missingRequirement(platform)).toContain(text)
 })

@@ -1,7 +1,7 @@
 import type { Random } from '../../../src/base/clock.ts'
 import { NO_CONFIG, type Ready, type ReplicaId } from '../../../src/kv/raft/index.ts'
 import { World } from '../../sim/world.ts'
-import { Disk, Host, type SentMessage, textOf } from '../raft/host.ts'
+import { Disk, RaftDriver, type SentMessage, textOf } from '../raft/host.ts'
 
 export interface GroupOptions {
   seed: number
@@ -25,7 +25,7 @@ export interface GroupOptions {
 export interface Member {
   id: ReplicaId
   name: string
-  host: Host | null
+  host: RaftDriver | null
   /** The number of times it has started. */
   incarnation: number
   paused: boolean
@@ -36,7 +36,7 @@ export interface Member {
 }
 
 /** The hooks of the code under test, which runs on each member next to Raft. */
-export interface Duties {
+export interface MemberHooks {
   started(member: Member): void
   /** The member gained or lost leadership. */
   led(member: Member, leads: boolean): void
@@ -56,21 +56,21 @@ export interface Duties {
  * A real Raft group with drifting clocks and injected faults: lost and delayed messages, one-way and two-way
  * partitions, crashes and stalls. Its log is the ground truth of what was committed.
  */
-export class Group {
+export class SimulatedRaftGroup {
   readonly world: World
   readonly random: Random
   readonly members = new Map<ReplicaId, Member>()
   /** Commands by index. */
   readonly log: string[] = []
   readonly #options: GroupOptions
-  readonly #duties: Duties
+  readonly #duties: MemberHooks
   readonly #disks = new Map<ReplicaId, Disk>()
   readonly #inbox = new Map<Member, { from: string; message: unknown }[]>()
   readonly #reads = new Map<number, number>()
   #context = 0
   #calm = false
 
-  constructor(options: GroupOptions, duties: Duties) {
+  constructor(options: GroupOptions, duties: MemberHooks) {
     this.#options = options
     this.#duties = duties
     const { seed, lossPercent, voters, learners, clients, driftPercent } = options
@@ -150,7 +150,7 @@ export class Group {
     member.leads = false
     const disk = this.#disks.get(member.id)
     if (disk !== undefined) {
-      member.host = new Host({
+      member.host = new RaftDriver({
         id: member.id,
         disk,
         random: this.random,

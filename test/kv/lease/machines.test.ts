@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import {
-  type Answer,
-  type Ask,
   grantMaxMs,
   type LeaseOptions,
+  type LeaseRequest,
+  type LeaseResponse,
+  leasesCover,
   MATCH_LEASE,
   MatchHolder,
   MatchLeader,
@@ -11,7 +12,6 @@ import {
   NodeHolder,
   NodeLeader,
   onLeadersClock,
-  tiles,
 } from '../../../src/kv/lease/index.ts'
 
 const EXACT: LeaseOptions = { ...MATCH_LEASE, driftPercent: 0 }
@@ -28,7 +28,7 @@ describe('clocks that drift by up to 1 %', () => {
           const leader = new MatchLeader(-20_000, options)
           leader.ready()
           leader.confirmed(1_000)
-          const answer = leader.ask(ask(1), 5, 1_000 + passedMs)
+          const answer = leader.handleRequest(ask(1), 5, 1_000 + passedMs)
           if (answer.type !== 'granted') throw new Error('the lease was refused')
           const endsMs = passedMs / leaderRate! + answer.forMs / holderRate!
           expect(endsMs).toBeLessThanOrEqual(leaseMs! / 1.01 + 1e-6)
@@ -63,9 +63,9 @@ describe('the match lease leader', () => {
     expect(leader.nextMs(2_500)).toBeNull()
     expect(leader.held(2_500)).toBe(false)
     leader.confirmed(1_100)
-    expect(leader.ask(ask(1), 5, 1_100)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+    expect(leader.handleRequest(ask(1), 5, 1_100)).toMatchObject({ type: 'refused', reason: 'not-ready' })
     leader.ready()
-    expect(leader.ask(ask(2), 5, 1_100)).toMatchObject({ type: 'granted', index: 5, forMs: 1_500 })
+    expect(leader.handleRequest(ask(2), 5, 1_100)).toMatchObject({ type: 'granted', index: 5, forMs: 1_500 })
   })
 
   test('does not wait if no earlier lease can exist', () => {
@@ -74,8 +74,8 @@ describe('the match lease leader', () => {
 
   test('an acknowledgement waits until each holder has applied the mutation or its lease has expired', () => {
     const leader = readyLeader()
-    leader.ask(ask(1, 'a', 5), 5, 10_000)
-    leader.ask(ask(1, 'b', 5), 5, 10_200)
+    leader.handleRequest(ask(1, 'a', 5), 5, 10_000)
+    leader.handleRequest(ask(1, 'b', 5), 5, 10_200)
     expect(leader.releasable(10_200)).toBe(5)
     leader.applied({ holder: 'a', incarnation: 1, applied: 9 })
     expect(leader.releasable(10_300)).toBe(5)
@@ -88,44 +88,44 @@ describe('the match lease leader', () => {
 
   test('a lagging holder that keeps renewing does not delay acknowledgements for long', () => {
     const leader = readyLeader()
-    leader.ask(ask(1, 'a', 5), 5, 10_000)
+    leader.handleRequest(ask(1, 'a', 5), 5, 10_000)
     for (let i = 1; i <= 10; i++) {
       leader.confirmed(10_000 + i * 300)
-      leader.ask(ask(i + 1, 'a', 5), 5 + i, 10_000 + i * 300)
+      leader.handleRequest(ask(i + 1, 'a', 5), 5 + i, 10_000 + i * 300)
     }
     expect(leader.releasable(13_000)).toBe(11)
   })
 
   test('no lease extends more than 1.5 s past the last heartbeat that a quorum acknowledged', () => {
     const leader = readyLeader()
-    expect(leader.ask(ask(1), 5, 10_400)).toMatchObject({ type: 'granted', forMs: 1_100 })
-    expect(leader.ask(ask(2), 5, 11_300)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+    expect(leader.handleRequest(ask(1), 5, 10_400)).toMatchObject({ type: 'granted', forMs: 1_100 })
+    expect(leader.handleRequest(ask(2), 5, 11_300)).toMatchObject({ type: 'refused', reason: 'not-ready' })
     leader.confirmed(11_300)
-    expect(leader.ask(ask(3), 5, 11_300)).toMatchObject({ forMs: 1_500 })
+    expect(leader.handleRequest(ask(3), 5, 11_300)).toMatchObject({ forMs: 1_500 })
     leader.confirmed(10_500)
-    expect(leader.ask(ask(4), 5, 11_300)).toMatchObject({ forMs: 1_500 })
-    leader.doubt(11_301)
-    expect(leader.ask(ask(5), 5, 11_301)).toMatchObject({ type: 'refused' })
+    expect(leader.handleRequest(ask(4), 5, 11_300)).toMatchObject({ forMs: 1_500 })
+    leader.clockStalled(11_301)
+    expect(leader.handleRequest(ask(5), 5, 11_301)).toMatchObject({ type: 'refused' })
     // This heartbeat was sent before the suspend and acknowledged after it.
     leader.confirmed(11_301)
-    expect(leader.ask(ask(5), 5, 11_302)).toMatchObject({ type: 'refused' })
+    expect(leader.handleRequest(ask(5), 5, 11_302)).toMatchObject({ type: 'refused' })
     leader.confirmed(11_302)
-    expect(leader.ask(ask(5), 5, 11_302)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(ask(5), 5, 11_302)).toMatchObject({ type: 'granted' })
     expect(() => {
       leader.confirmed(11_500)
-      leader.ask(ask(6), 5, 11_400)
+      leader.handleRequest(ask(6), 5, 11_400)
     }).toThrow('after it was sent')
   })
 
   test('the number of holders and of grants per holder is bounded', () => {
     const leader = readyLeader({ ...EXACT, holdersMax: 2 })
-    expect(leader.ask(ask(1, 'a'), 5, 10_000).type).toBe('granted')
-    expect(leader.ask(ask(1, 'b'), 5, 10_000).type).toBe('granted')
-    expect(leader.ask(ask(1, 'c'), 5, 10_000).type).toBe('refused')
-    expect(leader.ask(ask(2, 'a'), 5, 10_000).type).toBe('granted')
+    expect(leader.handleRequest(ask(1, 'a'), 5, 10_000).type).toBe('granted')
+    expect(leader.handleRequest(ask(1, 'b'), 5, 10_000).type).toBe('granted')
+    expect(leader.handleRequest(ask(1, 'c'), 5, 10_000).type).toBe('refused')
+    expect(leader.handleRequest(ask(2, 'a'), 5, 10_000).type).toBe('granted')
     // After a flood of requests with rising indexes, the oldest lease still counts.
     const flooded = readyLeader()
-    for (let i = 0; i < 1_000; i++) flooded.ask(ask(i + 1, 'a'), 5 + i, 10_001)
+    for (let i = 0; i < 1_000; i++) flooded.handleRequest(ask(i + 1, 'a'), 5 + i, 10_001)
     expect(flooded.releasable(10_002)).toBe(5)
     expect(flooded.releasable(11_500)).toBe(Number.POSITIVE_INFINITY)
   })
@@ -145,7 +145,7 @@ describe('a match lease holder', () => {
     expect(holder.tick(1_299)).toBeNull()
     expect(holder.nextMs()).toBe(1_300)
     expect(holder.tick(1_300)).not.toBeNull()
-    holder.answered(granted(first, 5, 1_500), 1_400)
+    holder.handleResponse(granted(first, 5, 1_500), 1_400)
     expect(holder.holds(2_499)).toBe(true)
     expect(holder.untilMs).toBe(2_500)
     expect(holder.holds(2_500)).toBe(false)
@@ -154,52 +154,52 @@ describe('a match lease holder', () => {
   test('requests a lease from a new leader immediately', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     holder.tick(1_000)
-    holder.soon()
+    holder.requestNow()
     expect(holder.tick(1_001)).toMatchObject({ ask: 2 })
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     node.tick(1_000)
-    node.soon('r1')
-    node.soon('r2')
+    node.requestNow('r1')
+    node.requestNow('r2')
     expect(node.tick(1_001).asks).toHaveLength(1)
   })
 
   test('a lease becomes valid once its index is applied', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
-    holder.answered(granted(holder.tick(0)!, 7, 1_500), 10)
+    holder.handleResponse(granted(holder.tick(0)!, 7, 1_500), 10)
     expect(holder.holds(20)).toBe(false)
     expect(holder.applied(6, 30)).toEqual({ holder: 'a', incarnation: 1, applied: 6 })
     expect(holder.holds(30)).toBe(false)
     holder.applied(7, 40)
     expect(holder.holds(40)).toBe(true)
     // A lease that expires before its index is applied is never valid, and needs no report.
-    holder.answered(granted(holder.tick(400)!, 9, 1_500), 410)
+    holder.handleResponse(granted(holder.tick(400)!, 9, 1_500), 410)
     expect(holder.applied(9, 1_900)).toBeNull()
     expect(holder.holds(1_900)).toBe(false)
   })
 
   test('a refusal does not end the current lease', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
-    holder.answered(granted(holder.tick(0)!, 5, 1_500), 10)
+    holder.handleResponse(granted(holder.tick(0)!, 5, 1_500), 10)
     const { ask: number } = holder.tick(300)!
     const refused = { type: 'refused', holder: 'a', incarnation: 1, ask: number, reason: 'not-ready' } as const
-    holder.answered(refused, 310)
+    holder.handleResponse(refused, 310)
     expect(holder.holds(1_499)).toBe(true)
   })
 
   test('ignores responses for other holders, earlier incarnations and expired requests, and duplicates', () => {
     const holder = new MatchHolder('a', 2, 5, EXACT)
     const first = holder.tick(0)!
-    holder.answered(granted({ ...first, incarnation: 1 }, 5, 1_500), 1)
-    holder.answered(granted({ ...first, holder: 'b' }, 5, 1_500), 1)
-    holder.answered(granted({ ...first, ask: 2 }, 5, 1_500), 1)
+    holder.handleResponse(granted({ ...first, incarnation: 1 }, 5, 1_500), 1)
+    holder.handleResponse(granted({ ...first, holder: 'b' }, 5, 1_500), 1)
+    holder.handleResponse(granted({ ...first, ask: 2 }, 5, 1_500), 1)
     expect(holder.holds(2)).toBe(false)
-    holder.answered(granted(first, 5, 100), 2)
-    holder.answered(granted(first, 5, 1_500), 3)
+    holder.handleResponse(granted(first, 5, 100), 2)
+    holder.handleResponse(granted(first, 5, 1_500), 3)
     expect(holder.untilMs).toBe(100)
     const late = holder.tick(300)!
     holder.tick(1_801)
-    holder.answered(granted(late, 5, 1_500), 1_802)
+    holder.handleResponse(granted(late, 5, 1_500), 1_802)
     expect(holder.untilMs).toBe(100)
   })
 
@@ -207,8 +207,8 @@ describe('a match lease holder', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(0)!
     const second = holder.tick(300)!
-    holder.answered(granted(second, 5, 1_500), 310)
-    holder.answered(granted(first, 5, 1_500), 320)
+    holder.handleResponse(granted(second, 5, 1_500), 310)
+    holder.handleResponse(granted(first, 5, 1_500), 320)
     expect(holder.untilMs).toBe(1_800)
   })
 
@@ -216,12 +216,12 @@ describe('a match lease holder', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(0)!
     const second = holder.tick(300)!
-    holder.answered(granted(first, 5, 1_500), 310)
-    holder.doubt()
+    holder.handleResponse(granted(first, 5, 1_500), 310)
+    holder.clockStalled()
     expect(holder.holds(320)).toBe(false)
-    holder.answered(granted(second, 5, 1_500), 320)
+    holder.handleResponse(granted(second, 5, 1_500), 320)
     expect(holder.holds(321)).toBe(false)
-    holder.answered(granted(holder.tick(321)!, 5, 1_500), 322)
+    holder.handleResponse(granted(holder.tick(321)!, 5, 1_500), 322)
     expect(holder.holds(323)).toBe(true)
   })
 })
@@ -229,7 +229,7 @@ describe('a match lease holder', () => {
 describe('the node lease leader', () => {
   test('fences a node when its lease expires, and does not reverse that', () => {
     const leader = readyNodes()
-    const first = leader.ask(ask(1, 'n1'), 100_000)
+    const first = leader.handleRequest(ask(1, 'n1'), 100_000)
     expect(first).toMatchObject({ type: 'granted', forMs: 10_000 })
     leader.attached('n1', 1)
     expect(leader.mayAttach('n1', 1, 109_999)).toBe(true)
@@ -238,7 +238,7 @@ describe('the node lease leader', () => {
     expect(leader.held(109_999)).toBe(true)
     expect(leader.toFence(110_000)).toEqual([{ host: 'n1', incarnation: 1 }])
     leader.confirmed(110_000)
-    expect(leader.ask(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'refused', reason: 'fenced' })
+    expect(leader.handleRequest(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'refused', reason: 'fenced' })
     expect(leader.mayAttach('n1', 1, 110_000)).toBe(false)
     expect(leader.toFence(110_500)).toEqual([{ host: 'n1', incarnation: 1 }])
     leader.detached('n1', 1)
@@ -246,17 +246,17 @@ describe('the node lease leader', () => {
     leader.fenced('n1', 1)
     expect(leader.toFence(110_500)).toEqual([])
     expect(leader.held(110_500)).toBe(false)
-    expect(leader.ask(ask(3, 'n1'), 110_500)).toMatchObject({ type: 'refused', reason: 'fenced' })
-    expect(leader.ask(ask(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(ask(3, 'n1'), 110_500)).toMatchObject({ type: 'refused', reason: 'fenced' })
+    expect(leader.handleRequest(ask(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
   })
 
   test('a new incarnation of a node fences the old one immediately', () => {
     const leader = readyNodes()
-    leader.ask(ask(1, 'n1'), 100_000)
+    leader.handleRequest(ask(1, 'n1'), 100_000)
     leader.attached('n1', 1)
-    expect(leader.ask(ask(1, 'n1', 0, 2), 100_100)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(ask(1, 'n1', 0, 2), 100_100)).toMatchObject({ type: 'granted' })
     expect(leader.toFence(100_100)).toEqual([{ host: 'n1', incarnation: 1 }])
-    expect(leader.ask(ask(2, 'n1'), 100_200)).toMatchObject({ type: 'refused', reason: 'fenced' })
+    expect(leader.handleRequest(ask(2, 'n1'), 100_200)).toMatchObject({ type: 'refused', reason: 'fenced' })
     leader.fenced('n1', 1)
     expect(leader.toFence(100_300)).toEqual([])
     expect(leader.mayAttach('n1', 2, 100_300)).toBe(true)
@@ -267,7 +267,7 @@ describe('the node lease leader', () => {
 
   test('an attach of the old incarnation that is applied after the new one appeared is fenced too', () => {
     const leader = readyNodes()
-    leader.ask(ask(1, 'n1', 0, 2), 100_000)
+    leader.handleRequest(ask(1, 'n1', 0, 2), 100_000)
     leader.attached('n1', 1)
     leader.attached('n1', 1)
     expect(leader.toFence(100_000)).toEqual([{ host: 'n1', incarnation: 1 }])
@@ -292,29 +292,29 @@ describe('the node lease leader', () => {
 
   test('a node without sessions is forgotten, not fenced', () => {
     const leader = readyNodes()
-    leader.ask(ask(1, 'n1'), 100_000)
+    leader.handleRequest(ask(1, 'n1'), 100_000)
     leader.attached('n1', 1)
     leader.detached('n1', 1)
     expect(leader.toFence(110_000)).toEqual([])
     leader.confirmed(110_000)
-    expect(leader.ask(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'granted' })
   })
 
   test('a leader that stalled restarts its timeouts', () => {
     const leader = readyNodes()
-    leader.ask(ask(1, 'n1'), 100_000)
+    leader.handleRequest(ask(1, 'n1'), 100_000)
     leader.attached('n1', 1)
-    leader.doubt(120_000)
+    leader.clockStalled(120_000)
     expect(leader.toFence(129_999)).toEqual([])
-    expect(leader.ask(ask(2, 'n1'), 120_000)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+    expect(leader.handleRequest(ask(2, 'n1'), 120_000)).toMatchObject({ type: 'refused', reason: 'not-ready' })
     expect(leader.toFence(130_000)).toHaveLength(1)
   })
 
   test('refuses requests with old boundaries, and waits out the leases of a merged neighbour', () => {
     const leader = readyNodes()
     leader.bounded(2)
-    expect(leader.ask(ask(1, 'n1'), 100_000)).toMatchObject({ type: 'refused', reason: 'version' })
-    expect(leader.ask({ ...ask(2, 'n1'), version: 2 }, 100_000)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(ask(1, 'n1'), 100_000)).toMatchObject({ type: 'refused', reason: 'version' })
+    expect(leader.handleRequest({ ...ask(2, 'n1'), version: 2 }, 100_000)).toMatchObject({ type: 'granted' })
     leader.adopt([{ host: 'n2', incarnation: 4 }], 3, 105_000)
     expect(leader.toFence(114_999)).toEqual([])
     expect(leader.nextMs(105_000)).toBe(115_000)
@@ -330,7 +330,7 @@ describe('a node lease holder', () => {
     const first = node.tick(0).asks[0]!.ask
     expect(first).toMatchObject({ holder: 'n1', incarnation: 1, version: 1 })
     expect(node.holds('r1', 0)).toBe(false)
-    node.answered('r1', granted(first, 0, 10_000), 100)
+    node.handleResponse('r1', granted(first, 0, 10_000), 100)
     expect(node.holds('r1', 7_999)).toBe(true)
     expect(node.nextMs()).toBe(2_000)
     expect(node.tick(7_999).close).toEqual([])
@@ -340,7 +340,7 @@ describe('a node lease holder', () => {
     expect(node.tick(8_001).close).toEqual([])
     // A new lease makes the range usable again, but the closed connections stay closed.
     const next = node.tick(10_000).asks[0]!.ask
-    node.answered('r1', granted(next, 0, 10_000), 10_100)
+    node.handleResponse('r1', granted(next, 0, 10_000), 10_100)
     expect(node.holds('r1', 10_100)).toBe(true)
   })
 
@@ -348,7 +348,7 @@ describe('a node lease holder', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     const first = node.tick(0).asks[0]!.ask
-    node.answered('r1', granted(first, 0, 10_000), 8_500)
+    node.handleResponse('r1', granted(first, 0, 10_000), 8_500)
     expect(node.holds('r1', 8_500)).toBe(false)
     expect(node.tick(8_500).close).toEqual([])
   })
@@ -358,18 +358,19 @@ describe('a node lease holder', () => {
     node.enter('r1', 1)
     node.enter('r2', 1)
     const { asks } = node.tick(0)
-    for (const { range, ask: each } of asks) node.answered(range, granted(each, 0, 10_000), 10)
+    for (const { range, ask: each } of asks) node.handleResponse(range, granted(each, 0, 10_000), 10)
     const again = node.tick(2_000).asks
     const refused = { type: 'refused', holder: 'n1', incarnation: 1, ask: again[0]!.ask.ask, reason: 'fenced' } as const
-    expect(node.answered('r1', refused, 2_010)).toEqual(['r1', 'r2'])
+    expect(node.handleResponse('r1', refused, 2_010)).toEqual(['r1', 'r2'])
     expect([node.state, node.mayAcknowledge, node.holds('r2', 2_010)]).toEqual(['fenced', false, false])
     expect(node.tick(4_000)).toEqual({ asks: [], close: [] })
-    node.answered('r2', granted(again[1]!.ask, 0, 10_000), 4_000)
+    node.handleResponse('r2', granted(again[1]!.ask, 0, 10_000), 4_000)
     expect(node.holds('r2', 4_000)).toBe(false)
     expect(() => node.reincarnate(1)).toThrow('not after')
     node.reincarnate(2)
     expect([node.state, node.incarnation, node.mayAcknowledge]).toEqual(['registering', 2, false])
-    for (const { range, ask: each } of node.tick(4_000).asks) node.answered(range, granted(each, 0, 10_000), 4_010)
+    for (const { range, ask: each } of node.tick(4_000).asks)
+      node.handleResponse(range, granted(each, 0, 10_000), 4_010)
     expect(node.holds('r1', 4_010)).toBe(true)
     expect(node.mayAcknowledge).toBe(false)
     node.registered(1)
@@ -385,10 +386,10 @@ describe('a node lease holder', () => {
   test('keeps its current lease after any other refusal', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
-    node.answered('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
+    node.handleResponse('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
     const { ask: number } = node.tick(2_000).asks[0]!.ask
     const refused = { type: 'refused', holder: 'n1', incarnation: 1, ask: number, reason: 'version' } as const
-    expect(node.answered('r1', refused, 2_010)).toEqual([])
+    expect(node.handleResponse('r1', refused, 2_010)).toEqual([])
     expect(node.holds('r1', 7_999)).toBe(true)
     node.enter('r1', 2)
     expect(node.tick(4_000).asks[0]!.ask.version).toBe(2)
@@ -397,18 +398,18 @@ describe('a node lease holder', () => {
   test('a split inherits the lease, and leaving a range or a clock stall drops it', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
-    node.answered('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
+    node.handleResponse('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
     node.enter('r2', 2, 'r1')
     expect(node.holds('r2', 7_999)).toBe(true)
     expect(node.tick(8_000).close).toEqual(['r1', 'r2'])
     node.enter('r3', 1)
-    node.answered('r3', granted(node.tick(8_000).asks[0]!.ask, 0, 10_000), 8_010)
+    node.handleResponse('r3', granted(node.tick(8_000).asks[0]!.ask, 0, 10_000), 8_010)
     expect(node.holds('r3', 8_010)).toBe(true)
-    expect(node.doubt()).toEqual(['r3'])
+    expect(node.clockStalled()).toEqual(['r3'])
     expect(node.holds('r3', 8_010)).toBe(false)
     node.leave('r3')
     expect(node.holds('r3', 8_010)).toBe(false)
-    expect(node.answered('r3', granted(ask(1, 'n1'), 0, 10_000), 8_011)).toEqual([])
+    expect(node.handleResponse('r3', granted(ask(1, 'n1'), 0, 10_000), 8_011)).toEqual([])
   })
 })
 
@@ -431,15 +432,15 @@ describe('lease coverage of the keys of a tenant', () => {
     ['none', [], false],
   ]
   test.each(cases)('%s', (_, spans, expected) => {
-    expect(tiles(spans, key('c'), key('g'))).toBe(expected)
+    expect(leasesCover(spans, key('c'), key('g'))).toBe(expected)
   })
 })
 
-function ask(number: number, holder = 'a', applied = 0, incarnation = 1): Ask {
+function ask(number: number, holder = 'a', applied = 0, incarnation = 1): LeaseRequest {
   return { holder, incarnation, ask: number, applied, version: 1 }
 }
 
-function granted({ holder, incarnation, ask: number }: Ask, index: number, forMs: number): Answer {
+function granted({ holder, incarnation, ask: number }: LeaseRequest, index: number, forMs: number): LeaseResponse {
   return { type: 'granted', holder, incarnation, ask: number, index, forMs }
 }
 

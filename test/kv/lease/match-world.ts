@@ -1,8 +1,8 @@
 import { type MatchMessage, MatchReplica } from '../../../src/kv/lease/index.ts'
-import { type Duties, Group, type GroupOptions, type Member } from './group.ts'
+import { type GroupOptions, type Member, type MemberHooks, SimulatedRaftGroup } from './group.ts'
 
 /** Planted bugs that the simulation must detect. */
-export type MatchMistake =
+export type MatchLeaseBug =
   | 'index-ignored'
   | 'leader-waits-not'
   | 'unconfirmed'
@@ -23,8 +23,8 @@ interface Process {
  * Simulates subscribers, publishers and replicas, and checks that no publish is matched against a table that lacks an
  * acknowledged route.
  */
-export class MatchWorld implements Duties {
-  readonly group: Group
+export class MatchWorld implements MemberHooks {
+  readonly group: SimulatedRaftGroup
   /** The highest index whose SUBACK has been sent. */
   answered = 0
   subacks = 0
@@ -34,14 +34,14 @@ export class MatchWorld implements Duties {
   waits: number[] = []
   readonly #processes = new Map<Member, Process>()
   readonly #appendedMs = new Map<number, number>()
-  readonly #mistake: MatchMistake | null
+  readonly #mistake: MatchLeaseBug | null
   /** Members whose tables lag far behind. */
   readonly #slow = new Set<Member>()
   #calm = false
 
-  constructor(options: GroupOptions, mistake: MatchMistake | null = null) {
+  constructor(options: GroupOptions, mistake: MatchLeaseBug | null = null) {
     this.#mistake = mistake
-    this.group = new Group(options, this)
+    this.group = new SimulatedRaftGroup(options, this)
     const { world, random } = this.group
     const subscribe = () => {
       world.clock.after(random.float() * 200, subscribe)
@@ -115,7 +115,7 @@ export class MatchWorld implements Duties {
   }
 
   slept(member: Member): void {
-    if (this.#mistake !== 'sleep-unnoticed') this.#processes.get(member)!.replica.doubt(this.group.clock(member))
+    if (this.#mistake !== 'sleep-unnoticed') this.#processes.get(member)!.replica.clockStalled(this.group.clock(member))
   }
 
   /** A resumed process first completes the action that the stall interrupted. */

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seeds } from '../../sim/seeds.ts'
 import type { GroupOptions } from './group.ts'
-import { type MatchMistake, MatchWorld } from './match-world.ts'
+import { type MatchLeaseBug, MatchWorld } from './match-world.ts'
 
 const ROUGH: Omit<GroupOptions, 'seed'> = {
   voters: 3,
@@ -35,7 +35,7 @@ describe('no node matches against a table that lacks an acknowledged route', () 
 })
 
 describe('planted bugs are detected', () => {
-  const mistakes: MatchMistake[] = [
+  const mistakes: MatchLeaseBug[] = [
     'index-ignored',
     'leader-waits-not',
     'unconfirmed',

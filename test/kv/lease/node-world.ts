@@ -1,15 +1,15 @@
 import {
-  type Answer,
-  type Ask,
   type LeaseOptions,
+  type LeaseRequest,
+  type LeaseResponse,
   NODE_LEASE,
   NodeHolder,
   NodeLeader,
 } from '../../../src/kv/lease/index.ts'
-import { type Duties, Group, type GroupOptions, type Member } from './group.ts'
+import { type GroupOptions, type Member, type MemberHooks, SimulatedRaftGroup } from './group.ts'
 
 /** Planted bugs that the simulation must detect. */
-export type NodeMistake = 'fences-early' | 'leader-waits-not' | 'acts-unasked' | 'sleep-unnoticed'
+export type NodeLeaseBug = 'fences-early' | 'leader-waits-not' | 'acts-unasked' | 'sleep-unnoticed'
 
 const RANGE = 'r1'
 const SESSIONS = ['a', 'b', 'c', 'd']
@@ -63,8 +63,8 @@ interface Node {
 }
 
 type Message =
-  | { ask: Ask }
-  | { answer: Answer }
+  | { ask: LeaseRequest }
+  | { answer: LeaseResponse }
   | { attach: string; incarnation: number; connection: string }
   | { attached: string; connection: string }
   | { kick: string; connection: string }
@@ -74,8 +74,8 @@ type Message =
  * Simulates nodes that attach, take over and serve sessions while they crash, stall and get partitioned. It checks that
  * a node serves a session only while the log names it as the owner.
  */
-export class NodeWorld implements Duties {
-  readonly group: Group
+export class NodeWorld implements MemberHooks {
+  readonly group: SimulatedRaftGroup
   acts = 0
   fences = 0
   closes = 0
@@ -87,15 +87,15 @@ export class NodeWorld implements Duties {
   readonly #nodes = new Map<Member, Node>()
   /** The incarnation counters, which each node keeps on its disk. */
   readonly #incarnations = new Map<Member, number>()
-  readonly #mistake: NodeMistake | null
+  readonly #mistake: NodeLeaseBug | null
   readonly #lease: LeaseOptions
   #connection = 0
 
   /** @param closeMs the holders' `closeMs`, on which safety must not depend */
-  constructor(options: GroupOptions, closeMs: number, mistake: NodeMistake | null = null) {
+  constructor(options: GroupOptions, closeMs: number, mistake: NodeLeaseBug | null = null) {
     this.#mistake = mistake
     this.#lease = { ...NODE_LEASE, closeMs }
-    this.group = new Group(options, this)
+    this.group = new SimulatedRaftGroup(options, this)
     const { world, random } = this.group
     const connect = () => {
       world.clock.after(random.float() * 600, connect)
@@ -173,8 +173,8 @@ export class NodeWorld implements Duties {
   slept(member: Member): void {
     if (this.#mistake === 'sleep-unnoticed') return
     const node = this.#nodes.get(member)
-    if (node !== undefined && node.holder.doubt().length > 0) this.#close(node)
-    this.#replicas.get(member)?.leader?.doubt(this.group.clock(member))
+    if (node !== undefined && node.holder.clockStalled().length > 0) this.#close(node)
+    this.#replicas.get(member)?.leader?.clockStalled(this.group.clock(member))
   }
 
   /** A resumed process first completes the action that the stall interrupted. */
@@ -211,7 +211,7 @@ export class NodeWorld implements Duties {
     if (leader === null || !this.#ready.has(member)) return
     const nowMs = this.group.clock(member)
     if ('ask' in message) {
-      this.group.send(member, from, { answer: leader.ask(message.ask, nowMs) } satisfies Message)
+      this.group.send(member, from, { answer: leader.handleRequest(message.ask, nowMs) } satisfies Message)
     } else if ('attach' in message) {
       if (!leader.mayAttach(from, message.incarnation, nowMs)) return
       const now = sessions.attached.get(message.attach)
@@ -231,7 +231,7 @@ export class NodeWorld implements Duties {
   #listen(member: Member, node: Node, from: string, message: Message): void {
     const nowMs = this.group.clock(member)
     if ('answer' in message) {
-      if (node.holder.answered(RANGE, message.answer, nowMs).length > 0) this.#close(node)
+      if (node.holder.handleResponse(RANGE, message.answer, nowMs).length > 0) this.#close(node)
       if (node.holder.state === 'fenced') this.#comeBack(member, node)
     } else if ('attached' in message) {
       if (node.open.get(message.attached) === message.connection) return

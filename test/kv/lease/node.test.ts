@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seeds } from '../../sim/seeds.ts'
 import type { GroupOptions } from './group.ts'
-import { type NodeMistake, NodeWorld } from './node-world.ts'
+import { type NodeLeaseBug, NodeWorld } from './node-world.ts'
 
 const ROUGH: Omit<GroupOptions, 'seed'> = {
   voters: 3,
@@ -43,7 +43,7 @@ describe('only the node that the log names as its owner serves a session', () =>
 })
 
 describe('planted bugs are detected', () => {
-  const mistakes: NodeMistake[] = ['fences-early', 'leader-waits-not', 'acts-unasked', 'sleep-unnoticed']
+  const mistakes: NodeLeaseBug[] = ['fences-early', 'leader-waits-not', 'acts-unasked', 'sleep-unnoticed']
   test.each(mistakes)('%s', { timeout: 60_000 }, (mistake) => {
     const found = seeds(60).some((seed) => {
       try {

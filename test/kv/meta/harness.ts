@@ -2,11 +2,11 @@ import type { HostId } from '../../../src/base/ids.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import {
   checkCommand,
-  type MetaAnswer,
   type MetaChange,
   type MetaCommand,
   MetaObserver,
   type MetaQuery,
+  type MetaQueryResult,
   type MetaResponse,
   metaCoprocessor,
 } from '../../../src/kv/meta/index.ts'
@@ -24,13 +24,13 @@ export class LocalMeta {
   readonly engine = new MemoryEngine()
   readonly observer = new MetaObserver()
   readonly descriptor = { id: 'meta', service: 'cluster', epoch: { version: 1, confVersion: 1 }, replicas: [] }
-  readonly #range: Range<MetaCommand, MetaResponse, MetaQuery, MetaAnswer, MetaChange>
+  readonly #range: Range<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
   nowMs = START_MS
 
   constructor() {
     const descriptor = this.descriptor as unknown as RangeDescriptor
     const applied = { index: 0, nowMs: 0, hash: 0 }
-    this.#range = new Range({ coprocessor: metaCoprocessor, descriptor, applied, landed: this.#landed(), codec: null })
+    this.#range = new Range({ coprocessor: metaCoprocessor, descriptor, applied, stored: this.#landed(), codec: null })
     this.observer.opened(descriptor, this.#range.reader)
   }
 
@@ -49,7 +49,7 @@ export class LocalMeta {
       writes: outcome.writes.map((write) => ({ family: 'retain' as const, write })),
       sync: false,
     })
-    this.#range.landed(outcome.index)
+    this.#range.persisted(outcome.index)
     const { index, nowMs, writes, effects } = outcome
     const descriptor = this.#range.descriptor
     this.observer.applied(descriptor, { index, nowMs, writes, effects, leader: true, reader: this.#range.reader })
@@ -60,7 +60,7 @@ export class LocalMeta {
     return this.run(command)[0]!
   }
 
-  query(query: MetaQuery): MetaAnswer {
+  query(query: MetaQuery): MetaQueryResult {
     return this.#range.query(query, this.nowMs)
   }
 

@@ -6,7 +6,7 @@ import { RaftLog } from '../../../src/kv/raft/log.ts'
 import { Outbox } from '../../../src/kv/raft/outbox.ts'
 import { Inflights } from '../../../src/kv/raft/progress.ts'
 import { Quorum } from '../../../src/kv/raft/quorum.ts'
-import { Receipts } from '../../../src/kv/raft/received-index.ts'
+import { ReceivedIndexTracker } from '../../../src/kv/raft/received-index.ts'
 import { Replication } from '../../../src/kv/raft/replication.ts'
 import { Disk, type WriteRecord } from './host.ts'
 import { optionsOf, RaftWorld } from './simulation.ts'
@@ -97,9 +97,9 @@ const BUGS: Record<string, () => () => void> = {
     })
   },
   'one replica receiving an entry counts as a quorum': () => {
-    const { news } = Receipts.prototype
-    return plant(Receipts.prototype, 'news', {
-      value(this: Receipts, _: Quorum, stored: Parameters<typeof news>[1]) {
+    const { news } = ReceivedIndexTracker.prototype
+    return plant(ReceivedIndexTracker.prototype, 'news', {
+      value(this: ReceivedIndexTracker, _: Quorum, stored: Parameters<typeof news>[1]) {
         return news.call(this, new Quorum({ ...NO_CONFIG, voters: [1] }), stored)
       },
     })

@@ -146,22 +146,22 @@ export class Disk implements LogStorage {
   }
 }
 
-export interface HostOptions {
+export interface RaftDriverOptions {
   id: ReplicaId
   disk: Disk
   random: Random
   limits: Partial<RaftLimits>
   send: (message: SentMessage) => void
   /** Called for every Ready before it is performed. */
-  observe: (ready: Ready, host: Host) => void
+  observe: (ready: Ready, host: RaftDriver) => void
   /** Called when a leader commits up to `upTo` under this configuration. */
   commits?: (upTo: number, config: ConfState) => void
   /** Called when a write is queued. */
-  wrote: (host: Host) => void
+  wrote: (host: RaftDriver) => void
 }
 
 /** The test driver of one replica, from start to crash. It performs each Ready's effects in order. */
-export class Host {
+export class RaftDriver {
   readonly id: ReplicaId
   readonly disk: Disk
   readonly node: RaftNode
@@ -170,10 +170,10 @@ export class Host {
   readonly queue: WriteRecord[] = []
   alive = true
   compactTo = 0
-  readonly #options: HostOptions
+  readonly #options: RaftDriverOptions
   readonly #received = new Map<string, App>()
 
-  constructor(options: HostOptions) {
+  constructor(options: RaftDriverOptions) {
     const { id, disk, random, limits } = options
     this.#options = options
     this.id = id

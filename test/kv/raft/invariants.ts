@@ -1,5 +1,5 @@
 import type { ConfState, Entry, HardState, Ready, ReplicaId, Role } from '../../../src/kv/raft/index.ts'
-import { BEGIN_INDEX, type Disk, type Host, type SentMessage, textOf } from './host.ts'
+import { BEGIN_INDEX, type Disk, type RaftDriver, type SentMessage, textOf } from './host.ts'
 
 /** Thrown when a simulation violates an invariant. */
 export class Violation extends Error {
@@ -50,7 +50,7 @@ export class Invariants {
     return this.#leaders.size
   }
 
-  started(host: Host): void {
+  started(host: RaftDriver): void {
     const { disk } = host
     const terms = new Map<number, number>()
     const first = disk.firstIndex()
@@ -63,7 +63,7 @@ export class Invariants {
     if (upTo > (this.#committedBy.at(-1)?.upTo ?? this.committedIndex)) this.#committedBy.push({ upTo, config })
   }
 
-  observe(ready: Ready, host: Host): void {
+  observe(ready: Ready, host: RaftDriver): void {
     const mirror = this.#mirrors.get(host.id)!
     if (ready.snapshot !== null) {
       mirror.terms.clear()
@@ -82,7 +82,7 @@ export class Invariants {
   }
 
   /** Checks that a replica's applied state equals that of other replicas at the same index. */
-  checkState(host: Host): void {
+  checkState(host: RaftDriver): void {
     const { index, hash } = host.app
     const known = this.#hashes.get(index)
     if (known === undefined) this.#hashes.set(index, hash)
@@ -90,7 +90,7 @@ export class Invariants {
   }
 
   /** Checks that entries reported as persisted are on disk, and that in-flight appends are bounded. */
-  checkBeliefs(host: Host): void {
+  checkBeliefs(host: RaftDriver): void {
     const { persisted } = host.node.status()
     const term = this.#mirrors.get(host.id)!.terms.get(persisted)
     if (term !== undefined && host.disk.firstIndex() <= persisted && host.disk.term(persisted) !== term) {
@@ -149,7 +149,7 @@ export class Invariants {
   }
 
   /** Checks that an entry reported as received is in the memory of a majority of each half of the configuration. */
-  #checkReceived(index: number, { id: leader, node }: Host): void {
+  #checkReceived(index: number, { id: leader, node }: RaftDriver): void {
     const key = `${index}/${this.#mirrors.get(leader)!.terms.get(index)}`
     const { voters, outgoing } = node.status().config
     for (const half of [voters, outgoing]) {
@@ -180,7 +180,7 @@ export class Invariants {
     }
   }
 
-  #checkCommitted(entry: Entry, host: Host): void {
+  #checkCommitted(entry: Entry, host: RaftDriver): void {
     const text = `${entry.type} ${textOf(entry)} ${JSON.stringify(entry.change)}`
     const at = entry.index - BEGIN_INDEX - 1
     const known = this.#committed[at]

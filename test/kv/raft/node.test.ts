@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { InvariantError } from '../../../src/base/assert.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
-import { Writes } from '../../../src/kv/raft/disk-stall.ts'
+import { DiskStallTracker } from '../../../src/kv/raft/disk-stall.ts'
 import {
   type ConfState,
   type Message,
@@ -147,7 +147,7 @@ test('a replica that knows the leader of its term grants no other vote', () => {
 })
 
 test('the age of the oldest pending write is independent of other completions', () => {
-  const writes = new Writes()
+  const writes = new DiskStallTracker()
   writes.started(1)
   writes.tick()
   writes.started(2)
@@ -256,11 +256,11 @@ describe('the commit index broadcast', () => {
 
   test('can be deferred, and is sent by the next call without the flag', () => {
     const { node } = leading()
-    expect(node.hasNews).toBe(true)
+    expect(node.needsCommitBroadcast).toBe(true)
     expect(node.ready(true)).toMatchObject({ committed: [{ index: NEXT }], messages: [] })
     const told = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [], answer: 'none' }))
     expect(node.ready().messages).toMatchObject(told)
-    expect(node.hasNews).toBe(false)
+    expect(node.needsCommitBroadcast).toBe(false)
   })
 
   test('is carried by the next entries', () => {
@@ -268,6 +268,6 @@ describe('the commit index broadcast', () => {
     node.step({ type: 'propose', data: new Uint8Array(1), context: 2 })
     const told = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [{ index: NEXT + 1 }] }))
     expect(land()).toMatchObject(told)
-    expect(node.hasNews).toBe(false)
+    expect(node.needsCommitBroadcast).toBe(false)
   })
 })

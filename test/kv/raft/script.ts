@@ -11,7 +11,7 @@ import type {
   ReplicaId,
 } from '../../../src/kv/raft/index.ts'
 import { NO_CONFIG } from '../../../src/kv/raft/index.ts'
-import { Disk, Host, type SentMessage, textOf } from './host.ts'
+import { Disk, RaftDriver, type SentMessage, textOf } from './host.ts'
 
 /**
  * A random source that always returns 0, so every election timeout is `electionTicks`, or `suspectTicksMin` under
@@ -24,7 +24,7 @@ const LIMITS: Partial<RaftLimits> = { electionTicks: 10, heartbeatTicks: 3, quie
  * A Raft group driven by script commands. Disks are instant unless made slow, and messages are queued until delivered.
  */
 export class ScriptedGroup {
-  readonly #hosts = new Map<ReplicaId, Host>()
+  readonly #hosts = new Map<ReplicaId, RaftDriver>()
   readonly #disks = new Map<ReplicaId, Disk>()
   readonly #slow = new Set<ReplicaId>()
   readonly #reports = new Map<ReplicaId, Persisted[]>()
@@ -192,7 +192,7 @@ export class ScriptedGroup {
   #start(id: ReplicaId): void {
     this.#hosts.set(
       id,
-      new Host({
+      new RaftDriver({
         id,
         disk: this.#disks.get(id)!,
         random: LOWEST,
@@ -388,14 +388,14 @@ function showData(type: Entry['type'], rest: Pick<Entry, 'data' | 'change'>): st
   return type === 'empty' ? '' : '=config'
 }
 
-function showLog(host: Host): string {
+function showLog(host: RaftDriver): string {
   const { node, disk } = host
   const { lastIndex, persisted, commit } = node.status()
   const stored = disk.entries(disk.firstIndex(), disk.lastIndex() + 1, 1 << 20)
   return `n${host.id} disk ${showEntries(stored)} (log ends at ${lastIndex}, known to be on disk ${persisted}, commit ${commit})`
 }
 
-function showStatus({ id, node }: Host): string {
+function showStatus({ id, node }: RaftDriver): string {
   const { role, term, leader, commit, lastIndex, quiescent } = node.status()
   const tail = quiescent ? ' asleep' : ''
   return `n${id} ${role} term=${term} leader=${nameOf(leader)} commit=${commit} last=${lastIndex}${tail}`

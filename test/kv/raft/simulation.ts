@@ -11,7 +11,7 @@ import {
   type ReplicaId,
 } from '../../../src/kv/raft/index.ts'
 import { World } from '../../sim/world.ts'
-import { Disk, entry, Host, type SentMessage } from './host.ts'
+import { Disk, entry, RaftDriver, type SentMessage } from './host.ts'
 import { Invariants, Violation } from './invariants.ts'
 import { RegisterHistory } from './register.ts'
 
@@ -57,21 +57,21 @@ const TICK_MS = 100
 export class RaftWorld {
   readonly world: World
   readonly invariants: Invariants
-  readonly hosts = new Map<ReplicaId, Host>()
+  readonly hosts = new Map<ReplicaId, RaftDriver>()
   readonly disks = new Map<ReplicaId, Disk>()
   readonly counts: Record<string, number> = {}
   readonly #options: RaftWorldOptions
   readonly #random: Random
   readonly #slow = new Set<ReplicaId>()
-  readonly #writing = new Set<Host>()
+  readonly #writing = new Set<RaftDriver>()
   /** The inputs queued for paused processes. */
-  readonly #paused = new Map<Host, Input[]>()
+  readonly #paused = new Map<RaftDriver, Input[]>()
   readonly #requests = new Map<number, { kind: 'write' | 'read'; floor: number }>()
   /** The disks that are receiving a streamed snapshot. */
   readonly #filling = new Set<Disk>()
   readonly #history = new RegisterHistory()
   readonly #writes = new Map<string, number>()
-  readonly #reads = new Map<Host, { context: number; index: number; floor: number }[]>()
+  readonly #reads = new Map<RaftDriver, { context: number; index: number; floor: number }[]>()
   #context = 0
   /** The lowest index that a linearizable read starting now may return. */
   #floor = 0
@@ -162,8 +162,8 @@ export class RaftWorld {
   }
 
   /** Returns the leader with the highest term. */
-  leader(): Host | null {
-    let best: Host | null = null
+  leader(): RaftDriver | null {
+    let best: RaftDriver | null = null
     for (const host of this.hosts.values()) {
       const { role, term } = host.node.status()
       if (role === 'leader' && (best === null || term > best.node.status().term)) best = host
@@ -175,7 +175,7 @@ export class RaftWorld {
     return [...this.hosts.values()].map(({ node }) => JSON.stringify(node.status())).join('\n')
   }
 
-  #isConverged(leader: Host, mark: string): boolean {
+  #isConverged(leader: RaftDriver, mark: string): boolean {
     const { config, commit } = leader.node.status()
     const members = [...config.voters, ...config.outgoing, ...config.learners]
     return members.every((id) => {
@@ -189,7 +189,7 @@ export class RaftWorld {
     if (this.#dead.has(id)) return
     const disk = this.disks.get(id)!
     disk.cold = () => !this.#calm && this.#random.float() * 100 < this.#options.coldPercent
-    const host = new Host({
+    const host = new RaftDriver({
       id,
       disk,
       random: this.#random,
@@ -206,7 +206,7 @@ export class RaftWorld {
   }
 
   /** Schedules the next tick. A quiesced replica gets none. */
-  #tickLater(host: Host): void {
+  #tickLater(host: RaftDriver): void {
     this.world.clock.after(TICK_MS * (0.9 + this.#random.float() * 0.2), () => {
       if (!host.alive) return
       if (!host.node.quiescent && !this.#paused.has(host)) this.#step(host, { type: 'tick' })
@@ -215,7 +215,7 @@ export class RaftWorld {
     })
   }
 
-  #step(host: Host, input: Input): void {
+  #step(host: RaftDriver, input: Input): void {
     if (!host.alive || this.#failure !== null) return
     const backlog = this.#paused.get(host)
     if (backlog !== undefined) {
@@ -225,7 +225,7 @@ export class RaftWorld {
     this.#perform(host, () => host.step(input))
   }
 
-  #perform(host: Host, work: () => void): void {
+  #perform(host: RaftDriver, work: () => void): void {
     try {
       work()
       this.invariants.checkState(host)
@@ -236,7 +236,7 @@ export class RaftWorld {
     }
   }
 
-  #observe(ready: Ready, host: Host): void {
+  #observe(ready: Ready, host: RaftDriver): void {
     this.invariants.observe(ready, host)
     for (const { context, index, term } of ready.accepted) {
       if (this.#requests.has(context)) this.#writes.set(`${host.id} ${index}/${term}`, context)
@@ -264,7 +264,7 @@ export class RaftWorld {
     for (const { config } of ready.configs) this.#count(config.outgoing.length > 0 ? 'joint' : 'changes')
   }
 
-  #elected(host: Host): void {
+  #elected(host: RaftDriver): void {
     this.#count('elections')
     if (this.#calm || this.#random.float() * 100 >= this.#options.diesYoungPercent) return
     this.world.clock.after(0, () => {
@@ -274,7 +274,7 @@ export class RaftWorld {
   }
 
   /** Serves granted reads once their index is applied, and checks that they are not stale. */
-  #serve(host: Host): void {
+  #serve(host: RaftDriver): void {
     const waiting = this.#reads.get(host)!
     if (waiting.length === 0) return
     const served = waiting.filter(({ index }) => index <= host.app.index)
@@ -319,7 +319,7 @@ export class RaftWorld {
    * Streams a snapshot into a replica, which is down meanwhile. If the stream is interrupted, the replica restarts
    * empty.
    */
-  #takePieces(host: Host, message: SentMessage, report: (whole: boolean) => void): void {
+  #takePieces(host: RaftDriver, message: SentMessage, report: (whole: boolean) => void): void {
     if (message.type !== 'snapshot') return
     const { snapshot, term, app } = message
     if (!host.node.wants(snapshot, term)) return report(true)
@@ -344,7 +344,7 @@ export class RaftWorld {
     if (message.type === 'append' && message.answer === 'none') this.#mayDie(host, this.#options.lastWordsPercent / 20)
   }
 
-  #write(host: Host): void {
+  #write(host: RaftDriver): void {
     if (this.#writing.has(host)) return
     this.#writing.add(host)
     const ms = this.#random.float() * (this.#slow.has(host.id) ? 3_000 : 8)
@@ -358,7 +358,7 @@ export class RaftWorld {
   }
 
   /** Completes a write. Its report may be delayed and reordered. */
-  #finishWrite(host: Host): void {
+  #finishWrite(host: RaftDriver): void {
     const before = host.disk.hardState
     const persisted = host.finishWrite()
     this.#checkDisk(host.id, before)
@@ -384,12 +384,12 @@ export class RaftWorld {
     this.#mayDie(this.hosts.get(message.from), percent)
   }
 
-  #mayDie(host: Host | undefined, percent: number): void {
+  #mayDie(host: RaftDriver | undefined, percent: number): void {
     if (this.#random.float() * 100 >= (this.#calm ? 0 : percent)) return
     if (host !== undefined) this.#crashSoon(host, 10)
   }
 
-  #crashSoon(host: Host, msMax: number): void {
+  #crashSoon(host: RaftDriver, msMax: number): void {
     this.world.clock.after(this.#random.float() * msMax, () => {
       if (host.alive && !this.#calm) this.#crash(host)
     })
@@ -419,7 +419,7 @@ export class RaftWorld {
     })
   }
 
-  #crash(host: Host | null): void {
+  #crash(host: RaftDriver | null): void {
     if (host === null) return
     this.#count('crashes')
     this.#down(host, this.#random.below(host.queue.length + 1))
@@ -429,7 +429,7 @@ export class RaftWorld {
     })
   }
 
-  #down(host: Host, survivors: number): void {
+  #down(host: RaftDriver, survivors: number): void {
     const before = host.disk.hardState
     host.crash(survivors)
     this.#checkDisk(host.id, before)
@@ -518,7 +518,7 @@ export class RaftWorld {
     }
   }
 
-  #ask(host: Host, kind: 'write' | 'read', input: (context: number) => Input): void {
+  #ask(host: RaftDriver, kind: 'write' | 'read', input: (context: number) => Input): void {
     const context = ++this.#context
     this.#requests.set(context, { kind, floor: this.#floor })
     const request = input(context)
@@ -527,7 +527,7 @@ export class RaftWorld {
     this.#step(host, request)
   }
 
-  #any(): Host | null {
+  #any(): RaftDriver | null {
     const all = [...this.hosts.values()]
     return all[this.#random.below(Math.max(1, all.length))] ?? null
   }

@@ -1,6 +1,6 @@
 import { NO_CONFIG, type Persisted, type ReplicaId } from '../../../src/kv/raft/index.ts'
 import { World } from '../../sim/world.ts'
-import { Disk, Host } from './host.ts'
+import { Disk, RaftDriver } from './host.ts'
 
 const TICK_MS = 100
 const REQUEST_MS = 50
@@ -8,7 +8,7 @@ const REQUEST_MS = 50
 const SUSPECT_MS = 2_000
 
 /** The results of a run with slow disks and a healthy network. */
-export interface Course {
+export interface SlowDiskStats {
   /** The longest time without a commit. */
   pauseMsMax: number
   /** The number of new terms. */
@@ -23,11 +23,11 @@ export interface Course {
  */
 export class SlowDisks {
   readonly world: World
-  readonly hosts = new Map<ReplicaId, Host>()
+  readonly hosts = new Map<ReplicaId, RaftDriver>()
   /** Each replica's maximum batch duration, in ms. */
   readonly writeMsMax = new Map<ReplicaId, number>()
   readonly #disks = new Map<ReplicaId, Disk>()
-  readonly #writing = new Set<Host>()
+  readonly #writing = new Set<RaftDriver>()
 
   constructor(seed: number, voters: number) {
     this.world = new World({ seed, network: { delayMsMin: 0.2, delayMsMax: 2 } })
@@ -40,8 +40,8 @@ export class SlowDisks {
     }
   }
 
-  get leader(): Host | null {
-    let best: Host | null = null
+  get leader(): RaftDriver | null {
+    let best: RaftDriver | null = null
     for (const host of this.hosts.values()) {
       const { role, term } = host.node.status()
       if (role === 'leader' && (best === null || term > best.node.status().term)) best = host
@@ -51,7 +51,7 @@ export class SlowDisks {
 
   start(id: ReplicaId): void {
     const { world } = this
-    const host = new Host({
+    const host = new RaftDriver({
       ...{ id, disk: this.#disks.get(id)!, random: world.random, limits: { quiesceTicks: 0 } },
       send: (message) => world.network.send(`n${id}`, `n${message.to}`, message),
       observe: () => {},
@@ -82,12 +82,12 @@ export class SlowDisks {
     this.world.clock.after(50, suspect)
   }
 
-  run(ms: number): Course {
+  run(ms: number): SlowDiskStats {
     const { world } = this
     const endMs = world.elapsedMs + ms
     const termOf = () => Math.max(...[...this.hosts.values()].map(({ node }) => node.status().term))
     const commitOf = () => Math.max(...[...this.hosts.values()].map(({ node }) => node.status().commit))
-    const course: Course = { pauseMsMax: 0, terms: -termOf(), led: new Map() }
+    const course: SlowDiskStats = { pauseMsMax: 0, terms: -termOf(), led: new Map() }
     let commit = commitOf()
     let commitMs = world.elapsedMs
     let nextMs = world.elapsedMs
@@ -110,7 +110,7 @@ export class SlowDisks {
     return course
   }
 
-  #write(host: Host): void {
+  #write(host: RaftDriver): void {
     if (this.#writing.has(host)) return
     this.#writing.add(host)
     const count = host.queue.length

@@ -4,7 +4,7 @@ import type { Bounds, Write } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import type { Reader } from '../../../src/kv/range/coprocessor.ts'
-import { FrontReader } from '../../../src/kv/range/head-cached-reader.ts'
+import { HeadCachedReader } from '../../../src/kv/range/head-cached-reader.ts'
 import { text } from '../toy.ts'
 
 const key = (text: string) => Buffer.from(text)
@@ -22,7 +22,7 @@ function setup() {
       return below.cursor(bounds)
     },
   }
-  const reader = new FrontReader(watched)
+  const reader = new HeadCachedReader(watched)
   const write = async (...writes: Write[]) => {
     await engine.write({ writes: writes.map((each) => ({ family: 'inbox', write: each })), sync: false })
     reader.wrote(writes)

@@ -3,7 +3,7 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import type { Cursor, Write } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader, writeWithin } from '../../../src/kv/range/boundary.ts'
-import { Overlay } from '../../../src/kv/range/pending-writes-reader.ts'
+import { PendingWritesReader } from '../../../src/kv/range/pending-writes-reader.ts'
 import { bytes, collidingKeys, text } from '../toy.ts'
 
 const KEYS = 'abcdefghijklmnop'.split('')
@@ -18,7 +18,7 @@ function list(cursor: Cursor): string {
 describe('overlay', () => {
   test('distinguishes two keys with the same hash', () => {
     const [first, second] = collidingKeys()
-    const overlay = new Overlay(engineReader(new MemoryEngine(), 'inbox'))
+    const overlay = new PendingWritesReader(engineReader(new MemoryEngine(), 'inbox'))
     overlay.add(1, [{ type: 'put', key: first, value: bytes('1') }])
     expect(overlay.get(second)).toBeUndefined()
     overlay.add(2, [{ type: 'put', key: second, value: bytes('2') }])
@@ -34,7 +34,7 @@ describe('overlay', () => {
     const random = seededRandom(seed)
     const key = () => KEYS[random.below(KEYS.length)]!
     const below = new MemoryEngine()
-    const overlay = new Overlay(engineReader(below, 'inbox'))
+    const overlay = new PendingWritesReader(engineReader(below, 'inbox'))
     const model = new MemoryEngine()
     const pending: Write[][] = []
     let index = 0
@@ -49,14 +49,14 @@ describe('overlay', () => {
       })
       overlay.add(++index, writes)
       pending.push(writes)
-      model.land({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: true })
+      model.apply({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: true })
       if (random.below(3) === 0) {
         for (let count = random.below(pending.length + 1); count > 0; count--) {
           const batch = pending.shift()!
-          below.land({ writes: batch.map((write) => ({ family: 'inbox', write })), sync: true })
+          below.apply({ writes: batch.map((write) => ({ family: 'inbox', write })), sync: true })
           landed++
         }
-        overlay.landed(landed)
+        overlay.persisted(landed)
       }
       for (const each of KEYS) expect(overlay.get(bytes(each))).toEqual(model.get('inbox', bytes(each)))
       const bounds = { start: bytes(key()), end: random.below(2) === 0 ? bytes(key()) : undefined }
@@ -84,7 +84,7 @@ describe('overlay', () => {
   })
 
   test('a cursor is not affected by later entries', () => {
-    const overlay = new Overlay(engineReader(new MemoryEngine(), 'inbox'))
+    const overlay = new PendingWritesReader(engineReader(new MemoryEngine(), 'inbox'))
     overlay.add(1, [{ type: 'put', key: bytes('a'), value: bytes('1') }])
     const cursor = overlay.cursor()
     overlay.add(2, [{ type: 'put', key: bytes('b'), value: bytes('2') }])
@@ -100,7 +100,7 @@ describe('boundary', () => {
       family: 'inbox' as const,
       write: { type: 'put' as const, key: bytes(key), value: bytes('') },
     })
-    engine.land({ writes: ['a', 'b', 'c', 'd'].map(put), sync: true })
+    engine.apply({ writes: ['a', 'b', 'c', 'd'].map(put), sync: true })
     const reader = new BoundedReader(engineReader(engine, 'inbox'), { start: bytes('b'), end: bytes('d') })
     expect([reader.get(bytes('a')), reader.get(bytes('d'))]).toEqual([undefined, undefined])
     expect(reader.get(bytes('b'))).toHaveLength(0)

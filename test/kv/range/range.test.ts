@@ -38,7 +38,7 @@ function setup(limits: Partial<StreamLimits> = {}, descriptor = DESCRIPTOR) {
   const toy = new Toy()
   const range = new Range({
     ...{ coprocessor: toy, descriptor, applied: { index: 0, nowMs: 0, hash: 0 }, codec, limits },
-    landed: engineReader(engine, 'inbox'),
+    stored: engineReader(engine, 'inbox'),
   })
   const append = (key: string, word: string): ToyCommand => ({ type: 'append', key, word })
   const apply = (runs: Run[], commands: ToyCommand[], nowMs = 1_000) =>
@@ -69,7 +69,7 @@ describe('range', () => {
     expect(runs).toEqual([{ error: null, responses: [{ length: 2, nowMs: 1_000 }] }])
     expect(range.query({ key: 'a' }, 0)).toBeNull()
     expect(reader.get(bytes('ka'))).toBeUndefined()
-    range.landed(2)
+    range.persisted(2)
     expect(range.settled).toBe(true)
   })
 
@@ -87,7 +87,7 @@ describe('range', () => {
     expect(range.latest).toMatchObject({ replicas, epoch: { version: 1, confVersion: 2 } })
     expect(range.descriptor.replicas).toHaveLength(1)
     expect(range.applyNothing()).toMatchObject({ index: index + 1, writes: [] })
-    range.landed(index)
+    range.persisted(index)
     expect(range.descriptor).toBe(range.latest)
   })
 
@@ -225,7 +225,7 @@ describe('split', () => {
   test('changes descriptors and copies the client sessions, but writes no data', () => {
     const { range, outcome } = splitAtM()
     expect(outcome.writes).toEqual([])
-    range.landed(outcome.index)
+    range.persisted(outcome.index)
     expect(range.descriptor).toMatchObject({
       id: 'inbox-1',
       epoch: { version: 2, confVersion: 1 },
@@ -255,7 +255,7 @@ describe('split', () => {
     expect(range.descriptor.epoch.version).toBe(1)
     expect(range.check(1, [bytes('ka')])).toMatchObject({ code: 'EPOCH_MISMATCH', hint: { descriptors: [DESCRIPTOR] } })
     expect(range.checkQuery(1, bytes('kz'))).toBeNull()
-    range.landed(outcome.index)
+    range.persisted(outcome.index)
     expect(range.checkQuery(1, bytes('kz'))).toMatchObject({ code: 'EPOCH_MISMATCH' })
     const error = range.check(1, [bytes('ka')])
     expect(error).toMatchObject({ hint: { descriptors: [{ id: 'inbox-1' }, { id: 'inbox-2' }] } })

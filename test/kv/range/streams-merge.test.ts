@@ -1,16 +1,16 @@
 import { expect, test } from 'vitest'
-import { STREAM_LIMITS, Streams } from '../../../src/kv/range/client-sessions.ts'
+import { ClientSessions, STREAM_LIMITS } from '../../../src/kv/range/client-sessions.ts'
 import type { Run } from '../../../src/kv/range/entry.ts'
 import { decodeMark, encodeMark } from '../../../src/kv/range/schema.ts'
 
-const streams = (range: string) => new Streams({ service: 'inbox', range }, null, STREAM_LIMITS)
+const streams = (range: string) => new ClientSessions({ service: 'inbox', range }, null, STREAM_LIMITS)
 const run = (previous: number, first: number, count = 1, apart?: Run['apart']): Run => ({
   ...{ stream: 's', previous, first, count, answered: 0 },
   ...(apart === undefined ? {} : { apart }),
 })
 
 /** Applies a run as a range does. Returns true if it was not a duplicate. */
-function apply(to: Streams, each: Run): boolean {
+function apply(to: ClientSessions, each: Run): boolean {
   const { repeated, error } = to.admit(each, 1, [])
   if (error !== null) throw error
   const fresh = Array.from({ length: each.count - repeated }, (_, i) => each.first + repeated + i)

@@ -4,18 +4,18 @@ import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeClient } from '../../../src/kv/client/client.ts'
 import { RoutedClient } from '../../../src/kv/client/routed-client.ts'
-import type { BatchAnswer, RangeTransport } from '../../../src/kv/client/transport.ts'
+import type { BatchCallback, RangeTransport } from '../../../src/kv/client/transport.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { Message } from '../../../src/kv/raft/index.ts'
 import { LOST } from '../../../src/kv/range/client-sessions.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import { decodeAnswers, encodeAnswers } from '../../../src/kv/remote/call-codec.ts'
+import { decodeResponses, encodeResponses } from '../../../src/kv/remote/call-codec.ts'
 import { decodePackets, encodePackets } from '../../../src/kv/remote/packet-codec.ts'
 import { RangeCalls } from '../../../src/kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../../../src/kv/remote/store-links.ts'
 import { Store } from '../../../src/kv/store/store.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
-import { ANSWERS } from '../../../src/kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { type Rpc, startRpc } from '../../../src/rpc/node.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyResponse } from '../toy.ts'
@@ -59,7 +59,7 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   const toy = new Toy()
   const stores = founders.includes(name) ? founders : []
   const local = store.open(toy, observer, { splits: [bytes('km')], stores })
-  const codec = { encode: toy.encode, decode: toy.decode, values: ANSWERS }
+  const codec = { encode: toy.encode, decode: toy.decode, values: RESPONSE_CODEC }
   const told = () => open.flatMap((node) => node.store.ranges().map(({ descriptor }) => descriptor))
   const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, told)
   const client: Client = new RoutedClient({ service: 'inbox', transport, incarnation: `${name}-1`, ...common })
@@ -145,14 +145,16 @@ test('a node that sends undecodable frames is logged once a minute', () => {
 
 test('a batch can get an early acknowledgement and then its response', async () => {
   const common = { clock: systemClock, random: systemRandom, log: silentLogger }
-  const answers: BatchAnswer<unknown>[] = []
+  const answers: BatchCallback<unknown>[] = []
   const ends = await Promise.all(
     ['n1', 'n2'].map(async (name) => {
       const node = { cluster: 'test', node: name as HostId, incarnation: 1, host: '127.0.0.1', port: 0 }
       const rpc = await startRpc({ ...node, secrets: ['secret'], tls: null, ...common })
-      const local = { propose: (_store: string, _batch: unknown, answer: BatchAnswer<unknown>) => answers.push(answer) }
+      const local = {
+        propose: (_store: string, _batch: unknown, answer: BatchCallback<unknown>) => answers.push(answer),
+      }
       const toy = new Toy()
-      const codec = { encode: toy.encode, decode: toy.decode, values: ANSWERS }
+      const codec = { encode: toy.encode, decode: toy.decode, values: RESPONSE_CODEC }
       return { rpc, transport: new RangeCalls(rpc.peers, setImmediate).join('inbox', local as never, codec, () => []) }
     }),
   )
@@ -308,8 +310,10 @@ describe('the wire format between stores', () => {
   })
 
   test('LOST responses round-trip', () => {
-    expect(decodeAnswers(encodeAnswers([1, LOST, { a: bytes('x') }], ANSWERS), ANSWERS)).toMatchObject([1, LOST, {}])
-    expect(decodeAnswers(encodeAnswers([null, 2], ANSWERS), ANSWERS)).toEqual([null, 2])
+    expect(
+      decodeResponses(encodeResponses([1, LOST, { a: bytes('x') }], RESPONSE_CODEC), RESPONSE_CODEC),
+    ).toMatchObject([1, LOST, {}])
+    expect(decodeResponses(encodeResponses([null, 2], RESPONSE_CODEC), RESPONSE_CODEC)).toEqual([null, 2])
   })
 })
 

@@ -4,14 +4,14 @@ import type { ConfState, Entry, HardState } from '../../../src/kv/raft/index.ts'
 import { RaftLog } from '../../../src/kv/raft/log.ts'
 import { Outbox } from '../../../src/kv/raft/outbox.ts'
 import { Quorum } from '../../../src/kv/raft/quorum.ts'
-import { Streams } from '../../../src/kv/range/client-sessions.ts'
+import { ClientSessions } from '../../../src/kv/range/client-sessions.ts'
 import type { Run } from '../../../src/kv/range/entry.ts'
 import { recordOf } from '../../../src/kv/range/schema.ts'
 import { SnapshotReceiver } from '../../../src/kv/snapshot/index.ts'
-import { Group } from '../../../src/kv/store/replica/raft-group.ts'
+import { RaftGroup } from '../../../src/kv/store/replica/raft-group.ts'
 import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
-import { RangeHost } from '../../../src/kv/store/replica/replica.ts'
-import { Service } from '../../../src/kv/store/replica-set.ts'
+import { Replica } from '../../../src/kv/store/replica/replica.ts'
+import { ReplicaSet } from '../../../src/kv/store/replica-set.ts'
 import { SERVICE } from './disk-view.ts'
 import type { RunOptions } from './run.ts'
 
@@ -110,9 +110,9 @@ export const BUGS: Record<string, Bug> = {
   'a leader serves reads without confirming its leadership': {
     breaks: /^Violation: Linearizability/,
     plant: () => {
-      const { read } = RangeHost.prototype
-      type Host = RangeHost<never, unknown, never, unknown, unknown>
-      return replace(RangeHost.prototype, 'read', function (this: Host, run: Parameters<typeof read>[0]) {
+      const { read } = Replica.prototype
+      type Host = Replica<never, unknown, never, unknown, unknown>
+      return replace(Replica.prototype, 'read', function (this: Host, run: Parameters<typeof read>[0]) {
         return this.group.leads || read.call(this, run)
       })
     },
@@ -152,25 +152,29 @@ export const BUGS: Record<string, Bug> = {
   },
   'a split does not copy the client sessions': {
     breaks: /^Violation: (Linearizability|Timed work)/,
-    plant: () => replace(Streams.prototype, 'copyTo', () => {}),
+    plant: () => replace(ClientSessions.prototype, 'copyTo', () => {}),
     where: MANY_SPLITS,
   },
   'a duplicate is applied again': {
     breaks: /^Violation: Linearizability/,
     plant: () => {
-      const { admit } = Streams.prototype
-      return replace(Streams.prototype, 'admit', function (this: Streams, run: Run, ...rest: [number, never[]]) {
-        const admission = admit.call(this, run, ...rest)
-        return admission.error === null ? { ...admission, repeated: 0 } : admission
-      })
+      const { admit } = ClientSessions.prototype
+      return replace(
+        ClientSessions.prototype,
+        'admit',
+        function (this: ClientSessions, run: Run, ...rest: [number, never[]]) {
+          const admission = admit.call(this, run, ...rest)
+          return admission.error === null ? { ...admission, repeated: 0 } : admission
+        },
+      )
     },
     where: { clientDatagrams: true, duplicatePercent: 8 },
   },
   'a replica id is reused': {
     breaks: /^Violation: Replica ids are never used twice/,
     plant: () => {
-      const { configured } = Group.prototype
-      return replace(Group.prototype, 'configured', function (this: Group, config: ConfState) {
+      const { configured } = RaftGroup.prototype
+      return replace(RaftGroup.prototype, 'configured', function (this: RaftGroup, config: ConfState) {
         configured.call(this, config)
         const { voters, outgoing, learners, learnersNext } = config
         this.nextReplica = Math.max(...voters, ...outgoing, ...learners, ...learnersNext) + 1
@@ -180,13 +184,13 @@ export const BUGS: Record<string, Bug> = {
   },
   'a removed replica is not destroyed': {
     breaks: /^Violation: All replicas become the same/,
-    plant: () => replace(Service.prototype, 'remove', () => {}),
+    plant: () => replace(ReplicaSet.prototype, 'remove', () => {}),
     where: MANY_CHANGES,
   },
   'the log is compacted past the persisted state': {
     breaks: /^InvariantError: The log has no entries/,
     plant: () =>
-      replace(Group.prototype, 'neededFrom', function (this: Group) {
+      replace(RaftGroup.prototype, 'neededFrom', function (this: RaftGroup) {
         return this.log.lastIndex()
       }),
     where: { voters: 3, logBytes: 1_000, meanMs: { crash: 1_500, 'slow disk': 1_500, 'hung disk': 2_000 } },

@@ -58,7 +58,7 @@ export class Clients {
   }
 
   /** The number of pending appends and alarms. */
-  get underWay(): number {
+  get pending(): number {
     return this.#clients.reduce((sum, { underWay }) => sum + underWay, 0)
   }
 

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib'
 import type { ConfState, Entry, HardState, Message, Ready, ReplicaId, Status } from '../../../src/kv/raft/index.ts'
 import { FIRST_INDEX } from '../../../src/kv/range/range.ts'
-import type { Group } from '../../../src/kv/store/replica/raft-group.ts'
+import type { RaftGroup } from '../../../src/kv/store/replica/raft-group.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import type { DiskView } from './disk-view.ts'
 import { Violation } from './violation.ts'
@@ -50,7 +50,7 @@ export class Consensus {
   readonly #options: ConsensusOptions
   readonly #groups = new Map<string, GroupRecord>()
   /** The groups that were leaders at their last Ready. */
-  readonly #leading = new WeakMap<Group, Status>()
+  readonly #leading = new WeakMap<RaftGroup, Status>()
 
   constructor(options: ConsensusOptions) {
     this.#options = options
@@ -68,14 +68,14 @@ export class Consensus {
     }
   }
 
-  ready(store: string, range: string, group: Group, ready: Ready, before: Status, after: Status): void {
+  ready(store: string, range: string, group: RaftGroup, ready: Ready, before: Status, after: Status): void {
     const record = this.#of(range)
     record.stores.set(group.replica, store)
     // A leader may have committed entries and then stepped down within the same Ready.
     const led = before.role === 'leader' ? before : this.#leading.get(group)
     if (led !== undefined) noteCommit(record, before.commit, led)
     this.#checkEntries(range, record, group, ready, before)
-    if (group.sole) this.#adopt(range, record, group, before)
+    if (group.singleVoter) this.#adopt(range, record, group, before)
     const { leadership } = ready
     if (leadership?.role === 'leader') this.#elected(range, record, group, leadership.term)
     let next = before.applied
@@ -112,7 +112,7 @@ export class Consensus {
     return record
   }
 
-  #checkEntries(range: string, record: GroupRecord, group: Group, { entries }: Ready, before: Status): void {
+  #checkEntries(range: string, record: GroupRecord, group: RaftGroup, { entries }: Ready, before: Status): void {
     const first = entries[0]
     if (first === undefined) return
     const led = this.#leading.get(group)
@@ -121,7 +121,7 @@ export class Consensus {
     }
     let previous = group.log.term(first.index - 1)
     for (const entry of entries) {
-      if (group.sole) record.sole.set(entry.index, entry)
+      if (group.singleVoter) record.sole.set(entry.index, entry)
       const key = `${entry.index}/${entry.term}`
       const content = contentOf(entry)
       const known = record.entries.get(key)
@@ -146,7 +146,7 @@ export class Consensus {
     }
   }
 
-  #elected(range: string, record: GroupRecord, group: Group, term: number): void {
+  #elected(range: string, record: GroupRecord, group: RaftGroup, term: number): void {
     this.elections++
     this.#leads(range, record, group.replica, term)
     const first = Math.max(group.log.firstIndex(), FIRST_INDEX + 1)
@@ -179,7 +179,7 @@ export class Consensus {
   }
 
   /** Records entries that a single voter persisted and applied, but crashed before reporting as committed. */
-  #adopt(range: string, record: GroupRecord, { log }: Group, { applied, term }: Status): void {
+  #adopt(range: string, record: GroupRecord, { log }: RaftGroup, { applied, term }: Status): void {
     for (let index = this.committedIndex(range) + 1; index <= applied; index++) {
       const entry = index < log.firstIndex() ? record.sole.get(index)! : log.entries(index, index + 1, 0)[0]!
       record.committed.push({ term: entry.term, content: contentOf(entry), inTerm: term })

@@ -30,7 +30,7 @@ export class Descriptors {
   }
 
   /** Checks the records of the `touched` ranges after a store has written them. */
-  landed(store: string, view: DiskView, touched: ReadonlySet<string>): void {
+  persisted(store: string, view: DiskView, touched: ReadonlySet<string>): void {
     let moved = false
     for (const id of touched) {
       const range = view.ranges.get(id)!

@@ -3,13 +3,13 @@ import type { HardState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { type AppliedState, decodeApplied, decodeDescriptor, recordOf } from '../../../src/kv/range/schema.ts'
 import {
-  decodeGone,
   decodeLogEntry,
-  decodeNewcomer,
   decodeState,
+  decodeTombstone,
+  decodeUninitialized,
   indexOf,
-  type NewcomerRecord,
   rangeOfKey,
+  type UninitializedRecord,
 } from '../../../src/kv/store/replica/raft-schema.ts'
 
 export const SERVICE = 'inbox'
@@ -29,7 +29,7 @@ export interface DiskRange {
   last: number
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
-  newcomer: NewcomerRecord | null
+  newcomer: UninitializedRecord | null
   installing: boolean
   gone: number
   /** Whether the disk records the range as merged into another. */
@@ -97,7 +97,7 @@ export class DiskView {
     const value = write.type === 'put' ? write.value : null
     if (kind === 'd') range.descriptor = value === null ? null : decodeDescriptor(value)
     else if (kind === 'a') range.applied = value === null ? null : decodeApplied(value)
-    else if (kind === 'n') range.newcomer = value === null ? null : decodeNewcomer(value)
+    else if (kind === 'n') range.newcomer = value === null ? null : decodeUninitialized(value)
     else if (kind === 'i') range.installing = value !== null
     else return null
     return name
@@ -121,7 +121,7 @@ export class DiskView {
       range.last = Math.max(range.last, compacted.index)
       if (range.terms.size === 0) range.last = compacted.index
     } else if (write.type === 'put') {
-      const { replica, absorption } = decodeGone(write.value)
+      const { replica, absorption } = decodeTombstone(write.value)
       range.gone = replica
       range.absorbed = absorption !== null
     }

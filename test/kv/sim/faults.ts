@@ -271,7 +271,7 @@ export class Faults {
   #wipe(): boolean {
     const { descriptors, retired, stores } = this.#it
     const victim = this.#any()
-    if (stores.length < 3 || this.#it.mourns) return false
+    if (stores.length < 3 || this.#it.hasLostReplica) return false
     if (!descriptors.latest.every((range) => this.#goesOnWithout(victim, range, retired))) return false
     this.#it.loseDisk(victim)
     this.#it.addStore()
@@ -283,7 +283,7 @@ export class Faults {
     const { cluster, descriptors, retired } = this.#it
     const victim = this.#any()
     if (!cluster.up.includes(victim) || cluster.store(victim).ranges().length === 0) return false
-    if (this.#it.mourns) return false
+    if (this.#it.hasLostReplica) return false
     if (!descriptors.latest.every((range) => this.#goesOnWithout(victim, range, retired))) return false
     this.#it.damageLog(victim)
     this.#thinned = true

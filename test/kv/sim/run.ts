@@ -78,7 +78,7 @@ export async function progress(it: StoreWorld): Promise<void> {
 /** Checks that all replicas converge on a state that is consistent with the client history. */
 export async function converge(it: StoreWorld): Promise<void> {
   await within(it, CONVERGE_MS_MAX, 'All replicas become the same', () =>
-    it.clients.underWay > 0 ? `${it.clients.underWay} calls are pending` : it.difference(),
+    it.clients.pending > 0 ? `${it.clients.pending} calls are pending` : it.difference(),
   )
   await it.world.run(PERSIST_MS)
   const keys = it.checkEnd()

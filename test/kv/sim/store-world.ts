@@ -7,7 +7,7 @@ import { FIRST_INDEX } from '../../../src/kv/range/range.ts'
 import { appliedKey, decodeApplied, mergeKey, recordOf } from '../../../src/kv/range/schema.ts'
 import { decodeState, rangeOfKey } from '../../../src/kv/store/replica/raft-schema.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
-import { ANSWERS } from '../../../src/kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { Clients } from './clients.ts'
@@ -148,7 +148,7 @@ export class StoreWorld {
   }
 
   /** Whether any group still includes a replica that a disk has lost. */
-  get mourns(): boolean {
+  get hasLostReplica(): boolean {
     const { latest } = this.descriptors
     const counts = ({ id, replica }: { id: string; replica: number }) =>
       latest.some((range) => range.id === id && range.replicas.some((each) => each.replica === replica))
@@ -250,7 +250,7 @@ export class StoreWorld {
       const { range, kind } = recordOf(cursor.key, service)
       if (range !== id || (kind !== 's' && kind !== 'w')) continue
       // Compare decoded responses, because V8 can serialize equal arrays to different bytes.
-      const value = kind === 'w' ? JSON.stringify(ANSWERS.decode(cursor.value.slice())) : hex(cursor.value)
+      const value = kind === 'w' ? JSON.stringify(RESPONSE_CODEC.decode(cursor.value.slice())) : hex(cursor.value)
       lines.push(`${hex(cursor.key)} ${value}`)
     }
     cursor.close()
@@ -370,6 +370,6 @@ export class StoreWorld {
     if (this.#disks.get(store) !== disk) return
     disk.unsynced.push(batch)
     if (batch.sync) for (const each of disk.unsynced.splice(0)) disk.durable.apply(each)
-    this.descriptors.landed(store, disk.landed, disk.landed.apply(batch))
+    this.descriptors.persisted(store, disk.landed, disk.landed.apply(batch))
   }
 }

@@ -1,12 +1,12 @@
 import type { Engine } from '../../../src/kv/engine/engine.ts'
 import type { Ready, Status } from '../../../src/kv/raft/index.ts'
-import { Group } from '../../../src/kv/store/replica/raft-group.ts'
+import { RaftGroup } from '../../../src/kv/store/replica/raft-group.ts'
 import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 
 /** Observes the Readys of one store's replicas. */
 export interface ReadyWatcher {
   /** Called before the store acts on a Ready, with the Raft status before and after it was taken. */
-  ready(range: string, group: Group, ready: Ready, before: Status, after: Status): void
+  ready(range: string, group: RaftGroup, ready: Ready, before: Status, after: Status): void
 }
 
 const watchers = new WeakMap<Engine, ReadyWatcher>()
@@ -34,8 +34,8 @@ RangeLog.begin = (engine, range, index, term) => {
   return begun
 }
 
-const { take } = Group.prototype
-Group.prototype.take = function (this: Group, writes): Ready {
+const { take } = RaftGroup.prototype
+RaftGroup.prototype.take = function (this: RaftGroup, writes): Ready {
   const owner = owners.get(this.log)
   if (owner === undefined) return take.call(this, writes)
   const before = this.status()

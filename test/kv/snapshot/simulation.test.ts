@@ -95,7 +95,7 @@ class Move {
     if (batch !== null) {
       void target.write(batch).then(() => {
         if (epoch !== this.#epoch) return
-        receiver!.landed(this.world.elapsedMs)
+        receiver!.persisted(this.world.elapsedMs)
         this.pump()
       })
     }

@@ -31,8 +31,8 @@ const LAST = records()
 function sourceEngine(values: Record<string, string>): MemoryEngine {
   const engine = new MemoryEngine()
   const data = Object.entries(values).map(([key, value]) => put('inbox', key, value))
-  engine.land({ writes: [...records(), ...data, put('inbox', 'a', 'below'), put('inbox', 'y', 'above')], sync: true })
-  engine.land({ writes: [put('meta', 'inbox\0r10\0d', 'another range'), put('meta', 'dist\0r1\0d', 'x')], sync: true })
+  engine.apply({ writes: [...records(), ...data, put('inbox', 'a', 'below'), put('inbox', 'y', 'above')], sync: true })
+  engine.apply({ writes: [put('meta', 'inbox\0r10\0d', 'another range'), put('meta', 'dist\0r1\0d', 'x')], sync: true })
   return engine
 }
 
@@ -70,8 +70,8 @@ function run(
     }
     for (let batch = receiver.next(0); batch !== null; batch = receiver.next(0)) {
       moved = true
-      target.land(batch)
-      receiver.landed(0)
+      target.apply(batch)
+      receiver.persisted(0)
     }
     for (let answer = receiver.answer(); answer !== null; answer = receiver.answer()) {
       moved = true
@@ -86,9 +86,9 @@ describe('a snapshot', () => {
     const source = sourceEngine({ b: '1', c: 'long '.repeat(90), 'c\0d': '', x: '9' })
     const target = new MemoryEngine()
     const old = [put('inbox', 'c', 'old'), put('inbox', 'z', 'foreign'), put('meta', 'inbox\0r10\0d', 'foreign')]
-    target.land({ writes: [...old, put('meta', 'inbox\0r1\0sold', 'old'), put('raft', 'r1\0s', 'old')], sync: true })
+    target.apply({ writes: [...old, put('meta', 'inbox\0r1\0sold', 'old'), put('raft', 'r1\0s', 'old')], sync: true })
     const sender = senderOf(source, offerOf(1), plenty())
-    source.land({ writes: [put('inbox', 'd', 'too late')], sync: true })
+    source.apply({ writes: [put('inbox', 'd', 'too late')], sync: true })
     const receiver = receiverOf()
     const sent = run(sender, receiver, target)
     expect([sender.outcome, receiver.outcome]).toEqual(['installed', 'installed'])
@@ -118,12 +118,12 @@ describe('a snapshot', () => {
 
   test('starts with a synced batch of marker and deletions, and ends with one that removes the marker', () => {
     const target = new MemoryEngine()
-    target.land({ writes: [put('inbox', 'c', 'old'), ...records()], sync: true })
+    target.apply({ writes: [put('inbox', 'c', 'old'), ...records()], sync: true })
     const receiver = receiverOf()
     const first = receiver.next(0)!
     expect(first.sync).toBe(true)
     expect([receiver.answer(), receiver.answer()]).toEqual([{ type: 'credit', stream: 1, upTo: 0 }, null])
-    target.land(first)
+    target.apply(first)
     expect(findMarker(target, 'inbox', 'r1')).toEqual({
       replica: 2,
       snapshot: { index: 57, term: 3 },
@@ -131,7 +131,7 @@ describe('a snapshot', () => {
     })
     expect([...dump(target).keys()]).toEqual(['raft r1\0s', 'meta inbox\0r1\0i'])
     expect(receiver.next(0)).toBeNull()
-    receiver.landed(0)
+    receiver.persisted(0)
     expect(receiver.answer()).toEqual({ type: 'credit', stream: 1, upTo: LIMITS.windowChunks })
     const chunk = new Uint8Array([0, 1, 0, 0x63])
     receiver.receive({ type: 'chunk', stream: 1, number: 1, bytes: chunk, checksum: sumOf(chunk) }, 0)
@@ -141,12 +141,12 @@ describe('a snapshot', () => {
     )
     const middle = receiver.next(0)!
     expect(middle).toEqual({ writes: [put('inbox', 'c', '')], sync: false })
-    receiver.landed(0)
+    receiver.persisted(0)
     const final = receiver.next(0)!
     expect(final.sync).toBe(true)
     expect(final.writes.at(-1)).toEqual({ family: 'meta', write: { type: 'delete', key: bytes('inbox\0r1\0i') } })
     expect([receiver.outcome, receiver.idle]).toEqual([null, false])
-    receiver.landed(0)
+    receiver.persisted(0)
     expect([receiver.outcome, receiver.idle]).toEqual(['installed', true])
     expect(receiver.answer()).toEqual({ type: 'done', stream: 1, outcome: 'installed' })
   })
@@ -355,7 +355,7 @@ describe('the receiver aborts', () => {
   test.each(sources)('at %s', (_, { family, write }, why) => {
     const receiver = receiverOf()
     receiver.next(0)
-    receiver.landed(0)
+    receiver.persisted(0)
     const data = new Uint8Array([family === 'inbox' ? 0 : 1, write.type === 'put' ? write.key.length : 0, 0])
     const chunk = new Uint8Array([...data, ...(write.type === 'put' ? write.key : [])])
     receiver.receive({ type: 'chunk', stream: 1, number: 1, bytes: chunk, checksum: sumOf(chunk) }, 0)
@@ -433,7 +433,7 @@ describe('the receiver aborts', () => {
     expect(receiver.next(5_000)).not.toBeNull()
     expect(receiver.next(9_000)).toBeNull()
     expect(receiver.outcome).toBeNull()
-    receiver.landed(9_000)
+    receiver.persisted(9_000)
     receiver.next(10_999)
     expect(receiver.outcome).toBeNull()
     receiver.next(11_000)

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { Batch } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
-import { Batches } from '../../../src/kv/store/batch-scheduler.ts'
+import { BatchScheduler } from '../../../src/kv/store/batch-scheduler.ts'
 import { World } from '../../sim/world.ts'
 
 const WRITE = { type: 'put', key: new Uint8Array(1), value: new Uint8Array(1) } as const
@@ -16,18 +16,18 @@ function setup() {
     return new Promise((resolve) => land.push(resolve))
   }
   let wakes = 0
-  const batches = new Batches({
+  const batches = new BatchScheduler({
     ...{ engine, clock: world.clock },
     wake: () => wakes++,
-    landed: () => batches.follow(),
+    onPersisted: () => batches.follow(),
     failed: () => {},
   })
   const turn = (sync: boolean, ends = false) => {
-    const { gathered } = batches
+    const { writeBatch: gathered } = batches
     gathered.meta.push(WRITE)
-    gathered.landings.push(() => {})
+    gathered.onPersisted.push(() => {})
     if (sync) gathered.sync = true
-    batches.turned(ends)
+    batches.endIteration(ends)
     batches.plan(false)
   }
   const landAll = () => {
@@ -60,7 +60,7 @@ describe('batches', () => {
     expect([written.length, wakes()]).toEqual([1, 0])
     await world.run(2)
     expect(wakes()).toBe(1)
-    batches.turned(false)
+    batches.endIteration(false)
     expect(written.map(({ sync }) => sync)).toEqual([true, false])
   })
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { CUT_BYTES_MAX } from '../../../src/kv/range/boundary.ts'
-import { Traffic } from '../../../src/kv/store/replica/load-stats.ts'
+import { LoadStats } from '../../../src/kv/store/replica/load-stats.ts'
 import { bytes, text } from '../toy.ts'
 
 /** Returns the statistics after `count` commands that cycle through `keys`. */
-function after(count: number, keys: readonly string[]): Traffic {
-  const traffic = new Traffic()
+function after(count: number, keys: readonly string[]): LoadStats {
+  const traffic = new LoadStats()
   for (let i = 0; i < count; i++) traffic.noteCommands(1, [bytes(keys[Math.floor(i / 32) % keys.length]!)])
   return traffic
 }
@@ -31,7 +31,7 @@ test('the start key of the range is not a valid split key', () => {
 })
 
 test('scheduled commands are counted but not sampled', () => {
-  const traffic = new Traffic()
+  const traffic = new LoadStats()
   traffic.noteCommands(5_000, [])
   expect(traffic.commands).toBe(5_000)
   expect(traffic.middle({})).toBeNull()

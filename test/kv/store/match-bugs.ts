@@ -1,6 +1,6 @@
 import { MatchReplica } from '../../../src/kv/lease/index.ts'
 import { LeasedReplica } from '../../../src/kv/store/leased-replica.ts'
-import type { HeldAnswer } from '../../../src/kv/store/replica-observer.ts'
+import type { HeldResponse } from '../../../src/kv/store/replica-observer.ts'
 
 /** Replaces a method, or a getter, of a class. */
 function replace<Class extends object>(prototype: Class, name: keyof Class & string, by: PropertyDescriptor) {
@@ -13,7 +13,7 @@ function replace<Class extends object>(prototype: Class, name: keyof Class & str
 export const MATCH_BUGS: Record<string, () => () => void> = {
   'responses do not wait for lease holders': () =>
     replace(LeasedReplica.prototype, 'answers', {
-      value: (_index: number, answer: HeldAnswer) => answer.release(),
+      value: (_index: number, answer: HeldResponse) => answer.release(),
     }),
   'a new leader does not wait for the leases of the previous leader': () => {
     const { led } = MatchReplica.prototype

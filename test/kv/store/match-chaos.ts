@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { CLIENT_LIMITS } from '../../../src/kv/client/routed-client.ts'
 import { within } from '../../../src/kv/engine/bytes.ts'
-import { tiles } from '../../../src/kv/lease/index.ts'
+import { leasesCover } from '../../../src/kv/lease/index.ts'
 import type { Store } from '../../../src/kv/store/store.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
@@ -83,7 +83,7 @@ export class MatchRig {
     const leases = this.cluster.leases(store)
     const nowMs = leases.now()
     const spans = leases.spans().map(({ start, end, untilMs }) => ({ start, end, held: untilMs > nowMs }))
-    return tiles(spans, bytes(`k${key}`), bytes(`k${key}\0`))
+    return leasesCover(spans, bytes(`k${key}`), bytes(`k${key}\0`))
   }
 
   /** Simulates a publish at the store, queued behind its earlier events. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { tellReceived } from '../../../src/kv/store/replica/memory-acks.ts'
-import type { Show } from '../../../src/kv/store/write-batch.ts'
+import { sendEarlyAcks } from '../../../src/kv/store/replica/memory-acks.ts'
+import type { Completion } from '../../../src/kv/store/write-batch.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
@@ -129,9 +129,9 @@ function acknowledged(
   for (const each of entries) underWay.set(underWay.size + 1, { proposal: proposalOf(each) })
   const streams = { has: (_: string, number: number) => number <= applied }
   const range = { streams, check: (version: number) => (version === epochVersion ? null : new Error()) }
-  const shows: Show[] = []
+  const shows: Completion[] = []
   const host = { range, group: { established: true } } as never
-  for (const index of [entries.length - 1, entries.length]) tellReceived(host, underWay, index, shows)
+  for (const index of [entries.length - 1, entries.length]) sendEarlyAcks(host, underWay, index, shows)
   for (const show of shows) show.answer()
   return heard
 }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { NO_MERGE } from '../../../src/kv/range/merge.ts'
-import { Merger, type MergingHost } from '../../../src/kv/store/lifecycle/merge.ts'
+import { Merger, type MergingReplica } from '../../../src/kv/store/lifecycle/merge.ts'
 import { MergeLoop } from '../../../src/kv/store/lifecycle/merge-loop.ts'
 import { World } from '../../sim/world.ts'
 import { bytes } from '../toy.ts'
@@ -25,7 +25,7 @@ describe('a merge', () => {
           merge: NO_MERGE,
         },
         proposeMerge: (make: () => unknown) => made.push(make),
-      } as unknown as MergingHost)
+      } as unknown as MergingReplica)
       const ask = { type: 'merge-ask', range: RIGHT, left: LEFT, version: 1, stores: ['s1'], thaw } as const
       expect(right.asked(ask)).toBeNull()
       expect(made[0]!()).toMatchObject({ type: thaw ? 'thaw' : 'freeze' })
@@ -40,7 +40,7 @@ describe('a merge', () => {
     const left = {
       ...{ id: LEFT, range: { merge: { taking, frozen: null } } },
       group: { leads: true, established: true },
-    } as unknown as MergingHost
+    } as unknown as MergingReplica
     Object.assign(left, { merger: new Merger(left) })
     const asked = new Map<string, number>()
     const loop = new MergeLoop({

@@ -83,9 +83,9 @@ describe.each([true, false])('range log, cached: %s', (cached) => {
     for (const index of [4, 5]) write(log.settle([entry(index, 2)], { term: 2, vote: 1, commit: index - 1 }))
     for (const index of [2, 3, 4, 5]) expect(engine.get('raft', entryKey('r', index))).toBeUndefined()
     expect(shown(log.entries(4, 6, 1_000))).toEqual(['4/2 4', '5/2 5'])
-    log.landed(4)
+    log.resultsPersisted(4)
     expect([log.firstIndex(), log.lastIndex(), log.term(4), log.term(3)]).toEqual([5, 5, 2, null])
-    log.landed(9)
+    log.resultsPersisted(9)
     append(entry(6, 2))
     for (const one of [log, reopen()]) {
       expect([one.firstIndex(), one.lastIndex(), one.term(5)]).toEqual([6, 6, 2])
@@ -151,7 +151,7 @@ test('entries whose results are written leave the cache, but can still be read f
   const { log, append } = setup(true)
   const frame = bytes('23')
   append({ ...entry(2, 1), data: frame.subarray(0, 1) }, { ...entry(3, 1), data: frame.subarray(1) })
-  log.landed(2)
+  log.resultsPersisted(2)
   const isInFrame = (index: number) => log.entries(index, index + 1, 1_000)[0]!.data.buffer === frame.buffer
   expect([isInFrame(2), isInFrame(3)]).toEqual([false, true])
   expect(shown(log.entries(2, 4, 1_000))).toEqual(['2/1 2', '3/1 3'])

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { memberChanges } from '../../../src/kv/store/lifecycle/replica-change.ts'
-import type { Group } from '../../../src/kv/store/replica/raft-group.ts'
+import type { RaftGroup } from '../../../src/kv/store/replica/raft-group.ts'
 
 const REPLICAS = [
   { store: 's1', replica: 1, role: 'voter' },
@@ -13,7 +13,7 @@ function changes(peer: { match: number; active?: boolean; state?: string }, lead
     ...{ replica: 1, nextReplica: 3, leads, storeOf: (id: number) => `s${id}` },
     status: () => ({ lastIndex: 30_000, config: { voters: [1] } }),
     peers: () => [{ id: 2, active: true, state: 'replicate', ...peer }],
-  } as unknown as Group
+  } as unknown as RaftGroup
   const descriptor = { id: 'r', service: 'inbox', epoch: { version: 1, confVersion: 1 }, replicas: REPLICAS } as const
   return () => memberChanges(descriptor, group, [{ store: 's2', role: 'voter' }]).members
 }
@@ -37,7 +37,7 @@ test('a change that would leave the group without a reachable quorum is rejected
     ...{ replica: 1, nextReplica: 6, leads: true, storeOf: (id: number) => `s${id}` },
     status: () => ({ lastIndex: 9, config: { voters: [1, 2, 3, 4, 5] } }),
     peers: () => [2, 3, 4, 5].map((id) => ({ id, match: 9, active: !dead.includes(id), state: 'replicate' })),
-  } as unknown as Group
+  } as unknown as RaftGroup
   const descriptor = { id: 'r', service: 'inbox', epoch: { version: 1, confVersion: 1 }, replicas } as const
   const remove = (...stores: string[]) =>
     memberChanges(

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeTransport } from '../../../src/kv/client/transport.ts'
-import type { HeldAnswer, WatchedReplica } from '../../../src/kv/store/replica-observer.ts'
+import type { HeldResponse, WatchedReplica } from '../../../src/kv/store/replica-observer.ts'
 import { Store } from '../../../src/kv/store/store.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyResponse } from '../toy.ts'
@@ -12,7 +12,7 @@ function setup(holds = false) {
   const names = ['s1', 's2', 's3']
   const log = new Map<string, string[]>(names.map((name) => [name, []]))
   const replicas = new Map<string, WatchedReplica>()
-  const held: { index: number; answer: HeldAnswer }[] = []
+  const held: { index: number; answer: HeldResponse }[] = []
   const stores = new Map<string, Store>()
   const transports = new Map<string, RangeTransport<ToyCommand, ToyResponse, ToyQuery, string | null>>()
   for (const name of names) {
@@ -37,7 +37,7 @@ function setup(holds = false) {
           split: (child) => hear(`${replica.id} split off ${child.id.startsWith('inbox-') ? 'a child' : child.id}`),
           merged: (right) => hear(`${replica.id} took ${right.id.startsWith('inbox-') ? 'its child' : right.id}`),
           applied: (index) => hear(`${replica.id} applied ${index}`),
-          ...(holds ? { answers: (index: number, answer: HeldAnswer) => held.push({ index, answer }) } : {}),
+          ...(holds ? { answers: (index: number, answer: HeldResponse) => held.push({ index, answer }) } : {}),
           closed: () => hear(`${replica.id} closed`),
         }
       },

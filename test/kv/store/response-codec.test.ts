@@ -1,9 +1,9 @@
 import { serialize } from 'node:v8'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { ANSWERS } from '../../../src/kv/store/transport/response-codec.ts'
+import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 
-const again = (values: readonly unknown[]) => ANSWERS.decode(ANSWERS.encode(values))
+const again = (values: readonly unknown[]) => RESPONSE_CODEC.decode(RESPONSE_CODEC.encode(values))
 const V8 = 0xff
 
 describe('response codec', () => {
@@ -22,7 +22,7 @@ describe('response codec', () => {
     ['lists and objects', [[], [[1], {}], { a: { b: [undefined] } }, JSON.parse('{"__proto__":1}')]],
     ['bytes', [Uint8Array.of(1, 2), new Uint8Array(0)]],
   ])('%s', (_what, values) => {
-    expect(ANSWERS.encode(values)[0]).not.toBe(V8)
+    expect(RESPONSE_CODEC.encode(values)[0]).not.toBe(V8)
     const read = again(values)
     expect(read).toEqual(values)
     expect(read.every((value, i) => Object.is(value, values[i]) || typeof value === 'object')).toBe(true)
@@ -35,23 +35,23 @@ describe('response codec', () => {
     ['a date', [[new Date(5)]]],
     ['a bigint', [5n]],
   ])('%s falls back to V8', (_what, values) => {
-    expect(ANSWERS.encode(values)[0]).toBe(V8)
+    expect(RESPONSE_CODEC.encode(values)[0]).toBe(V8)
     expect(again(values)).toEqual(values)
   })
 
   test('a Buffer uses the custom format, because an older Node.js may reject the output of V8', () => {
-    const written = ANSWERS.encode([{ key: Buffer.of(1, 2) }])
+    const written = RESPONSE_CODEC.encode([{ key: Buffer.of(1, 2) }])
     expect(written[0]).not.toBe(V8)
-    expect(ANSWERS.decode(written)).toEqual([{ key: Uint8Array.of(1, 2) }])
+    expect(RESPONSE_CODEC.decode(written)).toEqual([{ key: Uint8Array.of(1, 2) }])
   })
 
   test('data written by the V8 serializer can be read', () => {
-    expect(ANSWERS.decode(serialize([1, { a: 'b' }]))).toEqual([1, { a: 'b' }])
+    expect(RESPONSE_CODEC.decode(serialize([1, { a: 'b' }]))).toEqual([1, { a: 'b' }])
   })
 
   test('corrupt bytes cause an error', () => {
     for (const bytes of [[1], [1, 1], [1, 1, 99], [1, 1, 5, 1, 0], [1, 0, 0], [1, 200, 1]]) {
-      expect(() => ANSWERS.decode(Uint8Array.from(bytes)), String(bytes)).toThrow(/corrupt/)
+      expect(() => RESPONSE_CODEC.decode(Uint8Array.from(bytes)), String(bytes)).toThrow(/corrupt/)
     }
   })
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { TimedWork } from '../../../src/kv/store/replica/scheduled-commands.ts'
+import { ScheduledCommands } from '../../../src/kv/store/replica/scheduled-commands.ts'
 
 test('scheduled commands use the latest applied epoch, even before it is published', () => {
   const descriptor = { id: 'inbox-1', epoch: { version: 1, confVersion: 1 } }
@@ -9,7 +9,7 @@ test('scheduled commands use the latest applied epoch, even before it is publish
     due: () => ['ring'],
     nextDueMs: () => 5,
   }
-  const work = new TimedWork(range as never, { leads: true } as never)
+  const work = new ScheduledCommands(range as never, { leads: true } as never)
   work.schedule(1)
   expect(work.take(4, 10)).toBeNull()
   expect(work.take(5, 10)).toMatchObject({ range: 'inbox-1', epochVersion: 2, commands: ['ring'] })
@@ -25,7 +25,7 @@ test('an entry that schedules nothing causes one delayed poll', () => {
     looks++
     return []
   }
-  const work = new TimedWork({ due, nextDueMs: nothing } as never, { leads: true } as never)
+  const work = new ScheduledCommands({ due, nextDueMs: nothing } as never, { leads: true } as never)
   work.schedule(100)
   work.scheduleSoon(101)
   expect([looks, work.dueMs]).toEqual([1, 120])

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
-import { type SnapshotSourceHost, Snapshots } from '../../../src/kv/store/lifecycle/snapshots.ts'
-import { nothingGathered } from '../../../src/kv/store/write-batch.ts'
+import { type SnapshotSourceReplica, Snapshots } from '../../../src/kv/store/lifecycle/snapshots.ts'
+import { emptyWriteBatch } from '../../../src/kv/store/write-batch.ts'
 import { DESCRIPTOR, LIMITS, offerOf, put, records } from '../snapshot/fixture.ts'
 
 test('a sender with slow reads leaves half of the time for writes, whatever its credit', async () => {
@@ -26,12 +26,12 @@ test('a sender with slow reads leaves half of the time for writes, whatever its 
     group: { leads: true, term: 4, replica: 1 },
     snapshot: () => offerOf(1).snapshot,
   }
-  snapshots.request(host as SnapshotSourceHost, 2, 's2')
+  snapshots.request(host as SnapshotSourceReplica, 2, 's2')
   snapshots.begin()
-  snapshots.pump(nothingGathered())
+  snapshots.pump(emptyWriteBatch())
   snapshots.receive('s2', true, { type: 'credit', stream: 1, upTo: 3 })
-  snapshots.pump(nothingGathered())
+  snapshots.pump(emptyWriteBatch())
   expect(snapshots.waitMs()).toBe(10)
-  for (; nowMs < 100; nowMs++) snapshots.pump(nothingGathered())
+  for (; nowMs < 100; nowMs++) snapshots.pump(emptyWriteBatch())
   expect(chunksAtMs).toEqual([0, 20, 40])
 })

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { MetricLabels } from '../../../src/base/metrics.ts'
-import type { BatchAnswer } from '../../../src/kv/client/transport.ts'
+import type { BatchCallback } from '../../../src/kv/client/transport.ts'
 import { type Batch, type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { StoreLimits } from '../../../src/kv/store/limits.ts'
@@ -256,7 +256,7 @@ describe('store', () => {
     })
     const transport = store.open(new Toy(), new ToyObserver())
     const results: string[] = []
-    const answer: BatchAnswer<ToyResponse> = (error) => results.push(error?.code ?? 'ok')
+    const answer: BatchCallback<ToyResponse> = (error) => results.push(error?.code ?? 'ok')
     const propose = (first: number, count: number, bytesOfBatch = 10) =>
       transport.propose(
         's1',

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { emptyRange } from '../../../src/kv/snapshot/index.ts'
 import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
-import { newcomerRecord } from '../../../src/kv/store/replica/uninitialized-replica.ts'
+import { uninitializedRecord } from '../../../src/kv/store/replica/uninitialized-replica.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
@@ -20,7 +20,7 @@ test('a partial snapshot is cleared at startup, except for keys that another ran
   const snapshot = { index: 5, term: 1 }
   const writes = [
     ...emptyRange(descriptor, { replica: 2, snapshot, boundaries: [{}] }, []),
-    newcomerRecord(descriptor, 2, snapshot),
+    uninitializedRecord(descriptor, 2, snapshot),
     ...RangeLog.begin(engine, descriptor.id, 0, 0).writes.map((write) => ({ family: 'raft', write }) as const),
   ]
   await world.resolve(engine.write({ writes, sync: true }))

@@ -2,8 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import type { HostId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { Clients } from '../../../src/mqtt/client-registry/index.ts'
-import { Reach } from '../../../src/mqtt/client-registry/reachable-members.ts'
+import { ClientRegistryDriver } from '../../../src/mqtt/client-registry/index.ts'
+import { ReachableMembers } from '../../../src/mqtt/client-registry/reachable-members.ts'
 import { bytesCodec, CHANNEL } from '../../../src/rpc/index.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../src/rpc/peers/peers.ts'
@@ -61,7 +61,7 @@ interface FakeNode {
   name: HostId
   world: World
   peers: LinkedPeers
-  clients: Clients
+  clients: ClientRegistryDriver
   hlc: HybridClock
 }
 
@@ -85,7 +85,7 @@ function cluster(seed = 1) {
       name: name as HostId,
       world,
       peers,
-      clients: new Clients({ peers, run: 1, clock, whenThere: (done) => done() }),
+      clients: new ClientRegistryDriver({ peers, run: 1, clock, whenThere: (done) => done() }),
       hlc: new HybridClock(),
     }
   })
@@ -166,7 +166,7 @@ describe('a node whose links are broken while gossip still reports it alive', ()
 })
 
 test('a link that reopens immediately does not change the members', () => {
-  const reach = new Reach()
+  const reach = new ReachableMembers()
   reach.setMembers(['a', 'b'])
   expect(reach.changed(0)).toEqual(['a', 'b'])
   reach.broke('b', 0)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
-import { Leftovers } from '../../../src/mqtt/connection/deferred-clean-start.ts'
+import { DeferredCleanStarts } from '../../../src/mqtt/connection/deferred-clean-start.ts'
 import { START_MS, TestClock } from '../../inbox/harness.ts'
 
 const key: InboxKey = { tenant: 't' as TenantId, inbox: 'c' as InboxId }
@@ -21,14 +21,14 @@ function setup() {
     clock.advance(5_000)
     for (let i = 0; i < 10; i++) await Promise.resolve()
   }
-  return { it, pass, leftovers: new Leftovers(inbox as unknown as Inbox, clock) }
+  return { it, pass, leftovers: new DeferredCleanStarts(inbox as unknown as Inbox, clock) }
 }
 
 test('the old session of a Clean Start client is deleted once its range is available', async () => {
   const { it, pass, leftovers } = setup()
   it.head = { incarnation: 7, connection: null, detachedAtMs: START_MS - 1 }
   it.fails = true
-  leftovers.note(key)
+  leftovers.add(key)
   await pass()
   expect(it.removed).toEqual([])
   it.fails = false
@@ -46,7 +46,7 @@ test.each([
 ])('a session %s is not deleted', async (_what, head) => {
   const { it, pass, leftovers } = setup()
   it.head = head
-  leftovers.note(key)
+  leftovers.add(key)
   await pass()
   expect([it.asked, it.removed]).toEqual([1, []])
 })

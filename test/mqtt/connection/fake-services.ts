@@ -15,7 +15,7 @@ import type {
   InboxSubscription,
   Insert,
   InsertResult,
-  Owner,
+  SessionHandle,
 } from '../../../src/inbox/index.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainSetOptions } from '../../../src/retain/index.ts'
 
@@ -177,7 +177,7 @@ export class FakeInbox implements Inbox {
     return null
   }
 
-  async subscribe(owner: Owner, subscriptions: readonly InboxSubscription[]) {
+  async subscribe(owner: SessionHandle, subscriptions: readonly InboxSubscription[]) {
     const session = this.sessions.get(`${owner.tenant}/${owner.inbox}`)!
     return subscriptions.map((subscription) => {
       const known = session.subscriptions.has(subscription.filter)
@@ -187,12 +187,12 @@ export class FakeInbox implements Inbox {
     })
   }
 
-  confirm(owner: Owner, filters: readonly string[]): void {
+  confirm(owner: SessionHandle, filters: readonly string[]): void {
     const { subscriptions } = this.sessions.get(`${owner.tenant}/${owner.inbox}`)!
     for (const filter of filters) subscriptions.set(filter, { ...subscriptions.get(filter)!, pending: false })
   }
 
-  async unsubscribe(owner: Owner, filters: readonly string[]): Promise<boolean[]> {
+  async unsubscribe(owner: SessionHandle, filters: readonly string[]): Promise<boolean[]> {
     if (this.unsubscribes.isShut) await this.unsubscribes.pass()
     const session = this.sessions.get(`${owner.tenant}/${owner.inbox}`)!
     return filters.map((filter) => session.subscriptions.delete(filter))
@@ -208,21 +208,21 @@ export class FakeInbox implements Inbox {
     })
   }
 
-  open(owner: Owner, options: FeedOptions, sink: FeedSink): Feed {
+  open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
     return this.#openFeed(owner.inbox, options, sink)
   }
 
-  async receive(_owner: Owner, _packetId: number, digest: number | null = null) {
+  async receive(_owner: SessionHandle, _packetId: number, digest: number | null = null) {
     this.digests.push(digest)
     await this.receives.pass()
     return { number: ++this.#number, repeated: false, floor: 0 }
   }
 
-  async refuse(owner: Owner): Promise<void> {
+  async refuse(owner: SessionHandle): Promise<void> {
     this.calls.push(`refuse ${owner.inbox}`)
   }
 
-  async release(owner: Owner): Promise<boolean> {
+  async release(owner: SessionHandle): Promise<boolean> {
     this.calls.push(`release ${owner.inbox}`)
     if (this.releases.isShut) await this.releases.pass()
     return true
@@ -237,7 +237,7 @@ export class FakeInbox implements Inbox {
     return { ended: null }
   }
 
-  openGroup(group: GroupKey, member: Owner, options: FeedOptions, sink: FeedSink): Feed {
+  openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
     return this.#openFeed(`${member.inbox} ${group.group}`, options, sink)
   }
 

@@ -1,4 +1,4 @@
-import { AuthGate } from '../../../src/auth/index.ts'
+import { GuardedAuth } from '../../../src/auth/index.ts'
 import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -22,7 +22,7 @@ import {
   type AuthPlugin,
   type BalancerPlugin,
   type BrokerEvent,
-  stay,
+  noRedirect,
   type TenantSettings,
   type ThrottlePlugin,
   type UserPropertiesPlugin,
@@ -83,7 +83,7 @@ export class Harness {
   #clients = 0
 
   constructor(given: HarnessOptions = {}) {
-    const { options = {}, settings = {}, auth = {}, balancer = stay } = given
+    const { options = {}, settings = {}, auth = {}, balancer = noRedirect } = given
     const { others, clients, throttle, userProperties, eachMessage } = given
     const { clock, bus } = this
     const log = silentLogger
@@ -126,7 +126,7 @@ export class Harness {
       {
         ...{ dist, inbox, retain, table, node, log, clock, routes, traffic },
         router: this.router,
-        auth: new AuthGate(plugin, { clock, logger: log, events: bus, trusted: false }),
+        auth: new GuardedAuth(plugin, { clock, logger: log, events: bus, trusted: false }),
         balancer,
         ...(userProperties === undefined ? {} : { userProperties }),
         settings: this.settings,

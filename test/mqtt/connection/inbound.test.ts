@@ -398,8 +398,8 @@ describe('while this node has no match lease', () => {
     const subscriber = await harness.subscriber('t')
     const waiting: ((error: Error | null) => void)[] = []
     let sure = false
-    harness.dist.isSure = () => sure
-    harness.dist.whenSure = (_tenant, _bytes, done) => void waiting.push(done)
+    harness.dist.hasMatchLease = () => sure
+    harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
     const settle = (error: Error | null) => {
       sure = error === null
       for (const done of waiting.splice(0)) done(error)
@@ -451,7 +451,7 @@ describe('while this node has no match lease', () => {
     for (const outcome of [null, new BrokerError('NO_QUORUM', 'no lease')]) {
       publisher.publish('t', 'a', { qos: 2, packetId: 7 })
       await harness.settle()
-      harness.dist.isSure = () => false
+      harness.dist.hasMatchLease = () => false
       settle(outcome)
       expect((await publisher.expect('pubrec')).reasonCode).toBe(0)
     }
@@ -557,10 +557,10 @@ describe('while this node has no match lease', () => {
       properties: { sessionExpiryInterval: 60 },
     })
     const waiting: ((error: Error | null) => void)[] = []
-    harness.dist.isSure = () => false
-    harness.dist.whenSure = (_tenant, _bytes, done) => void waiting.push(done)
+    harness.dist.hasMatchLease = () => false
+    harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
     await publish('t', 'b', 2)
-    harness.dist.isSure = () => true
+    harness.dist.hasMatchLease = () => true
     for (const done of waiting.splice(0)) done(new BrokerError('NO_QUORUM', 'no lease'))
     await publish('t', 'c', 2)
     expect(inserted()).toEqual(['a'])
@@ -575,8 +575,8 @@ describe('while this node has no match lease', () => {
     publisher.publish('t', 'a', { qos: 1 })
     await harness.settle()
     const waiting: ((error: Error | null) => void)[] = []
-    harness.dist.isSure = () => false
-    harness.dist.whenSure = (_tenant, _bytes, done) => void waiting.push(done)
+    harness.dist.hasMatchLease = () => false
+    harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
     publisher.publish('t', 'b', { qos: 1 })
     await harness.settle()
     expect(waiting).toHaveLength(1)

@@ -1,26 +1,32 @@
 import { expect, test } from 'vitest'
-import { Roster } from '../../../src/base/slot-list.ts'
+import { SlotList } from '../../../src/base/slot-list.ts'
 import type { Connection } from '../../../src/mqtt/connection/connection.ts'
-import type { FrontEnd } from '../../../src/mqtt/connection/context.ts'
-import { Sweep } from '../../../src/mqtt/connection/keep-alive.ts'
-import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
+import type { BrokerContext } from '../../../src/mqtt/connection/context.ts'
+import { ConnectionSweep } from '../../../src/mqtt/connection/keep-alive.ts'
+import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
 import { Harness } from './harness.ts'
 
 /** Sweeps connections that buffer one byte each, in turns of `turnMs`. `between` is called between turns. */
 function sweep(count: number, turnMs: number, between = (_add: () => void, _removes: (() => void)[]) => {}) {
-  const roster = new Roster<Connection>()
+  const roster = new SlotList<Connection>()
   const perTurn = [0]
   const connection = {
-    ...{ output: { unsentBytes: 0 }, heldBytes: 1, traffic: new Traffic(), outbound: null, deadlineMs: Infinity },
+    ...{
+      output: { unsentBytes: 0 },
+      heldBytes: 1,
+      traffic: new TrafficCounters(),
+      outbound: null,
+      deadlineMs: Infinity,
+    },
     use: { addMemory: () => {} },
     noteUnsent: () => perTurn[perTurn.length - 1]!++,
   } as unknown as Connection
   const removes = Array.from({ length: count }, () => roster.add(connection))
   const later: (() => void)[] = []
   const clock = { monotonic: () => (perTurn.length - 1) * turnMs }
-  const front = { clock, defer: (next: () => void) => void later.push(next) } as FrontEnd
+  const front = { clock, defer: (next: () => void) => void later.push(next) } as BrokerContext
   const told: number[] = []
-  new Sweep(roster, front, 1).run((heldBytes) => told.push(heldBytes))
+  new ConnectionSweep(roster, front, 1).run((heldBytes) => told.push(heldBytes))
   while (later.length > 0) {
     between(() => roster.add(connection), removes)
     perTurn.push(0)

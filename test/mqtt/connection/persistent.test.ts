@@ -328,8 +328,8 @@ describe('QoS 2 of a persistent publisher', () => {
     const waiting: ((error: Error | null) => void)[] = []
     client.publish('t', 'x', { qos: 2, packetId: 5 })
     client.publish('t', 'y', { qos: 2, packetId: 6 })
-    harness.dist.isSure = () => false
-    harness.dist.whenSure = (_tenant, _bytes, done) => void waiting.push(done)
+    harness.dist.hasMatchLease = () => false
+    harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
     await harness.settle()
     expect(waiting).toHaveLength(2)
     client.transport.close()
@@ -350,13 +350,13 @@ describe('QoS 2 of a persistent publisher', () => {
     client.publish('t', 'x', { qos: 2, packetId: 5 })
     client.publish('t', 'y', { qos: 2, packetId: 6 })
     await harness.settle()
-    harness.dist.isSure = () => false
-    harness.dist.whenSure = () => {}
+    harness.dist.hasMatchLease = () => false
+    harness.dist.awaitMatchLease = () => {}
     harness.inbox.receives.one()
     await harness.settle()
     client.transport.close()
     await harness.settle()
-    harness.dist.isSure = () => true
+    harness.dist.hasMatchLease = () => true
     harness.inbox.receives.open()
     await harness.settle()
     expect(subscriber.payloads()).toEqual([])
@@ -392,8 +392,8 @@ describe('QoS 2 of a persistent publisher', () => {
       client.publish('t', 'x', { qos: 2, packetId: 5 })
       client.publish('t', 'y', { qos: 2, packetId: 6 })
       client.publish('t', 'z', { qos: 2, packetId: 7 })
-      harness.dist.isSure = () => false
-      harness.dist.whenSure = (_tenant, _bytes, done) => void waiting.push(done)
+      harness.dist.hasMatchLease = () => false
+      harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
       harness.inbox.receives.open()
       await harness.settle()
       // The second one cannot be acknowledged before the first.
@@ -420,11 +420,11 @@ describe('QoS 2 of a persistent publisher', () => {
     client.publish('t', 'x', { qos: 2, packetId: 5 })
     client.publish('t', 'y', { qos: 2, packetId: 6 })
     await harness.settle()
-    harness.dist.isSure = () => false
-    harness.dist.whenSure = () => {}
+    harness.dist.hasMatchLease = () => false
+    harness.dist.awaitMatchLease = () => {}
     harness.inbox.receives.one()
     await harness.settle()
-    harness.dist.isSure = () => true
+    harness.dist.hasMatchLease = () => true
     harness.inbox.insertError = new BrokerError('TIMEOUT', 'It may have been stored')
     harness.inbox.receives.open()
     await harness.settle()

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Allowance } from '../../../src/mqtt/connection/token-bucket.ts'
+import { ClientTokenBucket } from '../../../src/mqtt/connection/token-bucket.ts'
 import { type Client, Harness } from './harness.ts'
 
 const KIB = 1024
@@ -110,7 +110,7 @@ test('limits can be added, changed and removed while clients are connected', asy
 })
 
 test('a token bucket allows its average rate, with one second of burst', () => {
-  const allowance = new Allowance(10, 0)
+  const allowance = new ClientTokenBucket(10, 0)
   allowance.spend(10)
   expect([allowance.left(0), allowance.waitMs]).toEqual([0, 100])
   expect([allowance.left(100), allowance.waitMs]).toEqual([1, 0])

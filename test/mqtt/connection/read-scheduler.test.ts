@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { FlushQueue } from '../../../src/mqtt/connection/flush-queue.ts'
-import { Registry } from '../../../src/mqtt/connection/local-clients.ts'
-import { type Resumable, Turn } from '../../../src/mqtt/connection/read-scheduler.ts'
-import { Output } from '../../../src/mqtt/connection/write-buffer.ts'
+import { LocalClients } from '../../../src/mqtt/connection/local-clients.ts'
+import { ReadScheduler, type Resumable } from '../../../src/mqtt/connection/read-scheduler.ts'
+import { WriteBuffer } from '../../../src/mqtt/connection/write-buffer.ts'
 import { FakeSubscriber } from '../routing/fake-subscriber.ts'
 import { identityOf } from '../session/values.ts'
 import { Harness } from './harness.ts'
@@ -33,10 +33,10 @@ class Parser implements Resumable {
   waiting = false
   /** When its last batch was done. */
   doneAtMs = 0
-  readonly #turn: Turn
+  readonly #turn: ReadScheduler
   readonly #clock: { now: number }
 
-  constructor(turn: Turn, clock: { now: number }, tenant = 't') {
+  constructor(turn: ReadScheduler, clock: { now: number }, tenant = 't') {
     this.tenant = tenant
     this.#turn = turn
     this.#clock = clock
@@ -77,7 +77,7 @@ describe('turns', () => {
     test(`${flooding} flooding connections stay within the turn limit, and a quiet one waits at most one turn for each`, () => {
       const clock = { now: 0 }
       const loop = new Loop()
-      const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
+      const turn = new ReadScheduler(LIMIT_MS, () => clock.now, loop.defer)
       const floods = Array.from({ length: flooding }, () => new Parser(turn, clock))
       const quiet = new Parser(turn, clock)
       let worstWaitMs = 0
@@ -106,7 +106,7 @@ describe('turns', () => {
   test('deferred connections resume in FIFO order', () => {
     const clock = { now: 0 }
     const loop = new Loop()
-    const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
+    const turn = new ReadScheduler(LIMIT_MS, () => clock.now, loop.defer)
     const order: string[] = []
     const named = (name: string, ms: number): Resumable => ({
       tenant: 't',
@@ -137,7 +137,7 @@ describe('turns', () => {
     (flooding) => {
       const clock = { now: 0 }
       const loop = new Loop()
-      const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
+      const turn = new ReadScheduler(LIMIT_MS, () => clock.now, loop.defer)
       const floods = Array.from({ length: flooding }, () => new Parser(turn, clock, 'noisy'))
       const quiet = new Parser(turn, clock, 'quiet')
       for (let i = 0; i < 50; i++) {
@@ -167,7 +167,7 @@ describe('turns', () => {
     ({ messagesMs, stepMs, each }) => {
       const clock = { now: 0 }
       const loop = new Loop()
-      const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
+      const turn = new ReadScheduler(LIMIT_MS, () => clock.now, loop.defer)
       let done = 0
       for (let i = 0; i < 100; i++) {
         turn.open(() => {
@@ -190,12 +190,12 @@ describe('turns', () => {
 
   test('a step marked `alone` ends its turn, so other tenants run in between', () => {
     const loop = new Loop()
-    const turn = new Turn(LIMIT_MS, () => 0, loop.defer)
+    const turn = new ReadScheduler(LIMIT_MS, () => 0, loop.defer)
     const order: string[] = []
     for (const name of ['a', 'b', 'c']) {
-      turn.later({ tenant: 'noisy', opens: true, alone: true, resume: () => void order.push(name) })
+      turn.later({ tenant: 'noisy', isConnecting: true, alone: true, resume: () => void order.push(name) })
     }
-    turn.later({ tenant: 'quiet', opens: true, resume: () => void order.push('quiet') })
+    turn.later({ tenant: 'quiet', isConnecting: true, resume: () => void order.push('quiet') })
     const turns = [1, 2, 3].map(() => {
       loop.turn()
       return order.splice(0)
@@ -205,7 +205,7 @@ describe('turns', () => {
 
   test('no turn is scheduled without input', () => {
     const loop = new Loop()
-    const turn = new Turn(LIMIT_MS, () => 0, loop.defer)
+    const turn = new ReadScheduler(LIMIT_MS, () => 0, loop.defer)
     turn.begin()
     turn.begin()
     expect(loop.planned).toBe(1)
@@ -224,7 +224,7 @@ describe('the flush queue', () => {
         writes.push(`${name}:${buffer.length}`)
         return true
       }
-      return new Output({ write, writableBytes: 0 }, queue)
+      return new WriteBuffer({ write, writableBytes: 0 }, queue)
     }
     return { loop, queue, writes, output }
   }
@@ -309,7 +309,7 @@ describe('the registry', () => {
 
   test('each of three connections takes over the previous one', async () => {
     const log: string[] = []
-    const registry = new Registry()
+    const registry = new LocalClients()
     const [a, b, c] = ['a', 'b', 'c'].map((name) => registered(name, log))
     expect(registry.claim(tenant, 'id', a!)).toBeNull()
     expect(registry.claim(tenant, 'id', b!)).toBeInstanceOf(Promise)
@@ -328,7 +328,7 @@ describe('the registry', () => {
 
   test('keeps tenants apart, and counts each', () => {
     const log: string[] = []
-    const registry = new Registry()
+    const registry = new LocalClients()
     const other = 'other' as TenantId
     const [a, b, c] = ['a', 'b', 'c'].map((name) => registered(name, log))
     void registry.claim(tenant, 'id', a!)

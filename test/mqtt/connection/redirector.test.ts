@@ -18,36 +18,36 @@ test('respects the rate and the count, and redirects the first client immediatel
   const harness = await new Harness().start()
   const clients = await connected(harness, ...Array.from({ length: 20 }, () => ({})))
   const gone = () => closed(clients).filter(Boolean).length
-  harness.server.mover.begin({ ...order, count: 15 })
+  harness.server.redirector.begin({ ...order, count: 15 })
   await harness.run(0)
   expect(gone()).toBe(1)
   await harness.run(1_050)
   expect(gone()).toBe(11)
-  expect(harness.server.mover.progress).toEqual({ left: 4, moved: 11 })
+  expect(harness.server.redirector.progress).toEqual({ left: 4, moved: 11 })
   await harness.run(2_000)
   expect(gone()).toBe(15)
-  expect(harness.server.mover.progress).toEqual({ left: 0, moved: 15 })
+  expect(harness.server.redirector.progress).toEqual({ left: 0, moved: 15 })
   expect(harness.metric('flockmq_mqtt_moved_total')).toBe(15)
 })
 
 test('stops when only `keep` connections are left, whatever closed the others', async () => {
   const harness = await new Harness().start()
   const clients = await connected(harness, {}, {}, {}, {}, {}, {})
-  harness.server.mover.begin({ ...order, count: 4, keep: 3 })
+  harness.server.redirector.begin({ ...order, count: 4, keep: 3 })
   clients[5]!.send({ type: 'disconnect', reasonCode: 0, properties: {} })
   await harness.run(5_000)
   expect(harness.server.connections).toBe(3)
-  expect(harness.server.mover.progress.left).toBe(0)
+  expect(harness.server.redirector.progress.left).toBe(0)
 })
 
 test('clients that the balancer places are redirected only by a drain', async () => {
   const balancer = { redirect: () => null, places: () => true }
   const harness = await new Harness({ balancer }).start()
   const clients = await connected(harness, {}, {})
-  harness.server.mover.begin({ ...order, count: 2, perSecond: 1_000 })
+  harness.server.redirector.begin({ ...order, count: 2, perSecond: 1_000 })
   await harness.run(1_000)
   expect(closed(clients)).toEqual([false, false])
-  harness.server.mover.empty({ perSecond: 1_000, to: [] })
+  harness.server.redirector.drain({ perSecond: 1_000, to: [] })
   await harness.run(1_000)
   expect(closed(clients)).toEqual([true, true])
 })
@@ -59,7 +59,7 @@ test('MQTT 5 clients get a reason and a server reference, and others are just cl
     { reference: 'n2:1883', count: 1 },
     { reference: 'n3:1883', count: 1 },
   ]
-  harness.server.mover.begin({ ...order, count: 4, perSecond: 1_000, to })
+  harness.server.redirector.begin({ ...order, count: 4, perSecond: 1_000, to })
   await harness.run(1_000)
   const told = clients.map((client) => client.arrived().find(({ type }) => type === 'disconnect'))
   const gave = (packet: Packet | undefined) =>
@@ -82,7 +82,7 @@ test('MQTT 5 clients go first, and clients with an immediate will go last', asyn
     { version: 4, clientId: 'older' },
     { clientId: 'newer' },
   )
-  harness.server.mover.begin({ ...order, count: 5, perSecond: 10 })
+  harness.server.redirector.begin({ ...order, count: 5, perSecond: 10 })
   const went: string[] = []
   for (let i = 0; i < 5; i++) {
     for (const client of clients) if (client.closed && !went.includes(client.id)) went.push(client.id)
@@ -99,7 +99,7 @@ test('a client that reconnects here is not redirected again, and a redirect does
   const harness = await new Harness({ options: { flapping } }).start()
   for (let round = 0; round < 4; round++) {
     const [client] = await connected(harness, { clientId: 'a' })
-    harness.server.mover.begin({ ...order, count: 5, perSecond: 10 })
+    harness.server.redirector.begin({ ...order, count: 5, perSecond: 10 })
     await harness.run(0)
     expect(client!.closed).toBe(true)
     const again = await harness.connect({ clientId: 'a' })
@@ -113,21 +113,21 @@ test('a client that reconnects here is not redirected again, and a redirect does
 test('a new request replaces the current one, and stop cancels it', async () => {
   const harness = await new Harness().start()
   const clients = await connected(harness, ...Array.from({ length: 8 }, () => ({})))
-  harness.server.mover.begin({ ...order, count: 8 })
-  harness.server.mover.begin({ ...order, count: 2 })
+  harness.server.redirector.begin({ ...order, count: 8 })
+  harness.server.redirector.begin({ ...order, count: 2 })
   await harness.run(5_000)
   expect(closed(clients).filter(Boolean)).toHaveLength(3)
-  harness.server.mover.begin({ ...order, count: 5 })
-  harness.server.mover.stop()
+  harness.server.redirector.begin({ ...order, count: 5 })
+  harness.server.redirector.stop()
   await harness.run(5_000)
   expect(closed(clients).filter(Boolean)).toHaveLength(4)
 })
 
 test('a draining node redirects all clients and refuses new ones until it is reopened', async () => {
   const harness = await new Harness().start()
-  const { mover } = harness.server
+  const { redirector: mover } = harness.server
   const clients = await connected(harness, {}, {}, {})
-  mover.empty({ perSecond: 10, to: [{ reference: 'n2:1883', count: 1 }] })
+  mover.drain({ perSecond: 10, to: [{ reference: 'n2:1883', count: 1 }] })
   // Other requests are ignored while draining.
   mover.stop()
   mover.begin({ ...order, count: 0 })

@@ -53,7 +53,7 @@ describe('wills of clients that a node disconnects', () => {
     lost.transport.close()
     harness.connect({ clientId: 'kicked' }).catch(() => {})
     await kicked.expectClose()
-    harness.server.mover.begin({ count: 1, keep: 0, perSecond: 1, to: [] })
+    harness.server.redirector.begin({ count: 1, keep: 0, perSecond: 1, to: [] })
     await harness.settle()
     expect(moved.closed || harness.server.connections < 4).toBe(true)
     await harness.server.stop()

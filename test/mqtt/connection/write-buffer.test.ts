@@ -2,7 +2,7 @@ import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { FlushQueue } from '../../../src/mqtt/connection/flush-queue.ts'
-import { Output } from '../../../src/mqtt/connection/write-buffer.ts'
+import { WriteBuffer } from '../../../src/mqtt/connection/write-buffer.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { FakeTransport } from './fake-transport.ts'
 
@@ -29,7 +29,7 @@ function setup() {
   const turn = () => {
     for (const callback of turns.splice(0)) callback()
   }
-  return { queue, sink, output: new Output(sink, queue), turn }
+  return { queue, sink, output: new WriteBuffer(sink, queue), turn }
 }
 
 function anyBytes(random: Random, size: number): Buffer {
@@ -107,7 +107,7 @@ describe('output', () => {
         return true
       },
     }
-    const output = new Output(sink, queue)
+    const output = new WriteBuffer(sink, queue)
     for (let i = 0; i < 100; i++) {
       output.append(Buffer.alloc(30), 0, 30)
       queue.flush()
@@ -205,7 +205,7 @@ describe('output', () => {
       const { queue, turn } = setup()
       const outputs = [1, 2, 3].map(() => {
         const sink = new Sink()
-        const output = new Output(sink, queue)
+        const output = new WriteBuffer(sink, queue)
         sink.onDrain = () => output.drained()
         return { sink, output, expected: [] as Buffer[], appended: 0 }
       })

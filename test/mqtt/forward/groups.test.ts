@@ -194,13 +194,13 @@ test('an ordered group skips a suspended member on any node, unless all are susp
     return members.map(({ delivered }) => delivered.splice(0).length > 0)
   }
   expect(send()).toEqual([true, true, true])
-  b.table.rest(key, members[0]!, true)
+  b.table.setSuspended(key, members[0]!, true)
   expect(send()).toEqual([false, true, true])
-  b.table.rest(key, members[1]!, true)
+  b.table.setSuspended(key, members[1]!, true)
   expect(send()).toEqual([false, false, true])
-  c.table.rest(key, members[2]!, true)
+  c.table.setSuspended(key, members[2]!, true)
   expect(send()).toContain(true)
-  b.table.rest(key, members[0]!, false)
+  b.table.setSuspended(key, members[0]!, false)
   expect(send()).toEqual([true, false, false])
 })
 

@@ -4,7 +4,7 @@ import { type DeliveryNode, Nodes, TENANT } from './nodes.ts'
 
 /** A publisher's connection to one of the nodes. */
 class Connection implements ClaimedConnection {
-  publishedFar = false
+  hasForwarded = false
   token = null
   accepted = false
   readonly #node: DeliveryNode
@@ -19,7 +19,7 @@ class Connection implements ClaimedConnection {
 
   publish(payload: string): void {
     expect(this.accepted).toBe(true)
-    this.publishedFar = true
+    this.hasForwarded = true
     expect(this.#node.publish('t/1', payload, { publisher: 'p', qos: 1 })).toEqual(['ok 1'])
   }
 

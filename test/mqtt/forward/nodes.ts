@@ -4,9 +4,9 @@ import type { Message, QoS } from '../../../src/base/message.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
 import type { Dist, GroupMember, MatchedGroup, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
 import { ReservedTopics } from '../../../src/events/index.ts'
-import { Clients } from '../../../src/mqtt/client-registry/index.ts'
+import { ClientRegistryDriver } from '../../../src/mqtt/client-registry/index.ts'
 import type { ProtocolVersion } from '../../../src/mqtt/codec/index.ts'
-import { Deliveries, type DeliveriesOptions } from '../../../src/mqtt/forward/index.ts'
+import { Forwarder, type ForwarderOptions } from '../../../src/mqtt/forward/index.ts'
 import { LocalTable, Router, TenantTraffic } from '../../../src/mqtt/index.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
@@ -65,9 +65,9 @@ class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'weigh' 
     this.#cached.clear()
   }
 
-  weigh(): void {}
+  addCacheCost(): void {}
 
-  isSure(): boolean {
+  hasMatchLease(): boolean {
     return true
   }
 
@@ -114,8 +114,8 @@ export class DeliveryNode {
   readonly peers: LinkedPeers
   readonly dist: FakeDist
   readonly table: LocalTable
-  readonly deliveries: Deliveries
-  readonly clients: Clients
+  readonly deliveries: Forwarder
+  readonly clients: ClientRegistryDriver
   readonly router: Router
   readonly inbox = new FakeInbox()
   readonly settings = new SettingsSource({ configured: {}, plugin: null, logger: silentLogger })
@@ -123,7 +123,7 @@ export class DeliveryNode {
   readonly #end: () => void
   readonly #publication = new Publication()
 
-  constructor(nodes: Nodes, process: SimulatedProcess, run: number, limits: Partial<DeliveriesOptions>) {
+  constructor(nodes: Nodes, process: SimulatedProcess, run: number, limits: Partial<ForwarderOptions>) {
     const { world, wires, shared } = nodes
     const clock = process.clock()
     this.name = process.name as HostId
@@ -141,18 +141,18 @@ export class DeliveryNode {
     this.dist = new FakeDist(shared)
     const dist = this.dist as unknown as Dist
     this.table = new LocalTable(dist, node, run * 1_000_000)
-    this.deliveries = new Deliveries({
+    this.deliveries = new Forwarder({
       ...{ peers: this.peers, run, table: this.table, clock, random: world.random },
       lifeOf: (tenant, topic) => this.dist.match(tenant, topic),
-      passOn: (...unfinished) => this.router.passOn(...unfinished),
+      passOn: (...unfinished) => this.router.redeliver(...unfinished),
       events: {
         drop: (reason, tenant, _client, topic, qos, count = 1) =>
           void this.drops.push(`${reason} ${tenant} ${topic} q${qos} x${count}`),
       },
       ...limits,
     })
-    const whenThere = (done: () => void) => this.deliveries.whenThere(done)
-    this.clients = new Clients({ peers: this.peers, run, clock, whenThere })
+    const whenThere = (done: () => void) => this.deliveries.whenFlushed(done)
+    this.clients = new ClientRegistryDriver({ peers: this.peers, run, clock, whenThere })
     this.router = new Router({
       ...{ dist, inbox: this.inbox, retain: new FakeRetain(), table: this.table, node, log: silentLogger },
       ...{ others: this.deliveries, random: world.random, brokers: new Map() },
@@ -216,12 +216,9 @@ export class Nodes {
   readonly link: Partial<typeof LINK>
   readonly all: DeliveryNode[] = []
   readonly #processes = new Map<string, SimulatedProcess>()
-  readonly #options: Partial<DeliveriesOptions>
+  readonly #options: Partial<ForwarderOptions>
 
-  constructor(
-    count: number,
-    options: { seed?: number; link?: Partial<typeof LINK> } & Partial<DeliveriesOptions> = {},
-  ) {
+  constructor(count: number, options: { seed?: number; link?: Partial<typeof LINK> } & Partial<ForwarderOptions> = {}) {
     const { seed = 1, link = {}, ...rest } = options
     this.world = new World({ seed })
     this.wires = new Wires(this.world)

@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'
 import type { QoS } from '../../../src/base/message.ts'
-import { giveUp, NodeBroker, type NodeLimits } from '../../../src/mqtt/forward/peer-sender.ts'
+import { discardBatch, type NodeLimits, PeerSender } from '../../../src/mqtt/forward/peer-sender.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { SendResult } from '../../../src/rpc/index.ts'
 import { messageOf } from '../session/values.ts'
@@ -32,7 +32,7 @@ function setup(limits = LIMITS) {
     pendings: 0,
     waits: 0,
   }
-  const broker = new NodeBroker(
+  const broker = new PeerSender(
     'n2',
     1,
     {
@@ -42,7 +42,7 @@ function setup(limits = LIMITS) {
         const note = (_tenant: unknown, _topic: unknown, qos: QoS) => {
           text += qos
         }
-        giveUp(batch, note, () => false)
+        discardBatch(batch, note, () => false)
         link.batches.push(text)
         link.memory = new WeakRef(batch.buffer)
         link.buffered += batch.length

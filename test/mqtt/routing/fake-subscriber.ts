@@ -1,7 +1,7 @@
 import type { ProtocolVersion } from '../../../src/mqtt/codec/index.ts'
 import { FlushQueue } from '../../../src/mqtt/connection/flush-queue.ts'
-import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
-import { Output } from '../../../src/mqtt/connection/write-buffer.ts'
+import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
+import { WriteBuffer } from '../../../src/mqtt/connection/write-buffer.ts'
 import type { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../../../src/mqtt/routing/subscriber.ts'
 import { FakeTransport } from '../connection/fake-transport.ts'
@@ -18,8 +18,8 @@ export class FakeSubscriber implements Subscriber {
   room = 1
   readonly transport = new FakeTransport()
   readonly queue = new FlushQueue(() => {})
-  readonly traffic = new Traffic()
-  readonly output = new Output(this.transport, this.queue)
+  readonly traffic = new TrafficCounters()
+  readonly output = new WriteBuffer(this.transport, this.queue)
   /** The messages passed to `deliver`, as `payload qos ids`. */
   readonly delivered: string[] = []
   readonly drops: string[] = []

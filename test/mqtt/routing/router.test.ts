@@ -6,7 +6,7 @@ import { ReservedTopics } from '../../../src/events/index.ts'
 import { groupInbox } from '../../../src/inbox/index.ts'
 import { LocalTable, Router, TenantTraffic } from '../../../src/mqtt/index.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
-import type { SubBrokerGate, TenantSettings } from '../../../src/plugin/index.ts'
+import type { SubBrokerDispatcher, TenantSettings } from '../../../src/plugin/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
 import { FakeInbox, FakeRetain } from '../connection/fake-services.ts'
 import { messageOf } from '../session/values.ts'
@@ -39,7 +39,7 @@ function setup(settings: Partial<TenantSettings> = {}) {
   const dropped: string[] = []
   const delivered: string[] = []
   let fails = false
-  const broker: Pick<SubBrokerGate, 'deliver'> = {
+  const broker: Pick<SubBrokerDispatcher, 'deliver'> = {
     deliver({ receiver }, done) {
       if (!fails) delivered.push(receiver)
       setImmediate(() => done?.(fails ? new Error('plugin failed') : null))

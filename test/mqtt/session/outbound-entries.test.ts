@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { Feed, FeedEntry } from '../../../src/inbox/index.ts'
 import type { Packet } from '../../../src/mqtt/codec/index.ts'
-import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
+import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
 import { Outbound } from '../../../src/mqtt/session/outbound.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { FakeTarget } from './fake-target.ts'
@@ -29,7 +29,7 @@ function setup(fields: { clientReceiveMaximum?: number; clientPacketBytesMax?: n
   const target = new FakeTarget(5)
   const drops: string[] = []
   const outbound = new Outbound({
-    traffic: new Traffic(),
+    traffic: new TrafficCounters(),
     version: 5,
     clientReceiveMaximum: 65_535,
     clientPacketBytesMax: 1000,

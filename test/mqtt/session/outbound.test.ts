@@ -4,7 +4,7 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { Message, QoS } from '../../../src/base/message.ts'
 import type { Publish } from '../../../src/mqtt/codec/index.ts'
-import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
+import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { LocalTarget } from '../../../src/mqtt/routing/subscriber.ts'
 import { Outbound, type OutboundOptions } from '../../../src/mqtt/session/outbound.ts'
@@ -18,7 +18,7 @@ function setup(fields: Setup = {}) {
   const target = new FakeTarget(fields.version ?? 5)
   const drops: string[] = []
   const outbound = new Outbound({
-    traffic: new Traffic(),
+    traffic: new TrafficCounters(),
     version: 5,
     clientReceiveMaximum: 65_535,
     clientPacketBytesMax: 268_435_460,

@@ -117,7 +117,7 @@ function interpreter(): (command: string) => string[] {
       case 'lost':
         return step({ type: 'closed' })
       case 'heard':
-        session.heardAtMs = Number(options.at)
+        session.lastInputAtMs = Number(options.at)
         return [`deadline ${session.deadlineMs}`]
       case 'tick':
         now = Number(options.at)

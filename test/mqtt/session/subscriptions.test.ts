@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { ProtocolVersion, Subscribe } from '../../../src/mqtt/codec/index.ts'
-import { judgeSubscribe } from '../../../src/mqtt/session/subscriptions.ts'
+import { checkSubscribe } from '../../../src/mqtt/session/subscriptions.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { settingsOf, subscriptionOf } from './values.ts'
 
@@ -12,7 +12,7 @@ function subscribeOf(filters: readonly string[], fields = {}, identifier?: numbe
 
 function judge(packet: Subscribe, settings: Partial<TenantSettings> = {}, version: ProtocolVersion = 5) {
   const allowed = packet.subscriptions.map(() => true)
-  return judgeSubscribe(packet, allowed, { version, bridge: false }, settingsOf(settings))
+  return checkSubscribe(packet, allowed, { version, bridge: false }, settingsOf(settings))
 }
 
 function refusals(filters: readonly string[], settings: Partial<TenantSettings>, identifier?: number): number[] {
@@ -62,7 +62,7 @@ describe('SUBSCRIBE', () => {
 
   test('of a bridge gets the options that prevent message loops', () => {
     const packet = subscribeOf(['a', '$share/g/a'])
-    const judged = judgeSubscribe(packet, [true, true], { version: 4, bridge: true }, settingsOf())
+    const judged = checkSubscribe(packet, [true, true], { version: 4, bridge: true }, settingsOf())
     // No Local is not allowed on a shared subscription [MQTT-3.8.3-4].
     expect(judged.map(({ options }) => options)).toMatchObject([
       { noLocal: true, retainAsPublished: true },
@@ -72,7 +72,7 @@ describe('SUBSCRIBE', () => {
 
   test('each filter has its own authorization result', () => {
     const packet = subscribeOf(['a', 'b', 'c'])
-    const judged = judgeSubscribe(packet, [true, false], { version: 5, bridge: false }, settingsOf())
+    const judged = checkSubscribe(packet, [true, false], { version: 5, bridge: false }, settingsOf())
     expect(judged.map(({ refusal }) => refusal)).toEqual([0, 0x87, 0x87])
   })
 })

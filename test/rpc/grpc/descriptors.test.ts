@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { CHANNEL } from '../../../src/rpc/channels.ts'
-import { CONTRACTS } from '../../../src/rpc/grpc/descriptors.ts'
+import { PROTO_FILES } from '../../../src/rpc/grpc/descriptors.ts'
 import { SERVICES } from '../../../src/rpc/node.ts'
 import { TYPE } from '../../../src/rpc/peers/message.ts'
 
@@ -49,8 +49,8 @@ test("each channel's comment matches its declaration: call style, link kind and 
 })
 
 test('gRPC reflection serves the enums', () => {
-  expect(CONTRACTS.flatMap(({ services }) => services)).toEqual(SERVICES)
-  const link = CONTRACTS.find(({ services }) => services.includes('flockmq.link.v1.Link'))!
+  expect(PROTO_FILES.flatMap(({ services }) => services)).toEqual(SERVICES)
+  const link = PROTO_FILES.find(({ services }) => services.includes('flockmq.link.v1.Link'))!
   expect(link.symbols).toEqual(expect.arrayContaining(['flockmq.link.v1.Channel', 'flockmq.link.v1.Type']))
   expect(link.descriptor.includes('CHANNEL_INBOX_FEED')).toBe(true)
 })

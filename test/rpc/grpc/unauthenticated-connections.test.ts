@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { Strangers } from '../../../src/rpc/grpc/unauthenticated-connections.ts'
+import { UnauthenticatedConnections } from '../../../src/rpc/grpc/unauthenticated-connections.ts'
 
 function setup(max: number) {
-  const connections = new Strangers(max)
+  const connections = new UnauthenticatedConnections(max)
   const closed: string[] = []
   const add = (...peers: string[]) => {
     for (const peer of peers) connections.add(peer, { destroy: () => closed.push(peer) as never })

@@ -4,7 +4,7 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import { compareClocks } from '../../../src/rpc/link/core/clock-skew.ts'
 import { Flow } from '../../../src/rpc/link/core/flow.ts'
 import { FrameWriter } from '../../../src/rpc/link/core/frame-writer.ts'
-import { LinkMeters } from '../../../src/rpc/link/core/metrics.ts'
+import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
 import { backoffMs } from '../../../src/rpc/link/core/options.ts'
 import {
   decodePacket,
@@ -100,7 +100,7 @@ test.each([
 })
 
 describe('a flow', () => {
-  const flow = () => new Flow(SMALL, new LinkMeters())
+  const flow = () => new Flow(SMALL, new LinkMetrics())
   const out = (bytes: number) => ({ packet: Buffer.alloc(FRAME_HEADER_BYTES + bytes), messages: 1, queuedMs: 0 })
   const incoming = (number: number, bytes = 10, more: Partial<FramePacket> = {}): FramePacket => ({
     type: 'frame',
@@ -210,7 +210,7 @@ describe('a flow', () => {
     for (const each of [alive, gone]) {
       each.attach(0, 0, 10_000)
       const writes: Buffer[] = []
-      each.doubt(writes, 10_000)
+      each.probe(writes, 10_000)
       expect(writes.map(frameOf)).toMatchObject([{ ping: true }])
       expect(each.wakeAtMs).toBe(11_000)
     }

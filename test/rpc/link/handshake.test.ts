@@ -5,7 +5,7 @@ import { Acceptor } from '../../../src/rpc/link/core/acceptor.ts'
 import type { Authenticator } from '../../../src/rpc/link/core/handshake.ts'
 import { transcript } from '../../../src/rpc/link/core/handshake.ts'
 import { Initiator } from '../../../src/rpc/link/core/initiator.ts'
-import { LinkMeters } from '../../../src/rpc/link/core/metrics.ts'
+import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
 import { decodePacket, FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
 import { World } from '../../sim/world.ts'
 import { SMALL, secretOf } from './sim-links.ts'
@@ -23,12 +23,12 @@ function initiator(authenticator: Authenticator = honest, incarnation = 1): Init
     kind: 'bulk',
     random: world.random,
     authenticator,
-    meters: new LinkMeters(),
+    meters: new LinkMetrics(),
   })
 }
 
 function acceptor(authenticator: Authenticator = honest, incarnation = 1): Acceptor {
-  const meters = new LinkMeters()
+  const meters = new LinkMetrics()
   return new Acceptor({
     links: { raft: SMALL, deliveries: SMALL, bulk: SMALL },
     meters: { raft: meters, deliveries: meters, bulk: meters },

@@ -5,7 +5,7 @@ import { type AcceptedSession, Acceptor } from '../../../src/rpc/link/core/accep
 import type { OutFrame } from '../../../src/rpc/link/core/flow.ts'
 import type { Authenticator } from '../../../src/rpc/link/core/handshake.ts'
 import { Initiator } from '../../../src/rpc/link/core/initiator.ts'
-import { LinkMeters } from '../../../src/rpc/link/core/metrics.ts'
+import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
 import type { LinkOptions } from '../../../src/rpc/link/core/options.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
 import type { WireEvents } from '../../../src/rpc/link/transport.ts'
@@ -41,7 +41,7 @@ type Lost = (frames: readonly OutFrame[]) => void
 export class SimNode {
   readonly name: HostId
   readonly incarnation: number
-  readonly meters = new LinkMeters()
+  readonly meters = new LinkMetrics()
   readonly acceptor: Acceptor
   readonly sessions = new Map<HostId, AcceptedSession>()
   readonly initiators = new Map<HostId, Initiator>()

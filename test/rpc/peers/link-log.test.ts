@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { LINK_DOWN_WARN_MS, LinkLog } from '../../../src/rpc/peers/link-log.ts'
-import { namingLog } from '../../../src/telemetry/member-name-logger.ts'
+import { memberNameLogger } from '../../../src/telemetry/member-name-logger.ts'
 
 /** Returns a link that has just lost its connection to the node named n2. */
 function brokenLink() {
@@ -10,7 +10,7 @@ function brokenLink() {
   const peer = { stopped: false }
   let nowMs = 0
   const at = (level: string) => (_fields: object, line: string) => void lines.push(`${level}: ${line}`)
-  const log = namingLog({ debug() {}, info: at('info'), warn: at('warn'), error: at('error') }, () => 'n2')
+  const log = memberNameLogger({ debug() {}, info: at('info'), warn: at('warn'), error: at('error') }, () => 'n2')
   const clock = { ...systemClock, monotonic: () => nowMs }
   const link = new LinkLog({ log, clock, hasStopped: () => peer.stopped }, '7f3a' as HostId, 'raft')
   link.stateChanged('open')

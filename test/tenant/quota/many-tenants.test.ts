@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Ledger, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
+import { QuotaAllocator, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
 import { defaultSettings } from '../../../src/tenant/settings.ts'
 import { tenant } from '../../plugin/helpers.ts'
 
@@ -14,7 +14,7 @@ test.each([
     looks++
     return limits
   }
-  const ledger = new Ledger({ limitsOf, allows: null, exceeded: () => {}, hurry: () => {} })
+  const ledger = new QuotaAllocator({ limitsOf, allows: null, exceeded: () => {}, reportNow: () => {} })
   const uses = Array.from({ length: count }, (_, i) => ledger.of(tenant(`t${i}`)))
   let nowMs = 0
   const run = (ms: number) =>

@@ -3,7 +3,7 @@ import type { EventBus } from '../../../src/events/event-bus.ts'
 import { Quotas } from '../../../src/tenant/quota/quotas.ts'
 import { defaultSettings } from '../../../src/tenant/settings.ts'
 import type { SettingsSource } from '../../../src/tenant/settings-source.ts'
-import { figuresOf, ManualClock, tenant } from '../../plugin/helpers.ts'
+import { ManualClock, metricsOf, tenant } from '../../plugin/helpers.ts'
 
 test('the first thousand tenants that exceed a quota get their own label, and the rest share one', () => {
   const clock = new ManualClock()
@@ -16,7 +16,7 @@ test('the first thousand tenants that exceed a quota get their own label, and th
   }
   clock.advance(2_000)
   quotas.stop()
-  const figures = figuresOf(quotas)
+  const figures = metricsOf(quotas)
   expect(Object.keys(figures)).toHaveLength(1_001)
   expect(figures['flockmq_quota_exceeded_seconds_total{tenant=t7,resource=connectsPerSecond}']).toBe(1)
   expect(figures['flockmq_quota_exceeded_seconds_total{tenant=(other),resource=connectsPerSecond}']).toBe(100)

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
-import { Ledger, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
+import { QuotaAllocator, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
 import { fairShare } from '../../../src/tenant/quota/shares.ts'
 import { defaultSettings } from '../../../src/tenant/settings.ts'
 import { tenant } from '../../plugin/helpers.ts'
@@ -29,7 +29,7 @@ class Cluster {
   nowMs = 1_000
   readonly #random: Random
   readonly #lossPercent: number
-  readonly #nodes: { name: string; ledger: Ledger; demand: number; owed: number; up: boolean }[]
+  readonly #nodes: { name: string; ledger: QuotaAllocator; demand: number; owed: number; up: boolean }[]
   readonly #wires: { atMs: number; deliver: () => void }[] = []
 
   constructor(random: Random, nodes: number, lossPercent: number) {
@@ -37,8 +37,8 @@ class Cluster {
     this.#lossPercent = lossPercent
     const names = Array.from({ length: nodes }, (_, i) => `n${i}`)
     this.#nodes = names.map((name) => {
-      const ledger = new Ledger({
-        ...{ limitsOf: () => SETTINGS, allows: null, exceeded: () => {}, hurry: () => {} },
+      const ledger = new QuotaAllocator({
+        ...{ limitsOf: () => SETTINGS, allows: null, exceeded: () => {}, reportNow: () => {} },
       })
       ledger.setOthers(names.filter((other) => other !== name))
       return { name, ledger, demand: 0, owed: 0, up: true }
@@ -79,12 +79,12 @@ class Cluster {
     return this.#used() - before
   }
 
-  #broadcast({ name, ledger }: { name: string; ledger: Ledger }): void {
+  #broadcast({ name, ledger }: { name: string; ledger: QuotaAllocator }): void {
     const report = ledger.report()
     for (const other of this.#nodes) {
       if (other.name === name || this.#random.below(100) < this.#lossPercent) continue
       const atMs = this.nowMs + 10 * (1 + this.#random.below(5))
-      this.#wires.push({ atMs, deliver: () => other.ledger.heard(name, report, true, atMs) })
+      this.#wires.push({ atMs, deliver: () => other.ledger.receiveReport(name, report, true, atMs) })
     }
   }
 

@@ -1,10 +1,10 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Context, Reply } from './context.ts'
 import type { EntryEvent } from './effects.ts'
-import { OwnEntries } from './local-state.ts'
+import { LocalState } from './local-state.ts'
 import type { Delta, Digest, Position } from './message.ts'
 import { gossipRounds, HOSTS_MAX } from './options.ts'
-import { type Change, makeDelta, Replica, type Source } from './peer-state.ts'
+import { type Change, makeDelta, PeerState, type Source } from './peer-state.ts'
 import { entryBytes, parseKey } from './versioned-map.ts'
 import { positionBytes } from './wire.ts'
 
@@ -22,19 +22,19 @@ const DIGEST_HEAD_BYTES = 16
  *
  * State is kept only for the processes that the underlay reports as members.
  */
-export class EntrySync {
-  readonly own: OwnEntries
+export class AntiEntropy {
+  readonly own: LocalState
   readonly #context: Context
-  readonly #replicas = new Map<HostId, Replica>()
+  readonly #replicas = new Map<HostId, PeerState>()
   readonly #byMark = new Map<number, Source>()
   /** The sources whose recent changes are still being gossiped. */
   readonly #recentlyChanged = new Set<Source>()
   /** Pending requests for missing entries, with the peer to ask and the attempts left. */
-  readonly #requests = new Map<Replica, { whom: HostId; tries: number }>()
+  readonly #requests = new Map<PeerState, { whom: HostId; tries: number }>()
 
   constructor(host: HostId, life: number, context: Context) {
     this.#context = context
-    this.own = new OwnEntries(host, life, context.options.tombstoneKeepMs)
+    this.own = new LocalState(host, life, context.options.tombstoneKeepMs)
     this.#byMark.set(this.own.mark, this.own)
   }
 
@@ -56,7 +56,7 @@ export class EntrySync {
     return this.#replicas.has(host)
   }
 
-  get hasNews(): boolean {
+  get hasPendingGossip(): boolean {
     return this.#recentlyChanged.size > 0 || this.#requests.size > 0
   }
 
@@ -69,7 +69,7 @@ export class EntrySync {
       this.#context.counters.hostsRefused++
       return
     }
-    const replica = new Replica(host, life)
+    const replica = new PeerState(host, life)
     this.#replicas.set(host, replica)
     this.#byMark.set(replica.mark, replica)
     // Request a new node's entries from that node only, so that they are not sent twice.
@@ -132,7 +132,7 @@ export class EntrySync {
   }
 
   /** Sends the pending requests for missing entries, and repeats those that have timed out. */
-  ask(nowMs: number): void {
+  sendRequests(nowMs: number): void {
     const { options, outbox } = this.#context
     let left = options.asksMax
     for (const [replica, ask] of this.#requests) {
@@ -157,10 +157,10 @@ export class EntrySync {
       const source = this.#byMark.get(position.mark)
       if (source === undefined) continue
       if (digest.asks && position.version > source.position.version && position.resetTo === 0) {
-        if (!(source instanceof Replica)) this.#refute(position.version)
+        if (!(source instanceof PeerState)) this.#refute(position.version)
         else if (this.#want(source, position.version, from, nowMs)) reply.want(source.position)
       }
-      const freeBytes = reply.room - DELTA_HEAD_BYTES
+      const freeBytes = reply.freeBytes - DELTA_HEAD_BYTES
       const delta = freeBytes > 0 ? makeDelta(source, position, freeBytes) : null
       if (delta !== null) reply.add(delta, deltaBytes(delta))
     }
@@ -191,7 +191,7 @@ export class EntrySync {
   }
 
   /** Records a request for entries up to `version`. Returns false if such a request is already in flight. */
-  #want(replica: Replica, version: number, whom: HostId, nowMs: number): boolean {
+  #want(replica: PeerState, version: number, whom: HostId, nowMs: number): boolean {
     if (hasPendingRequest(replica, nowMs) && replica.askedVersion >= version) return false
     replica.askedVersion = version
     replica.askedUntilMs = nowMs + this.#context.options.askTimeoutMs
@@ -217,7 +217,7 @@ export class EntrySync {
 }
 
 function hasPendingRequest(source: Source, nowMs: number): boolean {
-  return source instanceof Replica && nowMs < source.askedUntilMs
+  return source instanceof PeerState && nowMs < source.askedUntilMs
 }
 
 function deltaBytes(delta: Delta): number {

@@ -50,23 +50,23 @@ export class Reply {
   readonly #messages: Message[] = []
   readonly #wants: Position[] = []
   /** Remaining capacity in bytes. */
-  room: number
+  freeBytes: number
 
   constructor(bytesMax: number) {
-    this.room = bytesMax
+    this.freeBytes = bytesMax
   }
 
   /** Adds a message if it fits. Otherwise it is dropped, and the peer requests it again. */
   add(message: Message, bytes: number): void {
-    if (bytes > this.room) return
-    this.room -= bytes
+    if (bytes > this.freeBytes) return
+    this.freeBytes -= bytes
     this.#messages.push(message)
   }
 
   /** Requests the entries after this position. */
   want(position: Position): void {
-    if (this.room < POSITION_BYTES_MAX) return
-    this.room -= POSITION_BYTES_MAX
+    if (this.freeBytes < POSITION_BYTES_MAX) return
+    this.freeBytes -= POSITION_BYTES_MAX
     this.#wants.push(position)
   }
 

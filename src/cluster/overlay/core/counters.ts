@@ -18,7 +18,7 @@ export class OverlayCounters {
   /** Payloads dropped because they could not be decoded. */
   malformed = 0
   /** Payloads from nodes that are not members, and messages of unknown types. */
-  strangers = 0
+  fromNonMembers = 0
   unknownMessages = 0
   /** Deltas ignored because they are for an unknown process, are already applied, or would leave a gap. */
   foreignDeltas = 0

@@ -4,14 +4,14 @@ import type { HostId } from '../../../base/ids.ts'
 import type { Position } from './message.ts'
 import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
 import { markOf, type Source } from './peer-state.ts'
-import { Entries, type Entry, entryBytes } from './versioned-map.ts'
+import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /** The entries that this node owns. Only this node assigns versions to them. */
-export class OwnEntries implements Source {
+export class LocalState implements Source {
   readonly host: HostId
   readonly life: number
   readonly mark: number
-  readonly entries = new Entries()
+  readonly entries = new VersionedMap()
   rounds = 0
   readonly #keepMs: number
   readonly #deletions = new Fifo<{ version: number; atMs: number }>()

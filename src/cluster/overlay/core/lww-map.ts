@@ -33,7 +33,7 @@ export type Merged = 'older' | 'ahead' | 'late' | { previous: Hint | undefined; 
  * Every hint expires. A tombstone lives as long as the longest possible hint, so a deleted hint cannot reappear. A full
  * map evicts the oldest timestamps, which gives the same result on every node.
  */
-export class HintMap {
+export class LwwMap {
   readonly #hints = new Map<string, Kept>()
   readonly #clock = new HybridClock()
   readonly #driftMsMax: number

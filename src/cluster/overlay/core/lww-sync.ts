@@ -1,6 +1,6 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Context, Reply } from './context.ts'
-import { BUCKETS, type Hint, HintMap, isNewer, TOMBSTONE_TTL_MS } from './lww-map.ts'
+import { BUCKETS, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from './lww-map.ts'
 import type { HintPush } from './message.ts'
 import { gossipRounds } from './options.ts'
 import { hintBytes } from './wire.ts'
@@ -17,8 +17,8 @@ const PUSH_HEAD_BYTES = 16
  * Replicates the hint map. New writes are gossiped to several nodes for a few rounds. To repair losses, digests carry a
  * checksum of the whole map, and on a mismatch per-bucket checksums show which hints to exchange.
  */
-export class HintSync {
-  readonly map: HintMap
+export class LwwSync {
+  readonly map: LwwMap
   readonly #self: HostId
   readonly #context: Context
   /** The keys that are still being gossiped, with their remaining rounds. */
@@ -29,10 +29,10 @@ export class HintSync {
   constructor(self: HostId, context: Context) {
     this.#self = self
     this.#context = context
-    this.map = new HintMap(context.options.clockDriftMsMax)
+    this.map = new LwwMap(context.options.clockDriftMsMax)
   }
 
-  get hasNews(): boolean {
+  get hasPendingGossip(): boolean {
     return this.#recentlyChanged.size > 0
   }
 
@@ -82,7 +82,7 @@ export class HintSync {
       return
     }
     this.#differences++
-    if (this.hasNews && this.#differences < DIFFERENCES_MAX) return
+    if (this.hasPendingGossip && this.#differences < DIFFERENCES_MAX) return
     this.#compare(reply)
   }
 
@@ -102,9 +102,9 @@ export class HintSync {
     for (const bucket of different) {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
-      more = bytes + size > reply.room
+      more = bytes + size > reply.freeBytes
       // If even the first bucket is too large, send a part of it without requesting the peer's copy.
-      if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.room - bytes, pushed)
+      if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size
       buckets.push(bucket)
@@ -137,7 +137,7 @@ export class HintSync {
       for (const hint of hints) {
         const known = theirs.get(hint.key)
         if (known !== undefined && !isNewer(hint, known)) continue
-        if (bytes + hintBytes(hint) > reply.room - BUCKETS * 4) continue
+        if (bytes + hintBytes(hint) > reply.freeBytes - BUCKETS * 4) continue
         bytes += hintBytes(hint)
         lacking.push(hint)
       }

@@ -1,11 +1,11 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
-import { EntrySync } from './anti-entropy.ts'
+import { AntiEntropy } from './anti-entropy.ts'
 import { type Context, Outbox, Reply } from './context.ts'
 import { OverlayCounters } from './counters.ts'
 import type { Input, Now, Ready, Refusal, Write } from './effects.ts'
-import { HintSync } from './lww-sync.ts'
+import { LwwSync } from './lww-sync.ts'
 import type { Message } from './message.ts'
 import {
   checkOverlayOptions,
@@ -46,8 +46,8 @@ export interface KeyView {
 export class OverlayCore {
   readonly counters = new OverlayCounters()
   readonly #context: Context
-  readonly #entries: EntrySync
-  readonly #hints: HintSync
+  readonly #entries: AntiEntropy
+  readonly #hints: LwwSync
   #syncAtMs: number
   #gossipedMs = Number.NEGATIVE_INFINITY
   #gossipAtMs = Number.POSITIVE_INFINITY
@@ -56,8 +56,8 @@ export class OverlayCore {
     const { options, random, host, life } = setup
     checkOverlayOptions(options)
     this.#context = { options, random, counters: this.counters, outbox: new Outbox(this.counters) }
-    this.#entries = new EntrySync(host, life, this.#context)
-    this.#hints = new HintSync(host, this.#context)
+    this.#entries = new AntiEntropy(host, life, this.#context)
+    this.#hints = new LwwSync(host, this.#context)
     this.#syncAtMs = now.monotonicMs + random.float() * options.syncIntervalMs
   }
 
@@ -201,7 +201,7 @@ export class OverlayCore {
     counters.payloadsReceived++
     counters.payloadBytesReceived += bytes.length
     if (!this.#entries.has(from)) {
-      counters.strangers++
+      counters.fromNonMembers++
       return
     }
     const payload = decodePayload(bytes)
@@ -240,7 +240,7 @@ export class OverlayCore {
       this.#sync(nowMs)
     }
     if (nowMs >= this.#gossipAtMs) this.#gossip(nowMs)
-    if (!this.#entries.hasNews && !this.#hints.hasNews) this.#gossipAtMs = Number.POSITIVE_INFINITY
+    if (!this.#entries.hasPendingGossip && !this.#hints.hasPendingGossip) this.#gossipAtMs = Number.POSITIVE_INFINITY
     else if (this.#gossipAtMs === Number.POSITIVE_INFINITY) {
       this.#gossipAtMs = Math.max(nowMs + options.batchMs, this.#gossipedMs + options.gossipIntervalMs)
     }
@@ -257,7 +257,7 @@ export class OverlayCore {
     const { options, outbox } = this.#context
     this.#gossipedMs = nowMs
     this.#gossipAtMs = Number.POSITIVE_INFINITY
-    this.#entries.ask(nowMs)
+    this.#entries.sendRequests(nowMs)
     const positions = this.#entries.rumours(options.packetBytesMax / 2)
     const hints = this.#hints.rumours(options.packetBytesMax / 2)
     const messages: Message[] = []

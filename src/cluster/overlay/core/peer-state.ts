@@ -2,7 +2,7 @@ import type { HostId } from '../../../base/ids.ts'
 import { hashText } from './hash.ts'
 import type { Delta, Position } from './message.ts'
 import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
-import { Entries, type Entry, entryBytes } from './versioned-map.ts'
+import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /**
  * Returns a 48-bit hash that identifies one process of a node in digests. A collision only delays the updates of the
@@ -19,7 +19,7 @@ export interface Source {
   readonly life: number
   readonly mark: number
   /** The entries, which are always complete up to their version. */
-  readonly entries: Entries
+  readonly entries: VersionedMap
   readonly position: Position
   /** Remaining rounds for which this source's position is gossiped. */
   rounds: number
@@ -41,11 +41,11 @@ export type Rejection = 'stale' | 'gap' | 'refused'
  * A copy that missed a purged tombstone cannot know which keys were deleted. It then resynchronizes all entries into a
  * second map, and swaps that in once it has reached the sender's version. Only the complete map is read and forwarded.
  */
-export class Replica implements Source {
+export class PeerState implements Source {
   readonly host: HostId
   readonly life: number
   readonly mark: number
-  entries = new Entries()
+  entries = new VersionedMap()
   rounds = 0
   /**
    * The version last requested from a peer. It starts at 1, so that a new node's entries are requested. No other peer
@@ -53,7 +53,7 @@ export class Replica implements Source {
    */
   askedVersion = 1
   askedUntilMs = 0
-  #resync: { entries: Entries; target: number } | null = null
+  #resync: { entries: VersionedMap; target: number } | null = null
 
   constructor(host: HostId, life: number) {
     this.host = host
@@ -83,7 +83,7 @@ export class Replica implements Source {
 
   #beginResync(delta: Delta): Change[] | Rejection {
     if (delta.from !== 0) return 'gap'
-    const entries = new Entries()
+    const entries = new VersionedMap()
     entries.forgotten = delta.forgotten
     const outcome = extend(entries, delta)
     if (typeof outcome === 'string') return outcome
@@ -139,7 +139,7 @@ export function makeDelta(source: Source, position: Position, bytesMax: number):
 }
 
 /** Adds the delta's new entries to `entries`. */
-function extend(entries: Entries, delta: Delta): Change[] | Rejection {
+function extend(entries: VersionedMap, delta: Delta): Change[] | Rejection {
   if (delta.from > entries.version) return 'gap'
   if (delta.to <= entries.version) return 'stale'
   const newEntries = delta.entries.filter((entry) => entry.version > entries.version)

@@ -40,7 +40,7 @@ export function entryBytes(entry: Entry): number {
  * Source: van Renesse et al., "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols" (Scuttlebutt),
  * 2008.
  */
-export class Entries {
+export class VersionedMap {
   /** Insertion order is version order, because an overwritten key is moved to the end. */
   readonly #entries = new Map<string, Entry>()
   #version = 0

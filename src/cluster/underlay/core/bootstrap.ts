@@ -1,6 +1,6 @@
 import { assert, unreachable } from '../../../base/assert.ts'
 import type { HostId } from '../../../base/ids.ts'
-import type { FormingEvent } from './effects.ts'
+import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'
 
@@ -15,7 +15,7 @@ export interface ClusterIdentity {
   readonly founding: boolean
 }
 
-export interface FormingOptions {
+export interface BootstrapOptions {
   self: HostId
   life: number
   /** The wall clock at start, in ms since 1970. */
@@ -33,7 +33,7 @@ export interface FormingOptions {
   userData: boolean
 }
 
-export type FormingInput =
+export type BootstrapInput =
   | { type: 'tick' }
   /** A hello that carries our cluster name. */
   | { type: 'hello'; from: Address; header: Header; hello: Hello }
@@ -90,13 +90,13 @@ const ANSWER_MS = 500
  * If N is the total number of nodes, at most one founds a cluster: the founder needs the support of all N in replies to
  * its own recent hellos, and a node never supports an id higher than its own.
  */
-export class Forming {
+export class ClusterBootstrap {
   hellos: { to: Address; hello: Hello }[] = []
-  readonly events: FormingEvent[] = []
+  readonly events: BootstrapEvent[] = []
   #cluster: ClusterIdentity | null
   /** Set while the node wipes the cluster that it founded. Holds the cluster to join afterwards. */
   #dissolving: { into: ClusterIdentity; contact: Address } | null = null
-  readonly #options: FormingOptions
+  readonly #options: BootstrapOptions
   readonly #startMs: number
   #address: Address
   readonly #selfAddresses = new Set<Address>()
@@ -114,7 +114,7 @@ export class Forming {
   #helloAtMs: number
   #lastWaitingEvent: { reason: string; sees: number; atMs: number } | null = null
 
-  constructor(options: FormingOptions, now: number) {
+  constructor(options: BootstrapOptions, now: number) {
     assert(options.expect >= 0, 'cluster.expect must not be negative')
     this.#options = { ...options, expect: options.expect > 1 ? options.expect : 0 }
     this.#startMs = now
@@ -140,7 +140,7 @@ export class Forming {
     return this.#cluster === null ? this.#helloAtMs : Number.POSITIVE_INFINITY
   }
 
-  step(input: FormingInput, now: number): void {
+  step(input: BootstrapInput, now: number): void {
     switch (input.type) {
       case 'tick':
         break

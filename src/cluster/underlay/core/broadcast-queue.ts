@@ -2,7 +2,7 @@ import type { HostId } from '../../../base/ids.ts'
 import type { Accusation, Alive, Left } from './message.ts'
 import { encodeMessage } from './wire.ts'
 
-export type Rumour = Alive | Accusation | Left
+export type MemberUpdate = Alive | Accusation | Left
 
 interface Entry {
   readonly subject: HostId
@@ -21,7 +21,7 @@ interface Entry {
  *
  * Source: memberlist, TransmitLimitedQueue.
  */
-export class GossipQueue {
+export class BroadcastQueue {
   /** Entries grouped by transmit count. Within a group, the newest is last. */
   readonly #levels: Entry[][] = []
   readonly #bySubject = new Map<HostId, Entry[]>()
@@ -36,7 +36,7 @@ export class GossipQueue {
     return this.#bySubject.size === 0
   }
 
-  put(rumour: Rumour): void {
+  put(rumour: MemberUpdate): void {
     const subject = rumour.type === 'alive' ? rumour.record.id : rumour.id
     const accuser = rumour.type === 'suspect' ? rumour.by : ''
     const entry: Entry = { subject, accuser, bytes: encodeMessage(rumour), transmits: 0, gone: false }

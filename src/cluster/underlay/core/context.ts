@@ -1,5 +1,5 @@
 import type { Random } from '../../../base/clock.ts'
-import type { GossipQueue } from './broadcast-queue.ts'
+import type { BroadcastQueue } from './broadcast-queue.ts'
 import type { UnderlayCounters } from './counters.ts'
 import type { LocalHealth } from './local-health.ts'
 import type { SwimOptions } from './options.ts'
@@ -10,7 +10,7 @@ export interface Context {
   readonly options: SwimOptions
   readonly random: Random
   readonly outbox: Outbox
-  readonly gossip: GossipQueue
+  readonly gossip: BroadcastQueue
   readonly health: LocalHealth
   readonly counters: UnderlayCounters
 }

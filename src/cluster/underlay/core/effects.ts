@@ -41,7 +41,7 @@ export interface Exchange {
 }
 
 /** The response to a TCP request. Null bytes mean: close the connection without a response. */
-export interface Answer {
+export interface ExchangeResponse {
   request: number
   bytes: Uint8Array | null
 }
@@ -80,7 +80,7 @@ export type SwimEvent =
   /** The shutdown has been announced. The state machine sends nothing more. */
   | { type: 'departed' }
 
-export type FormingEvent =
+export type BootstrapEvent =
   | DuplicateId
   /**
    * Why no cluster has formed yet. Repeated every 10 s. `sees` counts the visible nodes without a cluster, including
@@ -99,4 +99,4 @@ export type FormingEvent =
   /** Another cluster has our name, and neither may dissolve. Repeated once a minute. */
   | { type: 'refused-cluster'; clusterId: ClusterId; address: Address }
 
-export type UnderlayEvent = SwimEvent | FormingEvent
+export type UnderlayEvent = SwimEvent | BootstrapEvent

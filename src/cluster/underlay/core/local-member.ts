@@ -18,7 +18,7 @@ interface Challenge {
  * A record with our id but another `life` comes either from before our restart or from a running process with a copy of
  * our data directory. Only the second can answer a ping. In that case, the process that started later stops.
  */
-export class OwnRecord {
+export class LocalMember {
   record: HostRecord
   readonly #context: Context
   #challenge: Challenge | null = null

@@ -35,7 +35,7 @@ export interface Member {
 export class MemberTable {
   readonly suspects = new Set<Member>()
   /** Members that are dead or have left. */
-  readonly away = new Set<Member>()
+  readonly deadOrLeft = new Set<Member>()
   /**
    * Members that came back from dead and have not been synchronized with yet. They may know nodes that we lost in a
    * partition.
@@ -61,11 +61,11 @@ export class MemberTable {
 
   /** Number of alive or suspect nodes, including this one. */
   get hosts(): number {
-    return this.#members.size - this.away.size + 1
+    return this.#members.size - this.deadOrLeft.size + 1
   }
 
   /** Picks up to `count` random members, by default from those that are alive or suspect. */
-  pick(count: number, accept: (member: Member) => boolean = isHere): Member[] {
+  pick(count: number, accept: (member: Member) => boolean = isAliveOrSuspect): Member[] {
     const candidates: Member[] = []
     for (const member of this.#members.values()) if (accept(member)) candidates.push(member)
     return choose(candidates, count, this.#context.random)
@@ -73,7 +73,7 @@ export class MemberTable {
 
   isAddressOfLive(address: Address): boolean {
     for (const member of this.#members.values()) {
-      if (member.record.address === address && isHere(member)) return true
+      if (member.record.address === address && isAliveOrSuspect(member)) return true
     }
     return false
   }
@@ -168,7 +168,7 @@ export class MemberTable {
 
   /** Removes members that have been dead or left for longer than `deadKeepMs`. */
   forget(now: number): void {
-    for (const member of this.away) {
+    for (const member of this.deadOrLeft) {
       if (now - member.sinceMs < this.#context.options.deadKeepMs) continue
       this.#remove(member)
     }
@@ -216,14 +216,14 @@ export class MemberTable {
   /** Makes space in a full table by removing the member that has been dead or left the longest. */
   #evict(): boolean {
     let oldest: Member | null = null
-    for (const member of this.away) if (oldest === null || member.sinceMs < oldest.sinceMs) oldest = member
+    for (const member of this.deadOrLeft) if (oldest === null || member.sinceMs < oldest.sinceMs) oldest = member
     if (oldest !== null) this.#remove(oldest)
     return oldest !== null
   }
 
   #remove(member: Member): void {
     this.#members.delete(member.id)
-    this.away.delete(member)
+    this.deadOrLeft.delete(member)
     this.returned.delete(member)
     this.#context.gossip.drop(member.id)
     this.version++
@@ -237,10 +237,10 @@ export class MemberTable {
     member.stopped = false
     member.suspicion = null
     this.suspects.delete(member)
-    this.away.delete(member)
+    this.deadOrLeft.delete(member)
     if (state === 'suspect') this.suspects.add(member)
     if (state === 'dead' || state === 'left') {
-      this.away.add(member)
+      this.deadOrLeft.add(member)
       this.returned.delete(member)
     }
     const { deadProbeIntervalMs } = this.#context.options
@@ -254,7 +254,7 @@ export class MemberTable {
   }
 }
 
-export function isHere(member: Member): boolean {
+export function isAliveOrSuspect(member: Member): boolean {
   return member.state === 'alive' || member.state === 'suspect'
 }
 

@@ -1,6 +1,6 @@
-import type { GossipQueue } from './broadcast-queue.ts'
+import type { BroadcastQueue } from './broadcast-queue.ts'
 import type { UnderlayCounters } from './counters.ts'
-import type { Answer, Datagram, Exchange, SwimEvent } from './effects.ts'
+import type { Datagram, Exchange, ExchangeResponse, SwimEvent } from './effects.ts'
 import type { Address } from './member.ts'
 import type { Message } from './message.ts'
 import { encodeMessage, joinPacket } from './wire.ts'
@@ -9,16 +9,16 @@ import { encodeMessage, joinPacket } from './wire.ts'
 export class Outbox {
   datagrams: Datagram[] = []
   exchanges: Exchange[] = []
-  answers: Answer[] = []
+  answers: ExchangeResponse[] = []
   events: SwimEvent[] = []
   /** How many times each update is gossiped. Depends on the cluster size. */
   retransmits = 0
   readonly #header: Uint8Array
   readonly #bytesMax: number
-  readonly #gossip: GossipQueue
+  readonly #gossip: BroadcastQueue
   readonly #counters: UnderlayCounters
 
-  constructor(header: Uint8Array, bytesMax: number, gossip: GossipQueue, counters: UnderlayCounters) {
+  constructor(header: Uint8Array, bytesMax: number, gossip: BroadcastQueue, counters: UnderlayCounters) {
     this.#header = header
     this.#bytesMax = bytesMax
     this.#gossip = gossip

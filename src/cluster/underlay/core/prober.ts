@@ -1,8 +1,8 @@
 import type { HostId } from '../../../base/ids.ts'
 import { type Context, choose } from './context.ts'
-import type { OwnRecord } from './local-member.ts'
+import type { LocalMember } from './local-member.ts'
 import type { Address } from './member.ts'
-import { isHere, type Member, type MemberTable } from './member-table.ts'
+import { isAliveOrSuspect, type Member, type MemberTable } from './member-table.ts'
 import type { PingRequest } from './message.ts'
 
 /** The probe in flight. */
@@ -48,7 +48,7 @@ const CONFIRMERS = 8
 export class Prober {
   readonly #context: Context
   readonly #table: MemberTable
-  readonly #own: OwnRecord
+  readonly #own: LocalMember
   readonly #priorityTargets = new Set<HostId>()
   readonly #relays = new Map<number, Relay>()
   #round: Member[] = []
@@ -58,7 +58,7 @@ export class Prober {
   #nextMs: number
   #seq: number
 
-  constructor(context: Context, table: MemberTable, own: OwnRecord, now: number) {
+  constructor(context: Context, table: MemberTable, own: LocalMember, now: number) {
     this.#context = context
     this.#table = table
     this.#own = own
@@ -81,14 +81,15 @@ export class Prober {
   }
 
   /** Schedules a member to be probed next. */
-  doubt(id: HostId): void {
+  probeNext(id: HostId): void {
     const member = this.#table.get(id)
-    if (member !== undefined && isHere(member) && this.#probe?.target !== member) this.#priorityTargets.add(id)
+    if (member !== undefined && isAliveOrSuspect(member) && this.#probe?.target !== member)
+      this.#priorityTargets.add(id)
   }
 
   /** Probes a suspect next, with a probability that makes about CONFIRMERS members of the cluster do so. */
-  askOurselves(id: HostId): void {
-    if (this.#context.random.float() * this.#table.hosts < CONFIRMERS) this.doubt(id)
+  maybeConfirmSuspicion(id: HostId): void {
+    if (this.#context.random.float() * this.#table.hosts < CONFIRMERS) this.probeNext(id)
   }
 
   onAck(seq: number, id: HostId, now: number): void {
@@ -146,7 +147,7 @@ export class Prober {
 
   #advance(probe: Probe, now: number): void {
     // Cancel the probe if gossip has reported the target dead, left, or alive at a higher incarnation.
-    if (!isHere(probe.target) || probe.target.incarnation > probe.incarnation) this.#probe = null
+    if (!isAliveOrSuspect(probe.target) || probe.target.incarnation > probe.incarnation) this.#probe = null
     else if (!probe.indirect && now >= probe.directUntilMs) this.#probeIndirectly(probe, now)
     else if (probe.indirect && now >= probe.deadlineMs) this.#fail(probe, now)
   }
@@ -216,13 +217,13 @@ export class Prober {
     for (const id of this.#priorityTargets) {
       this.#priorityTargets.delete(id)
       const member = this.#table.get(id)
-      if (member !== undefined && isHere(member)) return member
+      if (member !== undefined && isAliveOrSuspect(member)) return member
     }
     if (this.#version !== this.#table.version) this.#admit()
     if (this.#position >= this.#round.length) this.#newRound()
     while (this.#position < this.#round.length) {
       const member = this.#round[this.#position++]!
-      if (isHere(member)) return member
+      if (isAliveOrSuspect(member)) return member
     }
     this.#newRound()
     return this.#round[this.#position++] ?? null
@@ -234,14 +235,14 @@ export class Prober {
     const left = this.#round.slice(this.#position).filter((member) => this.#table.get(member.id) === member)
     const known = new Set([...this.#round.slice(0, this.#position), ...left])
     for (const member of this.#table.all()) {
-      if (known.has(member) || !isHere(member)) continue
+      if (known.has(member) || !isAliveOrSuspect(member)) continue
       left.splice(this.#context.random.below(left.length + 1), 0, member)
     }
     this.#round = [...this.#round.slice(0, this.#position), ...left]
   }
 
   #newRound(): void {
-    this.#round = [...this.#table.all()].filter(isHere)
+    this.#round = [...this.#table.all()].filter(isAliveOrSuspect)
     choose(this.#round, this.#round.length, this.#context.random)
     this.#position = 0
   }

@@ -1,12 +1,12 @@
 import type { Random } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
-import { GossipQueue } from './broadcast-queue.ts'
+import { BroadcastQueue } from './broadcast-queue.ts'
 import { type Context, choose } from './context.ts'
 import type { UnderlayCounters } from './counters.ts'
 import { LocalHealth } from './local-health.ts'
-import { OwnRecord } from './local-member.ts'
+import { LocalMember } from './local-member.ts'
 import { type Address, type ClusterId, type HostRecord, type HostView, overrides } from './member.ts'
-import { isHere, type Member, MemberTable, viewOf } from './member-table.ts'
+import { isAliveOrSuspect, type Member, MemberTable, viewOf } from './member-table.ts'
 import type { Accusation, Message, Packet, StateMessage } from './message.ts'
 import type { SwimOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
@@ -48,7 +48,7 @@ const PUSH_PULL_HISTORY_MAX = 256
  */
 export class Swim {
   readonly outbox: Outbox
-  readonly own: OwnRecord
+  readonly own: LocalMember
   readonly #context: Context
   readonly #table: MemberTable
   readonly #prober: Prober
@@ -71,13 +71,13 @@ export class Swim {
 
   constructor(setup: SwimSetup, now: number) {
     const { options, random, counters, clusterName, clusterId, self } = setup
-    const gossip = new GossipQueue()
+    const gossip = new BroadcastQueue()
     const header = encodeHeader({ clusterName, clusterId, sender: self.id, life: self.life })
     this.outbox = new Outbox(header, options.packetBytesMax, gossip, counters)
     const health = new LocalHealth(options.healthMultiplierMax)
     this.#context = { options, random, outbox: this.outbox, gossip, health, counters }
     this.#table = new MemberTable(this.#context)
-    this.own = new OwnRecord(self, this.#context)
+    this.own = new LocalMember(self, this.#context)
     this.#prober = new Prober(this.#context, this.#table, this.own, now)
     this.#gossipAtMs = now + random.float() * options.gossipIntervalMs
     this.#pushPullAtMs = now + random.float() * options.pushPullIntervalMs
@@ -122,7 +122,7 @@ export class Swim {
     if (this.#leaving === 'no') deadline = Math.min(deadline, this.#prober.deadlineMs())
     if (!this.#context.gossip.empty) deadline = Math.min(deadline, this.#gossipAtMs)
     for (const member of this.#table.suspects) deadline = Math.min(deadline, member.suspicion!.deadlineMs)
-    for (const member of this.#table.away) deadline = Math.min(deadline, member.reprobeAtMs)
+    for (const member of this.#table.deadOrLeft) deadline = Math.min(deadline, member.reprobeAtMs)
     return deadline
   }
 
@@ -158,7 +158,7 @@ export class Swim {
         this.own.change(input.address ?? this.own.record.address, input.metadata ?? this.own.record.metadata)
         break
       case 'doubt':
-        this.#prober.doubt(input.host)
+        this.#prober.probeNext(input.host)
         break
       case 'send':
         this.#send(input.to, input.payload)
@@ -196,7 +196,7 @@ export class Swim {
       if (now >= member.suspicion!.deadlineMs) this.#table.dead(member.id, member.incarnation, this.own.id, now)
     }
     if (this.#leaving === 'no') this.#prober.tick(now)
-    for (const member of this.#table.away) if (now >= member.reprobeAtMs) this.#reprobe(member, now)
+    for (const member of this.#table.deadOrLeft) if (now >= member.reprobeAtMs) this.#reprobe(member, now)
     if (now >= this.#pushPullAtMs) {
       this.#pushPullAtMs = now + pushPullIntervalMs(this.#table.hosts, options) * (0.9 + random.float() / 5)
       const [member] = this.#table.pick(1, (candidate) => candidate.state === 'alive')
@@ -216,7 +216,7 @@ export class Swim {
     this.#gossipAtMs = now + options.gossipIntervalMs
     if (gossip.empty) return
     const receivesGossip = (member: Member) =>
-      isHere(member) || (member.state === 'dead' && now - member.sinceMs < options.gossipToDeadMs)
+      isAliveOrSuspect(member) || (member.state === 'dead' && now - member.sinceMs < options.gossipToDeadMs)
     for (const member of this.#table.pick(options.gossipHosts, receivesGossip)) {
       if (!this.outbox.sendGossip(member.record.address)) return
     }
@@ -414,7 +414,7 @@ export class Swim {
     const changed = this.#table.suspect(id, incarnation, by, now)
     const member = this.#table.get(id)
     if (member === undefined) return null
-    if (changed && member.suspicion !== null && !member.suspicion.confirmed) this.#prober.askOurselves(id)
+    if (changed && member.suspicion !== null && !member.suspicion.confirmed) this.#prober.maybeConfirmSuspicion(id)
     // The sender still suspects a member that we know is dead, so send it that outcome.
     if (member.state === 'dead' && overrides(member, { incarnation, state: 'suspect' })) {
       return { type: 'dead', id, incarnation: member.incarnation, by: member.stopped ? id : this.own.id }
@@ -442,7 +442,7 @@ export class Swim {
       this.#table.remember(record, state, incarnation, now - message.ageSeconds * 1_000, now)
       return null
     }
-    if (member !== undefined && state === 'dead' && !isHere(member)) {
+    if (member !== undefined && state === 'dead' && !isAliveOrSuspect(member)) {
       // Both sides consider the member dead, so only its record and incarnation are updated.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
@@ -461,13 +461,13 @@ export class Swim {
    */
   #verifyAccusation(id: HostId, accusation: Accusation, now: number): void {
     const member = this.#table.get(id)
-    if (member === undefined || !isHere(member) || accusation.incarnation < member.incarnation) return
+    if (member === undefined || !isAliveOrSuspect(member) || accusation.incarnation < member.incarnation) return
     if (member.state === accusation.type) return
     this.#sendAccusation(member, member.record.address, accusation, now)
-    this.#prober.doubt(id)
+    this.#prober.probeNext(id)
   }
 
-  /** Handles a packet that has our node id but comes from another process. See {@link OwnRecord}. */
+  /** Handles a packet that has our node id but comes from another process. See {@link LocalMember}. */
   #duplicate(packet: Packet, from: Address | null, now: number): void {
     if (packet.life === this.own.record.life || from === null || from === this.own.record.address) return
     for (const message of packet.messages) {
@@ -486,7 +486,7 @@ export class Swim {
   #send(to: HostId, payload: Uint8Array): void {
     const member = this.#table.get(to)
     const { counters, options } = this.#context
-    if (member === undefined || !isHere(member)) {
+    if (member === undefined || !isAliveOrSuspect(member)) {
       counters.payloadsDropped++
       return
     }

@@ -1,9 +1,9 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
-import { type ClusterIdentity, Forming, type FormingInput } from './bootstrap.ts'
+import { type BootstrapInput, ClusterBootstrap, type ClusterIdentity } from './bootstrap.ts'
 import { UnderlayCounters } from './counters.ts'
-import type { Answer, Command, Datagram, Exchange, UnderlayEvent } from './effects.ts'
+import type { Command, Datagram, Exchange, ExchangeResponse, UnderlayEvent } from './effects.ts'
 import {
   type Address,
   type ClusterId,
@@ -80,7 +80,7 @@ export interface Ready {
   persist: Persistent | null
   datagrams: Datagram[]
   exchanges: Exchange[]
-  answers: Answer[]
+  answers: ExchangeResponse[]
   /** If true, the driver resolves the seeds and reports the result as a `seeds` input. */
   lookup: boolean
   events: UnderlayEvent[]
@@ -92,7 +92,7 @@ const PEERS_MAX = 64
 const PEER_CHANGE_EVENTS: readonly UnderlayEvent['type'][] = ['joined', 'changed', 'left', 'forgotten']
 
 /**
- * The membership layer as one pure state machine with encoded packets as input and output. It runs {@link Forming}
+ * The membership layer as one pure state machine with encoded packets as input and output. It runs {@link ClusterBootstrap}
  * until there is a cluster, and then {@link Swim}. The driver owns the sockets, encryption and disk.
  *
  * Call `step` for each input, then `ready` to collect the effects, and send a tick at `deadlineMs()`.
@@ -101,12 +101,12 @@ export class Underlay {
   readonly counters = new UnderlayCounters()
   readonly #options: UnderlayOptions
   readonly #life: number
-  readonly #forming: Forming
+  readonly #forming: ClusterBootstrap
   #record: HostRecord
   #swim: Swim | null = null
   #events: UnderlayEvent[] = []
   #datagrams: Datagram[] = []
-  #answers: Answer[] = []
+  #answers: ExchangeResponse[] = []
   #seeds: readonly Address[] = []
   #peers: readonly Address[]
   #lookupAtMs: number
@@ -125,7 +125,7 @@ export class Underlay {
     this.#peers = options.peers.slice(0, PEERS_MAX)
     this.#persisted = { incarnation, cluster, peers: this.#peers }
     const { seeded, expect, freshClusterId, userData } = options
-    this.#forming = new Forming(
+    this.#forming = new ClusterBootstrap(
       { self: hostId, life: this.#life, startedMs, address, seeded, expect, cluster, freshClusterId, userData },
       now,
     )
@@ -314,7 +314,7 @@ export class Underlay {
     return null
   }
 
-  #form(input: FormingInput, now: number): void {
+  #form(input: BootstrapInput, now: number): void {
     this.#forming.step(input, now)
     this.#collectForming(now)
   }

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../../base/errors.ts'
-import type { UnderlayHostOptions } from '../contract.ts'
+import type { UnderlayDriverOptions } from '../contract.ts'
 import type { Address } from '../core/index.ts'
 import { type Endpoint, isWildcard, parseEndpoint } from './addresses.ts'
 import { advertisedAddress, lookupSeeds, type Resolve, resolveName } from './dns.ts'
@@ -17,13 +17,13 @@ export interface Lookup {
 }
 
 /** Resolves the seed addresses and this node's advertised address. Lookups are repeated because both can change. */
-export class Whereabouts {
-  readonly #options: UnderlayHostOptions
+export class AddressResolver {
+  readonly #options: UnderlayDriverOptions
   readonly #seeds: readonly Endpoint[]
   readonly #sockets: Sockets
   readonly #resolve: Resolve
 
-  constructor(options: UnderlayHostOptions, seeds: readonly Endpoint[], sockets: Sockets) {
+  constructor(options: UnderlayDriverOptions, seeds: readonly Endpoint[], sockets: Sockets) {
     this.#options = options
     this.#seeds = seeds
     this.#sockets = sockets

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../../base/errors.ts'
-import type { UnderlayHostOptions } from '../contract.ts'
+import type { UnderlayDriverOptions } from '../contract.ts'
 import { METADATA_BYTES_MAX, metadataBytes } from '../core/index.ts'
 import { type Endpoint, isLoopback, parseEndpoint } from './addresses.ts'
 import { SECRETS_MAX } from './keyring.ts'
@@ -10,7 +10,7 @@ const DEFAULT_PORT = 7_946
 const NAME = /^[!-~]{1,64}$/
 
 /** Validates the cluster options and returns the parsed seeds. Throws CONFIG_INVALID. */
-export function checkOptions(options: UnderlayHostOptions): Endpoint[] {
+export function checkOptions(options: UnderlayDriverOptions): Endpoint[] {
   const { clusterName, port, seeds, secrets, metadata } = options
   if (!NAME.test(clusterName))
     throw invalid(`cluster.name "${clusterName}" must be 1 to 64 printable ASCII characters, without spaces`)
@@ -36,7 +36,7 @@ export function checkSecrets(secrets: readonly string[]): void {
  * Refuses to listen on a non-loopback address without authentication, because anyone who reaches the port could join
  * the cluster.
  */
-export function checkExposure(ip: string, options: UnderlayHostOptions): void {
+export function checkExposure(ip: string, options: UnderlayDriverOptions): void {
   const { host, secrets, mutualTls, insecure } = options
   if (isLoopback(ip) || secrets.length > 0 || mutualTls || insecure) return
   throw invalid(
@@ -52,7 +52,7 @@ function invalid(message: string): BrokerError {
 /**
  * Returns the state to start from, or throws if the saved state forbids a start. `saved` is null on the first start.
  */
-export function checkState(saved: SavedState | null, { clusterName, statePath }: UnderlayHostOptions): SavedState {
+export function checkState(saved: SavedState | null, { clusterName, statePath }: UnderlayDriverOptions): SavedState {
   if (saved === null) return { clusterName, incarnation: 0, cluster: null, peers: [], left: false }
   if (saved.left)
     throw new BrokerError(

@@ -3,11 +3,11 @@ import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { BrokerError } from '../../../base/errors.ts'
-import type { UnderlayHostOptions } from '../contract.ts'
+import type { UnderlayDriverOptions } from '../contract.ts'
 import type { Address } from '../core/index.ts'
 import { addressOf, type Endpoint, isLoopback, isWildcard, normalIp } from './addresses.ts'
 
-export type Resolve = NonNullable<UnderlayHostOptions['resolve']>
+export type Resolve = NonNullable<UnderlayDriverOptions['resolve']>
 
 export const resolveName: Resolve = async (name) => {
   if (isIP(name) !== 0) return [name]

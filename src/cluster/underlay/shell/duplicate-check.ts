@@ -12,7 +12,7 @@ import type { Address, ClusterId } from '../core/index.ts'
 import type { Message, Packet } from '../core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'
 import type { ShellCounters } from './counters.ts'
-import type { Envelope } from './keyring.ts'
+import type { Keyring } from './keyring.ts'
 import type { Sockets } from './sockets.ts'
 import { DATAGRAM_BYTES_MAX, Transport } from './transport.ts'
 
@@ -32,7 +32,7 @@ export interface DuplicateCheck {
   contacts: readonly Address[]
   /** They are closed when the check ends. */
   sockets: Sockets
-  envelope: Envelope
+  envelope: Keyring
   counters: ShellCounters
   clock: Clock
 }

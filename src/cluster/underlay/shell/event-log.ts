@@ -10,7 +10,7 @@ const STALL_WARN_MS = 1_000
 const REFUSAL_MS = 60_000
 
 /** Writes membership events to the log. */
-export class Narrator {
+export class MembershipLog {
   readonly #log: Logger
   readonly #clock: Clock
   readonly #name: string
@@ -24,7 +24,7 @@ export class Narrator {
     this.#seeds = seeds.join(', ')
   }
 
-  tell(notice: UnderlayNotice): void {
+  logNotice(notice: UnderlayNotice): void {
     switch (notice.type) {
       case 'joined':
         return this.#logMember('info', notice.host, 'joined the cluster')

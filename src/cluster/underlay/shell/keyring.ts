@@ -23,8 +23,8 @@ export const SEAL_BYTES = 1 + NONCE_BYTES + TAG_BYTES
 export const SECRETS_MAX = 8
 
 /** How a packet is transported. It is authenticated as associated data. */
-export type Way = 'datagram' | 'request' | 'answer'
-const AAD: Readonly<Record<Way, Buffer>> = {
+export type PacketKind = 'datagram' | 'request' | 'answer'
+const AAD: Readonly<Record<PacketKind, Buffer>> = {
   datagram: Buffer.from([SEALED, 1]),
   request: Buffer.from([SEALED, 2]),
   answer: Buffer.from([SEALED, 3]),
@@ -34,12 +34,12 @@ const AAD: Readonly<Record<Way, Buffer>> = {
  * Why a packet was rejected: it is unencrypted but we have a key (`plain`), it is encrypted but we have none
  * (`encrypted`), no key authenticates it (`undecryptable`), or its nonce was seen before (`replayed`).
  */
-export type EnvelopeFault = 'plain' | 'encrypted' | 'undecryptable' | 'replayed'
+export type DecryptFault = 'plain' | 'encrypted' | 'undecryptable' | 'replayed'
 
 /**
  * Encrypts gossip packets with the first key, and decrypts with any key. Without keys, packets pass through unchanged.
  */
-export class Envelope {
+export class Keyring {
   readonly #bySecret: ReadonlyMap<string, KeyObject>
   readonly #keys: readonly KeyObject[]
   readonly #seen: SeenNonces
@@ -54,18 +54,18 @@ export class Envelope {
    * Derives the keys with scrypt, which deliberately takes about 50 ms per secret to slow down guessing. Keys in
    * `before` are reused.
    */
-  static async derive(secrets: readonly string[], before?: Envelope): Promise<Envelope> {
+  static async derive(secrets: readonly string[], before?: Keyring): Promise<Keyring> {
     const known = before === undefined ? new Map<string, KeyObject>() : before.#bySecret
     const seen = before === undefined ? new SeenNonces() : before.#seen
     const keys = secrets.map(async (secret) => [secret, known.get(secret) ?? (await deriveKey(secret))] as const)
-    return new Envelope(new Map(await Promise.all(keys)), seen)
+    return new Keyring(new Map(await Promise.all(keys)), seen)
   }
 
   get encrypts(): boolean {
     return this.#keys.length > 0
   }
 
-  seal(bytes: Uint8Array, way: Way): Uint8Array {
+  seal(bytes: Uint8Array, way: PacketKind): Uint8Array {
     const key = this.#keys[0]
     if (key === undefined) return bytes
     const sealed = Buffer.allocUnsafe(bytes.length + SEAL_BYTES)
@@ -80,7 +80,7 @@ export class Envelope {
     return sealed
   }
 
-  open(bytes: Uint8Array, way: Way): Uint8Array | EnvelopeFault {
+  open(bytes: Uint8Array, way: PacketKind): Uint8Array | DecryptFault {
     if (this.#keys.length === 0) return bytes[0] === SEALED ? 'encrypted' : bytes
     if (bytes[0] !== SEALED) return 'plain'
     if (bytes.length < SEAL_BYTES) return 'undecryptable'
@@ -93,7 +93,7 @@ export class Envelope {
   }
 }
 
-function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, way: Way): Uint8Array | null {
+function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, way: PacketKind): Uint8Array | null {
   const decipher = createDecipheriv('aes-256-gcm', key, nonce, { authTagLength: TAG_BYTES })
   decipher.setAAD(AAD[way])
   decipher.setAuthTag(bytes.subarray(bytes.length - TAG_BYTES))

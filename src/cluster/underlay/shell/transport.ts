@@ -1,9 +1,9 @@
 import { isIP, type Socket } from 'node:net'
 import type { Clock } from '../../../base/clock.ts'
-import { type Address, type Answer, type Datagram, type Exchange, FRAME_BYTES_MAX } from '../core/index.ts'
+import { type Address, type Datagram, type Exchange, type ExchangeResponse, FRAME_BYTES_MAX } from '../core/index.ts'
 import { addressOf, endpointOf, isWildcard } from './addresses.ts'
 import type { ShellCounters } from './counters.ts'
-import { type Envelope, type EnvelopeFault, SEAL_BYTES, type Way } from './keyring.ts'
+import { type DecryptFault, type Keyring, type PacketKind, SEAL_BYTES } from './keyring.ts'
 import { type RemoteInfo, type Sockets, sendDatagram } from './sockets.ts'
 import { ExchangeClient } from './tcp-client.ts'
 import { ExchangeServer } from './tcp-server.ts'
@@ -18,14 +18,14 @@ export interface TransportHandlers {
   request(request: number, bytes: Uint8Array, from: string): void
   /** Called with the response to a TCP exchange, or with null if it failed. */
   exchanged(exchange: number, bytes: Uint8Array | null): void
-  refused(fault: EnvelopeFault, from: string): void
+  refused(fault: DecryptFault, from: string): void
 }
 
 export interface TransportOptions {
   clock: Clock
   counters: ShellCounters
   sockets: Sockets
-  envelope: Envelope
+  envelope: Keyring
   handlers: TransportHandlers
 }
 
@@ -35,7 +35,7 @@ export interface TransportOptions {
  */
 export class Transport {
   /** Replaced when the secrets change. */
-  envelope: Envelope
+  envelope: Keyring
   readonly #counters: ShellCounters
   readonly #sockets: Sockets
   readonly #handlers: TransportHandlers
@@ -82,7 +82,7 @@ export class Transport {
     queueMicrotask(() => ended(null))
   }
 
-  answer({ request, bytes }: Answer): void {
+  answer({ request, bytes }: ExchangeResponse): void {
     this.#server.answer(request, bytes === null ? null : this.envelope.seal(bytes, 'answer'))
   }
 
@@ -116,7 +116,7 @@ export class Transport {
     else this.#handlers.request(request, opened, from)
   }
 
-  #open(bytes: Buffer, way: Way, from: string): Uint8Array | null {
+  #open(bytes: Buffer, way: PacketKind, from: string): Uint8Array | null {
     const opened = this.envelope.open(bytes, way)
     if (typeof opened !== 'string') return opened
     this.#counters[opened]++

@@ -13,21 +13,21 @@ import type { Message } from '../../../base/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { EndedEffect } from '../../store/command.ts'
 import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../store/queue-entry-codec.ts'
-import { damaged, Reading, Writer } from '../../store/wire.ts'
+import { damaged, RecordReader, RecordWriter } from '../../store/wire.ts'
 
-export type Letter =
+export type WatchRequest =
   /** Subscribes to the updates of a session's queue or, if `connection` is set, to that group member's assignments. */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
   /** Entries up to this sequence are sent in full. For later ones, only the new tail is reported. */
   | { type: 'limit'; name: string; upTo: number }
-  | PassLetter
+  | ForwardedQos0
 
 /**
  * A QoS 0 message for a session that is believed to be on the receiving node. `hops` counts how often it was already
  * forwarded.
  */
-export interface PassLetter {
+export interface ForwardedQos0 {
   type: 'pass'
   name: string
   incarnation: number
@@ -42,7 +42,7 @@ export interface PassLetter {
   position?: { inbox: string; after: number }
 }
 
-export type News =
+export type FeedUpdate =
   /** All updates are sent from now on. The feed must query the current state to learn of earlier ones. */
   | { type: 'watching'; name: string; connection: string }
   /** No more updates follow, because the sending node does not lead the range. */
@@ -55,14 +55,14 @@ export type News =
 
 const REQUESTS_FORMAT = 1
 /** The newest update format. A stream uses the newest format that both of its nodes support. */
-export const NEWS_FORMAT = 3
+export const FEED_UPDATE_FORMAT = 3
 const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
 const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
 /** Encodes a batch of requests for one node. */
-export class LetterWriter {
-  readonly #writer = new Writer(1_024)
+export class WatchRequestWriter {
+  readonly #writer = new RecordWriter(1_024)
   #empty = true
 
   get length(): number {
@@ -70,7 +70,7 @@ export class LetterWriter {
   }
 
   /** @param stream the number of the stream that the request belongs to, or 0 for none */
-  write(stream: number, request: Letter): void {
+  write(stream: number, request: WatchRequest): void {
     const writer = this.#writer
     if (this.#empty) {
       writer.u8(REQUESTS_FORMAT)
@@ -92,7 +92,7 @@ export class LetterWriter {
   }
 }
 
-function writePass(writer: Writer, request: PassLetter): void {
+function writePass(writer: RecordWriter, request: ForwardedQos0): void {
   const { incarnation, hops, message, retain, subscriptionIds, position } = request
   writer.varint(incarnation)
   writer.u8(hops)
@@ -106,15 +106,15 @@ function writePass(writer: Writer, request: PassLetter): void {
 }
 
 /** Decodes a batch of requests. Throws STORAGE_FAILED if it is malformed. */
-export function readLetters(bytes: Uint8Array): { stream: number; letters: Letter[] } {
+export function readWatchRequests(bytes: Uint8Array): { stream: number; letters: WatchRequest[] } {
   const { reading } = begin(bytes, REQUESTS_FORMAT)
   const stream = reading.varint()
-  const letters: Letter[] = []
+  const letters: WatchRequest[] = []
   while (reading.left > 0) letters.push(readRequest(reading))
   return { stream, letters }
 }
 
-function readRequest(reading: Reading): Letter {
+function readRequest(reading: RecordReader): WatchRequest {
   const type = oneOf(REQUEST_TYPES, reading.u8())
   const name = reading.text()
   if (type === 'limit') return { type, name, upTo: reading.varint() }
@@ -124,28 +124,28 @@ function readRequest(reading: Reading): Letter {
   const retain = reading.u8() === 1
   const subscriptionIds = readIds(reading)
   const message = copyMessage(reading.message())
-  const request: PassLetter = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
+  const request: ForwardedQos0 = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
   if (type === 'pass-after') request.position = { inbox: reading.text(), after: reading.varint() }
   return request
 }
 
-function readIds(reading: Reading): number[] {
+function readIds(reading: RecordReader): number[] {
   const ids: number[] = []
   for (let left = reading.varint(); left > 0; left--) ids.push(reading.varint())
   return ids
 }
 
 /** Encodes one chunk of updates. */
-export class NewsWriter {
-  readonly #writer = new Writer(4_096)
+export class FeedUpdateWriter {
+  readonly #writer = new RecordWriter(4_096)
   readonly #cache = new EntryCache()
   readonly #format: number
   #last: Uint8Array | null = null
   #empty = true
 
   /** @param formatMax the newest format that the receiver supports */
-  constructor(formatMax = NEWS_FORMAT) {
-    this.#format = Math.min(formatMax, NEWS_FORMAT)
+  constructor(formatMax = FEED_UPDATE_FORMAT) {
+    this.#format = Math.min(formatMax, FEED_UPDATE_FORMAT)
   }
 
   get length(): number {
@@ -196,7 +196,7 @@ export class NewsWriter {
     return this.#writer.finish()
   }
 
-  #begin(type: News['type'], name: string): void {
+  #begin(type: FeedUpdate['type'], name: string): void {
     if (this.#empty) this.#writer.u8(this.#format)
     this.#empty = false
     this.#writer.u8(UPDATE_TYPES.indexOf(type))
@@ -215,15 +215,15 @@ export class NewsWriter {
 }
 
 /** Decodes a chunk of updates. Throws STORAGE_FAILED if it is malformed. */
-export function readNews(bytes: Uint8Array): News[] {
-  const { reading, format } = begin(bytes, NEWS_FORMAT)
+export function readFeedUpdates(bytes: Uint8Array): FeedUpdate[] {
+  const { reading, format } = begin(bytes, FEED_UPDATE_FORMAT)
   const values: { last: Uint8Array | null } = { last: null }
-  const updates: News[] = []
+  const updates: FeedUpdate[] = []
   while (reading.left > 0) updates.push(readOne(reading, format, values))
   return updates
 }
 
-function readOne(reading: Reading, format: number, values: { last: Uint8Array | null }): News {
+function readOne(reading: RecordReader, format: number, values: { last: Uint8Array | null }): FeedUpdate {
   const type = oneOf(UPDATE_TYPES, reading.u8())
   const name = reading.text()
   switch (type) {
@@ -247,7 +247,7 @@ function readOne(reading: Reading, format: number, values: { last: Uint8Array | 
   }
 }
 
-function readEntry(reading: Reading, values: { last: Uint8Array | null }): FeedEntry {
+function readEntry(reading: RecordReader, values: { last: Uint8Array | null }): FeedEntry {
   const sequence = reading.varint()
   const given = reading.bytes()
   // Copy the value out of the network frame, because the entry may be kept for a long time.
@@ -258,8 +258,8 @@ function readEntry(reading: Reading, values: { last: Uint8Array | null }): FeedE
   return entry
 }
 
-function begin(bytes: Uint8Array, formatMax: number): { reading: Reading; format: number } {
-  const reading = new Reading(bytes)
+function begin(bytes: Uint8Array, formatMax: number): { reading: RecordReader; format: number } {
+  const reading = new RecordReader(bytes)
   const format = reading.u8()
   if (format < 1 || format > formatMax) throw damaged('it has an unsupported format')
   return { reading, format }

@@ -1,7 +1,7 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
-import { LetterWriter, type PassLetter } from './codec.ts'
+import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'
 
 /** A node's batch is sent without waiting for the next flush once it reaches this size. */
 const BATCH_BYTES = 256 * 1024
@@ -10,13 +10,13 @@ const BATCH_BYTES = 256 * 1024
  * Forwards QoS 0 messages to the nodes of their sessions, without retries. The messages for one node between two
  * flushes share a frame.
  */
-export class Passing {
+export class Qos0Forwarder {
   readonly #peers: Peers
-  readonly #refused: (letters: readonly PassLetter[]) => void
-  readonly #writers = new Map<HostId, { writer: LetterWriter; letters: PassLetter[] }>()
+  readonly #refused: (letters: readonly ForwardedQos0[]) => void
+  readonly #writers = new Map<HostId, { writer: WatchRequestWriter; letters: ForwardedQos0[] }>()
 
   /** @param refused called with the messages that a link did not accept, which are lost */
-  constructor(peers: Peers, refused: (letters: readonly PassLetter[]) => void) {
+  constructor(peers: Peers, refused: (letters: readonly ForwardedQos0[]) => void) {
     this.#peers = peers
     this.#refused = refused
   }
@@ -26,12 +26,12 @@ export class Passing {
     return this.#peers.linkState(node, WATCH.kind) !== 'waiting'
   }
 
-  send(node: HostId, message: PassLetter): void {
+  send(node: HostId, message: ForwardedQos0): void {
     // Drop the message. The link would buffer it until it reconnects, and by then it could arrive after the publisher's
     // later messages.
     if (!this.reaches(node)) return this.#refused([message])
     let own = this.#writers.get(node)
-    if (own === undefined) this.#writers.set(node, (own = { writer: new LetterWriter(), letters: [] }))
+    if (own === undefined) this.#writers.set(node, (own = { writer: new WatchRequestWriter(), letters: [] }))
     own.writer.write(0, message)
     own.letters.push(message)
     if (own.writer.length >= BATCH_BYTES) this.#flush(node)

@@ -3,7 +3,7 @@ import type { HostId } from '../../../base/ids.ts'
 import type { Peers, StreamCall } from '../../../rpc/index.ts'
 import type { InboxRanges, RunningFeed } from '../scheduler.ts'
 import { FEED, WATCH } from './channels.ts'
-import { type Letter, LetterWriter, NEWS_FORMAT, type News, readNews } from './codec.ts'
+import { FEED_UPDATE_FORMAT, type FeedUpdate, readFeedUpdates, type WatchRequest, WatchRequestWriter } from './codec.ts'
 
 /** A feed that can receive its updates from another node. */
 export interface WatchingFeed extends RunningFeed {
@@ -13,15 +13,15 @@ export interface WatchingFeed extends RunningFeed {
   /** True while another node sends this feed's updates, pushing entries up to the feed's limit. */
   remote: boolean
   /** Called once all further updates are sure to arrive. The feed must then query the current state. */
-  heard(): void
+  resync(): void
 }
 
-export interface FeedWatchesOptions {
+export interface FeedWatchClientOptions {
   peers: Peers
   ranges: InboxRanges
   clock: Clock
   /** Called for each update to a local feed's inbox. */
-  happened: (update: News) => void
+  happened: (update: FeedUpdate) => void
   /** Called after the last update of a chunk. */
   done: () => void
 }
@@ -39,7 +39,7 @@ interface Source {
   number: number
   call: StreamCall | null
   watches: Set<Watch>
-  letters: LetterWriter
+  letters: WatchRequestWriter
 }
 
 /** Flow control window of the stream from one node. */
@@ -56,8 +56,8 @@ const BATCH_BYTES = 256 * 1024
  * Subscribes the feeds that have no local replica to updates from their range leaders. If a leader's stream breaks or
  * it loses leadership, a read finds the new leader.
  */
-export class FeedWatches {
-  readonly #options: FeedWatchesOptions
+export class FeedWatchClient {
+  readonly #options: FeedWatchClientOptions
   readonly #sources = new Map<HostId, Source>()
   readonly #watches = new Map<WatchingFeed, Watch>()
   /** Watches by inbox name and connection, for dispatching updates. */
@@ -67,7 +67,7 @@ export class FeedWatches {
   #planned = false
   #stopped = false
 
-  constructor(options: FeedWatchesOptions) {
+  constructor(options: FeedWatchClientOptions) {
     this.#options = options
     this.#unwatch = options.peers.watchLinks((node, kind, state) => {
       if (kind === FEED.kind && state === 'waiting') this.#sources.get(node)?.call?.cancel()
@@ -124,11 +124,11 @@ export class FeedWatches {
   }
 
   #open(node: HostId): Source {
-    const letters = new LetterWriter()
+    const letters = new WatchRequestWriter()
     const source: Source = { node, number: ++this.#number, call: null, watches: new Set(), letters }
     this.#sources.set(node, source)
     const options = { creditBytes: CREDIT_BYTES, idleMs: IDLE_MS }
-    source.call = this.#options.peers.open(node, FEED, { number: source.number, format: NEWS_FORMAT }, options, {
+    source.call = this.#options.peers.open(node, FEED, { number: source.number, format: FEED_UPDATE_FORMAT }, options, {
       chunk: (chunk, bytes) => this.#chunk(source, chunk, bytes),
       ended: () => this.#ended(source),
     })
@@ -136,9 +136,9 @@ export class FeedWatches {
   }
 
   #chunk(source: Source, chunk: Uint8Array, bytes: number): void {
-    let all: News[]
+    let all: FeedUpdate[]
     try {
-      all = readNews(chunk)
+      all = readFeedUpdates(chunk)
     } catch {
       source.call?.cancel()
       return
@@ -152,14 +152,14 @@ export class FeedWatches {
     this.#options.done()
   }
 
-  #watching(source: Source, { name, connection }: News & { type: 'watching' }): void {
+  #watching(source: Source, { name, connection }: FeedUpdate & { type: 'watching' }): void {
     const watch = this.#named.get(name + connection)
     if (watch === undefined || watch.source !== source) return
     watch.feed.remote = true
-    watch.feed.heard()
+    watch.feed.resync()
   }
 
-  #lost(source: Source, { name, connection }: News & { type: 'lost' }): void {
+  #lost(source: Source, { name, connection }: FeedUpdate & { type: 'lost' }): void {
     const watch = this.#named.get(name + connection)
     if (watch === undefined || watch.source !== source) return
     source.watches.delete(watch)
@@ -200,7 +200,7 @@ export class FeedWatches {
     return this.#stopped || this.#watches.get(watch.feed) !== watch
   }
 
-  #write(source: Source, request: Letter): void {
+  #write(source: Source, request: WatchRequest): void {
     source.letters.write(source.number, request)
     if (source.letters.length >= BATCH_BYTES) this.#send(source)
     if (this.#planned) return

@@ -5,19 +5,19 @@ import type { RangeDescriptor } from '../../../kv/range/coprocessor.ts'
 import type { Peers, StreamSink } from '../../../rpc/index.ts'
 import type { Effect } from '../../store/command.ts'
 import { FEED, type FeedRequest, WATCH } from './channels.ts'
-import { type Letter, NewsWriter, type PassLetter, readLetters } from './codec.ts'
+import { FeedUpdateWriter, type ForwardedQos0, readWatchRequests, type WatchRequest } from './codec.ts'
 
-export interface FeedSourceOptions {
+export interface FeedWatchServerOptions {
   peers: Peers
   clock: Clock
   /** The ranges that this node's store leads. */
   led: () => readonly RangeDescriptor[]
   /** Called with a forwarded QoS 0 message for a session that is believed to be on this node. */
-  passed: (letter: PassLetter) => void
+  passed: (letter: ForwardedQos0) => void
 }
 
 /** The effects that are forwarded to feeds on other nodes. */
-export type Told = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
+export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
 
 /** One node's subscription to the updates of one inbox. */
 interface Watch {
@@ -45,11 +45,11 @@ const WATCHES_MAX = 1_000_000
  *
  * Hot path: an entry for a remote session is encoded once, into the chunk of the current event loop turn.
  */
-export class FeedSource {
+export class FeedWatchServer {
   /** Counts of entries pushed to other nodes, and of requests that could not be decoded. */
   pushed = 0
   malformed = 0
-  readonly #options: FeedSourceOptions
+  readonly #options: FeedWatchServerOptions
   readonly #streams = new Map<HostId, Stream>()
   readonly #watches = new Map<string, Watch[]>()
   /** Ids of the ranges that have watches. */
@@ -57,7 +57,7 @@ export class FeedSource {
   #count = 0
   #stopBeat: (() => void) | null = null
 
-  constructor(options: FeedSourceOptions) {
+  constructor(options: FeedWatchServerOptions) {
     this.#options = options
     const { peers } = options
     peers.handleStreams(FEED, (request, sink) => this.#opened(request, sink))
@@ -70,7 +70,7 @@ export class FeedSource {
   }
 
   /** Forwards an applied effect to the nodes that watch its inbox. */
-  tell(effect: Told): void {
+  forward(effect: ForwardedEffect): void {
     const watches = this.#watches.get(effect.name)
     if (watches === undefined) return
     for (const watch of watches) {
@@ -108,9 +108,9 @@ export class FeedSource {
   }
 
   #received(from: HostId, bytes: Uint8Array): void {
-    let read: { stream: number; letters: Letter[] }
+    let read: { stream: number; letters: WatchRequest[] }
     try {
-      read = readLetters(bytes)
+      read = readWatchRequests(bytes)
     } catch {
       this.malformed++
       return
@@ -127,7 +127,7 @@ export class FeedSource {
     }
   }
 
-  #pass(letter: PassLetter): void {
+  #pass(letter: ForwardedQos0): void {
     try {
       this.#options.passed(letter)
     } catch {
@@ -135,7 +135,11 @@ export class FeedSource {
     }
   }
 
-  #watch(stream: Stream, { name, connection }: Letter & { type: 'watch' }, led: readonly RangeDescriptor[]): void {
+  #watch(
+    stream: Stream,
+    { name, connection }: WatchRequest & { type: 'watch' },
+    led: readonly RangeDescriptor[],
+  ): void {
     const key = Buffer.from(name, 'latin1')
     const range = led.find((each) => within(key, each))
     if (range === undefined || stream.watches.size >= WATCHES_MAX) return stream.say('lost', name, connection)
@@ -155,7 +159,7 @@ export class FeedSource {
     if (watch !== undefined) this.#remove(watch)
   }
 
-  #limit(stream: Stream, { name, upTo }: Letter & { type: 'limit' }): void {
+  #limit(stream: Stream, { name, upTo }: WatchRequest & { type: 'limit' }): void {
     const watch = this.#find(stream, name, '')
     if (watch !== undefined) watch.upTo = upTo
   }
@@ -210,7 +214,7 @@ class Stream {
   readonly sink: StreamSink<Uint8Array>
   readonly watches = new Set<Watch>()
   readonly #peers: Peers
-  readonly #writer: NewsWriter
+  readonly #writer: FeedUpdateWriter
   /** For each inbox, the last entry that was above the feed's limit and therefore not pushed. */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
@@ -222,7 +226,7 @@ class Stream {
   constructor({ number, format }: FeedRequest, sink: StreamSink<Uint8Array>, peers: Peers) {
     this.number = number
     this.sink = sink
-    this.#writer = new NewsWriter(format)
+    this.#writer = new FeedUpdateWriter(format)
     this.#peers = peers
   }
 
@@ -232,7 +236,7 @@ class Stream {
   }
 
   /** Writes an update. Returns true if that pushed a queue entry. */
-  tell(watch: Watch, effect: Told): boolean {
+  tell(watch: Watch, effect: ForwardedEffect): boolean {
     if (this.#stalled) {
       this.#missed.add(watch)
       return false
@@ -267,7 +271,7 @@ class Stream {
     this.sink.end()
   }
 
-  #write({ upTo }: Watch, effect: Told): boolean {
+  #write({ upTo }: Watch, effect: ForwardedEffect): boolean {
     const writer = this.#writer
     const { name } = effect
     switch (effect.type) {

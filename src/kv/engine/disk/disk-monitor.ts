@@ -5,7 +5,7 @@ import { diskSpace } from './disk-space.js'
 const POLL_MS = 1_000
 
 /** Polls the disk's free space once per second, together with statistics that the engine supplies. */
-export class DiskWatch<Seen> {
+export class DiskMonitor<Seen> {
   readonly #path: string
   readonly #clock: Clock
   readonly #readStats: () => Promise<Seen> | Seen

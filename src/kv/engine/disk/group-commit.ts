@@ -3,8 +3,8 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import type { Batch } from '../engine.ts'
 import type { Share } from './value-dedup.ts'
-import { type Group, GroupPool } from './write-group.ts'
-import type { Landed, Writer } from './writer.ts'
+import { type WriteGroup, WriteGroupPool } from './write-group.ts'
+import type { GroupWriteResult, Writer } from './writer.ts'
 
 export interface GroupCommitOptions {
   writer: Writer
@@ -18,7 +18,7 @@ export interface GroupCommitOptions {
   /** Called before a group's batches are written. */
   begin?: (batches: readonly Batch[]) => void
   /** Called once a group is written and visible to reads. */
-  landed?: (group: Group) => void
+  onWritten?: (group: WriteGroup) => void
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: ((error: Error) => void) | undefined
 }
@@ -33,10 +33,10 @@ const GROUP_BYTES_MAX = 16 * 1024 * 1024
  */
 export class GroupCommit {
   readonly #options: GroupCommitOptions
-  readonly #pool = new GroupPool()
+  readonly #pool = new WriteGroupPool()
   /** Groups waiting to be written. The last one is still being filled. */
-  #queue: Group[] = []
-  #inFlight: Group | null = null
+  #queue: WriteGroup[] = []
+  #inFlight: WriteGroup | null = null
   #sentMs = 0
   #scheduled = false
   /** Callbacks that run as soon as no group is in flight. */
@@ -61,7 +61,7 @@ export class GroupCommit {
   }
 
   /** The sequence number of the last readable batch. */
-  get landed(): number {
+  get lastWritten(): number {
     return this.#number
   }
 
@@ -89,7 +89,7 @@ export class GroupCommit {
     return this.#add((group) => group.addOwnDeletes(keys))
   }
 
-  #add(fill: (group: Group) => void): Promise<void> {
+  #add(fill: (group: WriteGroup) => void): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure)
     if (this.#closing) return Promise.reject(new BrokerError('CLOSED', 'Cannot write: the engine is closed'))
     return new Promise((resolve, reject) => {
@@ -104,7 +104,7 @@ export class GroupCommit {
     })
   }
 
-  /** Runs `work` while no batch is in flight, so that all its reads see the state of batch {@link landed}. */
+  /** Runs `work` while no batch is in flight, so that all its reads see the state of batch {@link lastWritten}. */
   between<Result>(work: () => Result): Promise<Result> {
     return new Promise((resolve, reject) => {
       const call = () => {
@@ -164,20 +164,20 @@ export class GroupCommit {
     this.#inFlight = group
     this.#sentMs = this.#options.clock.monotonic()
     this.#options.begin?.(group.batches)
-    this.#options.writer.land(group, this.#number + 1).then(
+    this.#options.writer.writeGroup(group, this.#number + 1).then(
       (result) => this.#onWritten(group, result),
       (error: Error) => this.fail(error),
     )
   }
 
-  #onWritten(group: Group, { durable, syncs }: Landed): void {
+  #onWritten(group: WriteGroup, { durable, syncs }: GroupWriteResult): void {
     this.#inFlight = null
     this.#number += group.batches.length
     this.#batches += group.batches.length
     this.#durable = durable
     this.#syncs = syncs
-    this.#pool.giveBack(group)
-    this.#options.landed?.(group)
+    this.#pool.release(group)
+    this.#options.onWritten?.(group)
     for (const call of this.#calls.splice(0)) call()
     for (const { resolve } of group.waiters) resolve()
     this.#schedule()

@@ -15,7 +15,7 @@ const KEPT_MAX = 2
 const LOOP_BYTES_MAX = 24
 
 /** A group of batches, serialized into one buffer for the storage worker. See `layout.js` for the format. */
-export class Group {
+export class WriteGroup {
   bytes: Uint8Array
   used = 0
   readonly batches: Batch[] = []
@@ -98,14 +98,14 @@ export class Group {
 }
 
 /** Reuses the buffers of groups that have been written. */
-export class GroupPool {
+export class WriteGroupPool {
   #buffers: ArrayBuffer[] = []
 
-  take(): Group {
-    return new Group(this.#buffers.pop() ?? new ArrayBuffer(START_BYTES))
+  take(): WriteGroup {
+    return new WriteGroup(this.#buffers.pop() ?? new ArrayBuffer(START_BYTES))
   }
 
-  giveBack({ bytes }: Group): void {
+  release({ bytes }: WriteGroup): void {
     const buffer = bytes.buffer as ArrayBuffer
     if (buffer.byteLength <= KEPT_BYTES_MAX && this.#buffers.length < KEPT_MAX) this.#buffers.push(buffer)
   }

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { Worker } from 'node:worker_threads'
 import { FAMILIES } from '../engine.ts'
-import type { Group } from './write-group.ts'
+import type { WriteGroup } from './write-group.ts'
 
 /** The engine's interface to the storage worker. Only one group may be in flight. */
 export interface Writer {
@@ -9,11 +9,11 @@ export interface Writer {
    * Copies and writes a group. Resolves once it is readable and, if it requests a sync, durable. Rejects if the disk
    * fails.
    */
-  land(group: Group, first: number): Promise<Landed>
+  writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult>
   close(): Promise<void>
 }
 
-export interface Landed {
+export interface GroupWriteResult {
   /** The sequence number of the last durable batch. */
   durable: number
   /** The number of synced writes so far. */
@@ -42,7 +42,7 @@ export interface Opened {
 
 type Reply =
   | ({ type: 'opened' } & Opened)
-  | ({ type: 'written' } & Landed)
+  | ({ type: 'written' } & GroupWriteResult)
   | { type: 'failed'; message: string }
   | { type: 'closed' }
 
@@ -82,7 +82,7 @@ export class WorkerWriter implements Writer {
     return { writer, opened }
   }
 
-  land(group: Group, first: number): Promise<Landed> {
+  writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult> {
     const { bytes, used, batches, sync } = group
     const written = this.#reply('written')
     if (this.#failure === null) {

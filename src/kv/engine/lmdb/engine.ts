@@ -5,7 +5,7 @@ import { type Clock, systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import { countFirst } from '../disk/count.ts'
-import { DiskWatch } from '../disk/disk-monitor.ts'
+import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { diskSpace } from '../disk/disk-space.js'
 import { openFailed, readFailed } from '../disk/errors.ts'
 import { GroupCommit } from '../disk/group-commit.ts'
@@ -62,7 +62,7 @@ export class LmdbEngine implements Engine {
   readonly #environment: RootDatabase
   readonly #trees: readonly Tree[]
   readonly #writer: Writer
-  readonly #watch: DiskWatch<Pages>
+  readonly #watch: DiskMonitor<Pages>
   readonly #commit: GroupCommit
   readonly #cursors = new Set<LmdbCursor>()
   #closing: Promise<void> | null = null
@@ -76,7 +76,7 @@ export class LmdbEngine implements Engine {
     const { hangMs, fatal, clock = systemClock } = options
     this.#commit = new GroupCommit({
       ...{ writer, clock, number: opened.number, hangMs, fatal },
-      landed: () => environment.resetReadTxn(),
+      onWritten: () => environment.resetReadTxn(),
     })
     this.lost = opened.lost
   }
@@ -101,7 +101,7 @@ export class LmdbEngine implements Engine {
           if (engine !== null) engine.#commit.fail(error)
         })
         const readUsage = () => readPages(environment, databases)
-        const watch = new DiskWatch(options.path, clock, readUsage, readUsage())
+        const watch = new DiskMonitor(options.path, clock, readUsage, readUsage())
         await watch.start()
         engine = new LmdbEngine({ options, environment, trees, writer, watch, opened })
         return engine
@@ -141,7 +141,7 @@ export class LmdbEngine implements Engine {
   }
 
   /**
-   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link landed}.
+   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link lastWritten}.
    * `work` must be synchronous.
    */
   between<Result>(work: () => Result): Promise<Result> {
@@ -153,8 +153,8 @@ export class LmdbEngine implements Engine {
   }
 
   /** The sequence number of the last readable batch. */
-  landed(): number {
-    return this.#commit.landed
+  lastWritten(): number {
+    return this.#commit.lastWritten
   }
 
   stats(): EngineStats {
@@ -204,6 +204,6 @@ interface Parts {
   environment: RootDatabase
   trees: readonly Tree[]
   writer: Writer
-  watch: DiskWatch<Pages>
+  watch: DiskMonitor<Pages>
   opened: Opened
 }

@@ -37,12 +37,12 @@ export class MemoryEngine implements Engine {
 
   write(batch: Batch): Promise<void> {
     if (this.#closed) return Promise.reject(new BrokerError('CLOSED', 'Cannot write a batch: the engine is closed'))
-    this.land(batch)
+    this.apply(batch)
     return RESOLVED
   }
 
   /** Like {@link write}, but without a promise. */
-  land(batch: Batch): void {
+  apply(batch: Batch): void {
     for (const { family, write } of batch.writes) {
       const tree = this.#trees[family]
       if (write.type === 'put') tree.put(write.key, write.value)

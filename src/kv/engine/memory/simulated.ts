@@ -131,7 +131,7 @@ export class SimulatedEngine implements Engine {
     if (torn === 0) {
       const undurable = [...this.#unsynced, ...this.#queue.map((pending) => pending.batch)]
       for (const batch of undurable.slice(0, survivors)) {
-        next.#memory.land(batch)
+        next.#memory.apply(batch)
         next.#becomeDurable(1)
       }
     }
@@ -156,7 +156,7 @@ export class SimulatedEngine implements Engine {
       this.#fail(head, this.#failNext)
       return
     }
-    this.#memory.land(head.batch)
+    this.#memory.apply(head.batch)
     this.#unsynced.push(head.batch)
     if (head.batch.sync) {
       this.#syncs++

@@ -5,7 +5,7 @@ import type { Column, Columns, Database } from 'rocksdb/binding.js'
 import { type Clock, systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
-import { DiskWatch } from '../disk/disk-monitor.ts'
+import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { openFailed, readFailed } from '../disk/errors.ts'
 import { GroupCommit } from '../disk/group-commit.ts'
 import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
@@ -29,7 +29,7 @@ import { Prefetcher } from './prefetcher.ts'
 import { FamilyCache, ReadCache } from './read-cache.ts'
 import { openOptions, type TuningOptions } from './tuning.ts'
 import { Usage } from './usage.ts'
-import { SharedSweep } from './value-gc.ts'
+import { ValueGc } from './value-gc.ts'
 import { Writeback } from './writeback.ts'
 
 export interface RocksOptions {
@@ -70,13 +70,13 @@ export class RocksEngine implements Engine {
   readonly #columns: Columns
   readonly #writer: Writer
   readonly #shared: Int32Array
-  readonly #watch: DiskWatch<Record<string, FamilyFiles>>
+  readonly #watch: DiskMonitor<Record<string, FamilyFiles>>
   readonly #usage: Usage
   readonly #cache: ReadCache
   readonly #commit: GroupCommit
   /** Recently read deduplicated values. They are immutable, so this cache needs no invalidation. */
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
-  readonly #sweep: SharedSweep
+  readonly #sweep: ValueGc
   readonly #writeback: Writeback
   readonly #prefetcher: Prefetcher
   readonly #prefetchFromBytes: number
@@ -110,14 +110,14 @@ export class RocksEngine implements Engine {
       },
       share: (place, bytes) => this.#sweep.add(place, bytes),
       begin: (batches) => this.#cache.begin(batches),
-      landed: (group) => {
-        this.#cache.landed()
-        this.#usage.landed(group)
+      onWritten: (group) => {
+        this.#cache.onWritten()
+        this.#usage.onWritten(group)
         this.#writeback.wrote(group.familyBytes.reduce((sum, bytes) => sum + bytes, 0))
-        if (group.sharedId > 0) this.#sweep.landed(group.sharedId)
+        if (group.sharedId > 0) this.#sweep.onWritten(group.sharedId)
       },
     })
-    this.#sweep = new SharedSweep(
+    this.#sweep = new ValueGc(
       {
         ...{ binding, database, own: this.#columns[OWN_FAMILY]!, clock: parts.options.clock ?? systemClock },
         column: (place) => this.#column(FAMILIES[place]!),
@@ -192,7 +192,7 @@ export class RocksEngine implements Engine {
   }
 
   /**
-   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link landed}.
+   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link lastWritten}.
    * `work` must be synchronous.
    */
   between<Result>(work: () => Result): Promise<Result> {
@@ -209,8 +209,8 @@ export class RocksEngine implements Engine {
   }
 
   /** The sequence number of the last readable batch. */
-  landed(): number {
-    return this.#commit.landed
+  lastWritten(): number {
+    return this.#commit.lastWritten
   }
 
   stats(): EngineStats {
@@ -306,15 +306,15 @@ interface Parts {
   columns: Columns
   writer: Writer
   shared: Int32Array
-  watch: DiskWatch<Record<string, FamilyFiles>>
+  watch: DiskMonitor<Record<string, FamilyFiles>>
   opened: Opened
 }
 
-function watchFiles(path: string, clock: Clock): DiskWatch<Record<string, FamilyFiles>> {
+function watchFiles(path: string, clock: Clock): DiskMonitor<Record<string, FamilyFiles>> {
   const manifest = new Manifest(join(path, 'rocksdb'))
   const readFiles = async () => {
     await manifest.refresh()
     return manifest.families() ?? {}
   }
-  return new DiskWatch(path, clock, readFiles, {})
+  return new DiskMonitor(path, clock, readFiles, {})
 }

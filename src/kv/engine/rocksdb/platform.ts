@@ -24,13 +24,13 @@ export interface Platform {
 export async function loadBinding(): Promise<typeof Binding> {
   const { platform: name, arch } = process
   const flags = name === 'linux' ? cpuFlags() : undefined
-  const lacking = whatLacks({ name, arch, flags })
+  const lacking = missingRequirement({ name, arch, flags })
   if (lacking !== null) throw unsupported(lacking)
   try {
     return (await import('rocksdb/binding.js')).default
   } catch (cause) {
     const [message] = (cause as Error).message.split('\n', 1)
-    const reason = whatLacks({ name, arch, flags, glibc: glibcVersion(), loadError: (cause as Error).message })
+    const reason = missingRequirement({ name, arch, flags, glibc: glibcVersion(), loadError: (cause as Error).message })
     throw unsupported(reason ?? `its binary does not load here (${message})`, cause)
   }
 }
@@ -46,7 +46,7 @@ export async function whyUnsupported(): Promise<string | null> {
 }
 
 /** Returns why the prebuilt binary cannot run on a platform, to follow "Cannot use RocksDB: ", or null if it can. */
-export function whatLacks({ name, arch, glibc, flags, loadError = '' }: Platform): string | null {
+export function missingRequirement({ name, arch, glibc, flags, loadError = '' }: Platform): string | null {
   const target = `${name}-${arch}`
   if (target === 'darwin-arm64') return null
   if (target !== 'linux-x64') return `there is no prebuilt binary for ${target}`

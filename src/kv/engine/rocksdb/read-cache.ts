@@ -56,8 +56,8 @@ export class ReadCache {
   }
 
   /** Call this when the batches passed to {@link begin} have been written. */
-  landed(): void {
-    for (const family of this.#families.values()) family.landed()
+  onWritten(): void {
+    for (const family of this.#families.values()) family.onWritten()
   }
 }
 
@@ -139,7 +139,7 @@ export class FamilyCache {
     entry.next = write.type === 'put' ? write.value : undefined
   }
 
-  landed(): void {
+  onWritten(): void {
     const certain = this.#changingRanges.length === 0
     for (const entry of this.#changing) {
       if (certain) {

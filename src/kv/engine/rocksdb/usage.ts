@@ -1,8 +1,8 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Database } from 'rocksdb/binding.js'
 import { countFirst } from '../disk/count.ts'
-import type { DiskWatch } from '../disk/disk-monitor.ts'
-import type { Group } from '../disk/write-group.ts'
+import type { DiskMonitor } from '../disk/disk-monitor.ts'
+import type { WriteGroup } from '../disk/write-group.ts'
 import { type Cursor, type EnginePressure, FAMILIES, type Family } from '../engine.ts'
 import type { FamilyFiles } from './manifest.ts'
 import { flushedBytes, type TuningOptions } from './tuning.ts'
@@ -10,7 +10,7 @@ import { flushedBytes, type TuningOptions } from './tuning.ts'
 export interface UsageSource {
   binding: typeof Binding
   database: Database
-  watch: DiskWatch<Record<string, FamilyFiles>>
+  watch: DiskMonitor<Record<string, FamilyFiles>>
   tuning: TuningOptions
   cursor(family: Family): Cursor
 }
@@ -25,7 +25,7 @@ export class Usage {
     this.#source = source
   }
 
-  landed(group: Group): void {
+  onWritten(group: WriteGroup): void {
     group.familyBytes.forEach((bytes, place) => {
       this.#written[place]! += bytes
     })

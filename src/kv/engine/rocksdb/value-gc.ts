@@ -11,7 +11,7 @@ import {
   sharedPlaceOf,
 } from '../disk/value-dedup.ts'
 
-export interface SweepSource {
+export interface ValueGcSource {
   binding: typeof Binding
   database: Database
   own: Column
@@ -47,8 +47,8 @@ type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
  * is missed. Deletion waits until all cursors that might still see a value are closed. After a crash, the next
  * collection starts over.
  */
-export class SharedSweep {
-  readonly #source: SweepSource
+export class ValueGc {
+  readonly #source: ValueGcSource
   readonly #slackBytes: number
   readonly #places = new Set<number>()
   #phase: Phase = 'count'
@@ -67,7 +67,7 @@ export class SharedSweep {
   #stopTimer: (() => void) | null = null
   #stopped = false
 
-  constructor(source: SweepSource, slackBytes = SLACK_BYTES) {
+  constructor(source: ValueGcSource, slackBytes = SLACK_BYTES) {
     this.#source = source
     this.#slackBytes = slackBytes
     this.#lastId = this.#findLastId()
@@ -94,7 +94,7 @@ export class SharedSweep {
   }
 
   /** Records that all values up to `id` are written, and starts a collection if one is due. */
-  landed(id: number): void {
+  onWritten(id: number): void {
     this.#writtenId = Math.max(this.#writtenId, id)
     if (this.#phase === 'idle' && this.#bytes > this.#slackBytes + 2 * this.#usedBytes) this.#begin()
   }
@@ -136,7 +136,7 @@ export class SharedSweep {
     })
     if (!done) return
     this.#phase = 'idle'
-    this.landed(this.#writtenId)
+    this.onWritten(this.#writtenId)
   }
 
   #mark(): void {

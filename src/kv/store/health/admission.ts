@@ -37,7 +37,7 @@ const SMALL_DISK_SHARE = 0.25
  *
  * @param before the previous result, for hysteresis
  */
-export function judgePressure(
+export function checkDiskPressure(
   stats: EngineStats,
   before: BrokerError | null,
   limits: PressureLimits,
@@ -63,7 +63,7 @@ export function judgePressure(
  * Returns an error if the disk is under pressure and any command needs space. The client can resend the other commands
  * without it.
  */
-export function lackOfSpace<Command>(
+export function rejectIfNeedsSpace<Command>(
   pressure: BrokerError | null,
   { grows }: { grows?(command: Command): boolean },
   commands: readonly Command[],

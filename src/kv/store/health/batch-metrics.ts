@@ -1,6 +1,6 @@
 import { Histogram, type MetricSink } from '../../../base/metrics.ts'
 import type { Batch } from '../../engine/engine.ts'
-import { type Gathered, inFamilies } from '../write-batch.ts'
+import { inFamilies, type WriteBatch } from '../write-batch.ts'
 
 /** Histogram buckets that span a RAM disk to a stalled disk. */
 const SYNC_SECONDS = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1, 2, 4, 8]
@@ -19,7 +19,7 @@ export class BatchMeter {
    *
    * @param nowMs monotonic
    */
-  begun(writeBatch: Gathered, nowMs: number): Batch {
+  begun(writeBatch: WriteBatch, nowMs: number): Batch {
     const writes = inFamilies(writeBatch)
     this.#writes.observe(writes.length)
     this.#beganMs = nowMs
@@ -27,7 +27,7 @@ export class BatchMeter {
     return { writes, sync: writeBatch.sync }
   }
 
-  landed(nowMs: number): void {
+  persisted(nowMs: number): void {
     if (this.#synced) this.#seconds.observe((nowMs - this.#beganMs) / 1_000)
   }
 

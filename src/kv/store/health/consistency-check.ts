@@ -1,13 +1,13 @@
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import type { Hosted } from '../replica/replica-handle.ts'
+import type { ReplicaHandle } from '../replica/replica-handle.ts'
 import type { Packet } from '../transport/packet.ts'
 
 /** An initialized replica. */
-interface CheckedReplica extends Hosted {
+interface CheckedReplica extends ReplicaHandle {
   readonly range: { readonly latest: RangeDescriptor; readonly applied: { index: number; hash: number } }
 }
 
-export interface AuditOptions {
+export interface ConsistencyCheckOptions {
   storeId: string
   send(store: string, packet: Packet): void
   /** Starts a leadership transfer to the replica on `store`, without waiting for the result. */
@@ -17,7 +17,7 @@ export interface AuditOptions {
 }
 
 /** The leader's checksum at a log index. It is compared with the local one once this replica has applied that index. */
-export class Expected {
+export class ExpectedChecksum {
   readonly #range: { readonly applied: { index: number; hash: number }; halt(reason: string): void }
   #index = 0
   #hash = 0
@@ -48,15 +48,15 @@ export class Expected {
  * (checksum mismatch, unreadable data) replaced. A halted leader first transfers its leadership. If all replicas are
  * halted, for example by an entry that none can apply, none is replaced.
  */
-export class Audit {
-  readonly #options: AuditOptions
+export class ConsistencyCheck {
+  readonly #options: ConsistencyCheckOptions
   /** The last index compared, by range, so that an idle range is not compared again. */
   readonly #compared = new Map<string, number>()
   /** Replicas (`range/id`) that lacked previously acknowledged entries in the last round. */
   #suspected = new Set<string>()
   #rounds = 0
 
-  constructor(options: AuditOptions) {
+  constructor(options: ConsistencyCheckOptions) {
     this.#options = options
   }
 
@@ -67,7 +67,7 @@ export class Audit {
     this.#suspected = new Set()
     for (const replica of hosts) {
       seen.add(replica.id)
-      if (!replica.group.alone) this.#checkRange(replica, suspectedBefore)
+      if (!replica.group.singleReplica) this.#checkRange(replica, suspectedBefore)
     }
     for (const id of this.#compared.keys()) if (!seen.has(id)) this.#compared.delete(id)
   }

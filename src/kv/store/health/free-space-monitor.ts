@@ -1,7 +1,7 @@
 import type { BrokerError } from '../../../base/errors.ts'
 import { refusesGrowth } from '../../client/transport.ts'
 import type { StoreOptions } from '../options.ts'
-import { judgePressure, PRESSURE_LIMITS } from './admission.ts'
+import { checkDiskPressure, PRESSURE_LIMITS } from './admission.ts'
 
 const WATCH_MS = 1_000
 /** Poll interval during a compaction backlog, which is usually brief. */
@@ -12,7 +12,7 @@ const SLOW_MS = 1_000
 const WARN_INTERVAL_MS = 60_000
 
 /** Polls the engine for free space and write latency. */
-export class SpaceWatch {
+export class FreeSpaceMonitor {
   /** The error for commands that need space, while the disk is almost full or overloaded. Otherwise null. */
   refusal: BrokerError | null = null
   /** Equal to `refusal` if the condition is likely to last, so that retrying is pointless. Otherwise null. */
@@ -35,7 +35,7 @@ export class SpaceWatch {
     const before = this.lack
     const stats = engine.stats()
     this.#warnIfSlow(stats.pressure?.oldestWriteMs ?? 0)
-    this.refusal = judgePressure(stats, before, { ...PRESSURE_LIMITS, ...pressureLimits })
+    this.refusal = checkDiskPressure(stats, before, { ...PRESSURE_LIMITS, ...pressureLimits })
     this.lack = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
     if (this.lack !== null && before === null)
       log.warn({ err: this.lack }, 'Disk almost full or stalled: rejecting writes')

@@ -3,9 +3,9 @@ import type { MetricSink } from '../../../base/metrics.ts'
 import { type Engine, FAMILIES } from '../../engine/engine.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { Range } from '../../range/range.ts'
-import type { Traffic } from '../replica/load-stats.ts'
-import type { Group } from '../replica/raft-group.ts'
-import type { Hosted } from '../replica/replica-handle.ts'
+import type { LoadStats } from '../replica/load-stats.ts'
+import type { RaftGroup } from '../replica/raft-group.ts'
+import type { ReplicaHandle } from '../replica/replica-handle.ts'
 
 /** Statistics of one local replica, for operators and balancers. */
 export interface RangeStats {
@@ -41,10 +41,10 @@ export interface RangeStats {
   lag: Readonly<Record<string, number | null>>
 }
 
-type Served = Pick<Hosted, 'group' | 'halted'> & {
+type Served = Pick<ReplicaHandle, 'group' | 'halted'> & {
   readonly descriptor: RangeDescriptor
   readonly load: { commands: number; bytes: number }
-  readonly traffic: Traffic
+  readonly traffic: LoadStats
   readonly range: Pick<Range<never, unknown, never, unknown, unknown>, 'applied' | 'streams'>
 }
 
@@ -68,7 +68,7 @@ export function statsOf({ range, descriptor, halted, load, group, traffic }: Ser
 /**
  * Returns how many entries each store's replica is behind the leader; null if it is unresponsive or needs a snapshot.
  */
-export function lagOf(group: Group): Record<string, number | null> {
+export function lagOf(group: RaftGroup): Record<string, number | null> {
   const lag: Record<string, number | null> = {}
   const { lastIndex } = group.status()
   for (const { id, match, active, state } of group.peers()) {
@@ -84,7 +84,7 @@ export function lagOf(group: Group): Record<string, number | null> {
 export function healthOf(
   space: Error | null,
   failure: Error | null,
-  ranges: Iterable<Pick<Hosted, 'id' | 'halted'>>,
+  ranges: Iterable<Pick<ReplicaHandle, 'id' | 'halted'>>,
 ): HealthReason[] {
   const reasons: HealthReason[] = []
   if (space !== null) reasons.push({ part: 'disk', message: space.message })

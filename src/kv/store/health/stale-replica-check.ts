@@ -1,8 +1,8 @@
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import type { Hosted } from '../replica/replica-handle.ts'
+import type { ReplicaHandle } from '../replica/replica-handle.ts'
 import type { Packet } from '../transport/packet.ts'
 
-export interface DoubtOptions {
+export interface StaleReplicaCheckOptions {
   storeId: string
   send(store: string, packet: Packet): void
 }
@@ -15,21 +15,21 @@ export interface DoubtOptions {
  * A quiesced leader also sends its descriptor to a peer, so that a lost replica is reported before the next request
  * arrives.
  */
-export class Doubt {
-  readonly #options: DoubtOptions
+export class StaleReplicaCheck {
+  readonly #options: StaleReplicaCheckOptions
   #rounds = 0
 
-  constructor(options: DoubtOptions) {
+  constructor(options: StaleReplicaCheckOptions) {
     this.#options = options
   }
 
   /** Runs one round over all local replicas. Returns false if none of them has peers. */
-  ask(replicas: Iterable<Hosted>): boolean {
+  ask(replicas: Iterable<ReplicaHandle>): boolean {
     let any = false
     this.#rounds++
     for (const replica of replicas) {
       const { group } = replica
-      if (group.alone) continue
+      if (group.singleReplica) continue
       any = true
       if (group.leads && group.quiescent) this.#sendDescriptor(replica.descriptor)
       const silent = !group.leads && !group.heard
@@ -40,7 +40,7 @@ export class Doubt {
   }
 
   /** Silence is normal in a quiesced group, so only one peer is asked per round, in rotation. */
-  #queryPeers({ id, group }: Hosted, replicas: RangeDescriptor['replicas']): void {
+  #queryPeers({ id, group }: ReplicaHandle, replicas: RangeDescriptor['replicas']): void {
     const others = replicas.filter(({ store }) => store !== this.#options.storeId)
     const asked = group.quiescent ? this.#oneOf(others) : others
     for (const { store } of asked) {

@@ -3,7 +3,7 @@ import { compareBytes } from '../../engine/bytes.ts'
 import type { Engine, Write } from '../../engine/engine.ts'
 import type { ConfState } from '../../raft/index.ts'
 import type { RangeChild } from '../../range/apply-result.ts'
-import type { Streams } from '../../range/client-sessions.ts'
+import type { ClientSessions } from '../../range/client-sessions.ts'
 import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../../range/coprocessor.ts'
 import { decodeMergeState, type MergeState, NO_MERGE } from '../../range/merge.ts'
 import { FIRST_INDEX } from '../../range/range.ts'
@@ -26,12 +26,12 @@ import {
 import { findMarker } from '../../snapshot/index.ts'
 import {
   decodeConfig,
-  decodeGone,
-  decodeNewcomer,
-  type Gone,
-  goneKey,
+  decodeTombstone,
+  decodeUninitialized,
   LOSS_KEY,
-  type NewcomerRecord,
+  type ReplicaTombstone,
+  tombstoneKey,
+  type UninitializedRecord,
 } from '../replica/raft-schema.ts'
 import { configOf, RangeLog } from '../replica/range-log.ts'
 
@@ -39,7 +39,7 @@ import { configOf, RangeLog } from '../replica/range-log.ts'
 export const FIRST_TERM = 1
 
 /** How to create a service's initial ranges if none are stored. */
-export interface Beginning {
+export interface InitialRanges {
   /** The initial split keys. */
   splits: readonly Uint8Array[]
   /**
@@ -71,15 +71,15 @@ export function loadRanges(
   storeId: string,
   meta: Write[],
   raft: Write[],
-): { ranges: StoredRange[]; newcomers: NewcomerRecord[]; damaged: Damaged[] } {
+): { ranges: StoredRange[]; newcomers: UninitializedRecord[]; damaged: Damaged[] } {
   const prefix = servicePrefix(service)
   const cursor = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
   const ranges: StoredRange[] = []
-  const newcomers: NewcomerRecord[] = []
+  const newcomers: UninitializedRecord[] = []
   const damaged: Damaged[] = []
   while (cursor.next()) {
     const { kind, range: id } = recordOf(cursor.key, service)
-    if (kind === 'n') newcomers.push(decodeNewcomer(new Uint8Array(cursor.value)))
+    if (kind === 'n') newcomers.push(decodeUninitialized(new Uint8Array(cursor.value)))
     // A range with an install marker has only part of a snapshot, so ignore its other records.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(cursor.value))
@@ -123,9 +123,9 @@ export function loadRange(engine: Engine, service: ServiceName, id: string): Sto
 }
 
 /** Returns the stored tombstone of the range's destroyed replica, if there is one. */
-export function storedGone(engine: Engine, range: string): Gone | null {
-  const stored = engine.get('raft', goneKey(range))
-  return stored === undefined ? null : decodeGone(stored)
+export function storedTombstone(engine: Engine, range: string): ReplicaTombstone | null {
+  const stored = engine.get('raft', tombstoneKey(range))
+  return stored === undefined ? null : decodeTombstone(stored)
 }
 
 /** Whether this disk has ever lost writes, which may have included whole replicas. */
@@ -138,7 +138,9 @@ export function hasLost(engine: Engine): boolean {
  * twice.
  */
 export function hadFirst(engine: Engine, service: ServiceName, count: number): boolean {
-  return Array.from({ length: count }, (_, i) => firstName(service, i)).some((id) => storedGone(engine, id) !== null)
+  return Array.from({ length: count }, (_, i) => firstName(service, i)).some(
+    (id) => storedTombstone(engine, id) !== null,
+  )
 }
 
 const firstName = (service: ServiceName, i: number): string => `${service}-${i + 1}`
@@ -157,7 +159,7 @@ export function storedConfig(engine: Engine, descriptor: RangeDescriptor): { con
   return { config: configOf(replicas), next: Math.max(...replicas.map(({ replica }) => replica)) + 1 }
 }
 
-export function loadStreams(engine: Engine, range: { descriptor: RangeDescriptor; streams: Streams }): void {
+export function loadStreams(engine: Engine, range: { descriptor: RangeDescriptor; streams: ClientSessions }): void {
   const { id, service } = range.descriptor
   const end = appliedKey(service, id).slice(0, -1)
   const cursor = engine.cursor('meta', { start: end, end: afterPrefix(end) })
@@ -199,7 +201,7 @@ function storedApplied(engine: Engine, { service, id }: RangeDescriptor): RangeC
 export function beginRanges(
   engine: Engine,
   service: ServiceName,
-  { splits, stores }: Beginning,
+  { splits, stores }: InitialRanges,
   meta: Write[],
   raft: Write[],
 ): StoredRange[] {

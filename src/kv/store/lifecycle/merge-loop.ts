@@ -1,12 +1,12 @@
 import type { Clock } from '../../../base/clock.ts'
-import type { MergeAnswer, MergeAsk, Packet } from '../transport/packet.ts'
-import type { MergingHost } from './merge.ts'
+import type { MergeRequest, MergeResponse, Packet } from '../transport/packet.ts'
+import type { MergingReplica } from './merge.ts'
 
 export interface MergeLoopOptions {
   storeId: string
   clock: Clock
   send(store: string, packet: Packet): void
-  host(range: string): MergingHost | undefined
+  host(range: string): MergingReplica | undefined
   /** Whether the range was merged into another one. */
   isAbsorbed(range: string): boolean
   /** Returns all known stores. */
@@ -26,7 +26,7 @@ const BROADCAST_MS = 1_000
 /** Drives the merges of the ranges that this store leads until each has ended. {@link Merger} makes the decisions. */
 export class MergeLoop {
   readonly #options: MergeLoopOptions
-  readonly #replicas = new Set<MergingHost>()
+  readonly #replicas = new Set<MergingReplica>()
   #stop: (() => void) | null = null
   #broadcastMs = Number.NEGATIVE_INFINITY
 
@@ -35,13 +35,13 @@ export class MergeLoop {
   }
 
   /** Starts driving the replica's merge, if it leads one. */
-  watch(host: MergingHost): void {
+  watch(host: MergingReplica): void {
     if (!host.merger.busy) return
     this.#replicas.add(host)
     this.#stop ??= this.#options.clock.after(0, () => this.#tick())
   }
 
-  take(from: string, packet: MergeAsk | MergeAnswer): void {
+  take(from: string, packet: MergeRequest | MergeResponse): void {
     const { host, isAbsorbed } = this.#options
     const found = host(packet.range)
     if (packet.type === 'merge-answer') return found?.merger.answered(packet)
@@ -82,7 +82,7 @@ export class MergeLoop {
     if (this.#replicas.size > 0) this.#stop ??= clock.after(RETRY_MS, () => this.#tick())
   }
 
-  #send(store: string, packet: MergeAsk | MergeAnswer): void {
+  #send(store: string, packet: MergeRequest | MergeResponse): void {
     if (store === this.#options.storeId) this.take(store, packet)
     else this.#options.send(store, packet)
   }

@@ -2,21 +2,21 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { Entry } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { decodeEntry } from '../../range/entry.ts'
-import { type MergeState, meet, sameStores, storesOf } from '../../range/merge.ts'
+import { areAdjacent, type MergeState, sameStores, storesOf } from '../../range/merge.ts'
 import type { FrozenRange, MergeProposal } from '../../range/range.ts'
-import type { Group } from '../replica/raft-group.ts'
-import type { RangeHost } from '../replica/replica.ts'
-import type { Service } from '../replica-set.ts'
-import type { MergeAnswer, MergeAsk } from '../transport/packet.ts'
+import type { RaftGroup } from '../replica/raft-group.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { ReplicaSet } from '../replica-set.ts'
+import type { MergeRequest, MergeResponse } from '../transport/packet.ts'
 
 /** The view of a replica that the merge protocol needs. */
-export interface MergingHost {
+export interface MergingReplica {
   readonly id: string
   readonly halted: string | null
-  readonly group: Group
+  readonly group: RaftGroup
   readonly range: { readonly latest: RangeDescriptor; readonly descriptor: RangeDescriptor; readonly merge: MergeState }
   /** The highest applied index whose writes are in the engine. */
-  readonly landedIndex: number
+  readonly persistedAppliedIndex: number
   readonly merger: Merger
   /** Returns the reason why the replica set may change soon, or null if it is stable. */
   unsettled(): string | null
@@ -45,7 +45,7 @@ type Answer = (error: Error | null) => void
  *        '--> [merge-end]
  */
 export class Merger {
-  readonly #replica: MergingHost
+  readonly #replica: MergingReplica
   /** When this leader first saw the attempt; monotonic ms. */
   #sinceMs: number | null = null
   /** Whether a merge entry is in flight. The next step waits for its result. */
@@ -54,7 +54,7 @@ export class Merger {
   #waiting: Answer | null = null
   #reason = ''
 
-  constructor(replica: MergingHost) {
+  constructor(replica: MergingReplica) {
     this.#replica = replica
   }
 
@@ -94,7 +94,7 @@ export class Merger {
   }
 
   /** Advances the merge on the left leader. Returns the request to send to the right range's leader, if any. */
-  tick(nowMs: number, right: MergingHost | undefined): MergeAsk | null {
+  tick(nowMs: number, right: MergingReplica | undefined): MergeRequest | null {
     const { taking } = this.#replica.range.merge
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
@@ -112,12 +112,12 @@ export class Merger {
    * Handles a freeze or thaw request on the right range. Returns null if this replica does not lead or has no response
    * yet.
    */
-  asked({ left, version, stores, thaw }: MergeAsk): MergeAnswer | null {
+  asked({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
     const { range, group } = this.#replica
     if (!group.leads || !group.established || this.#proposing) return null
     const { latest, merge } = range
     const answer = { range: left, right: latest.id, version }
-    const refused = (reason: string): MergeAnswer => ({
+    const refused = (reason: string): MergeResponse => ({
       ...{ type: 'merge-answer', ...answer, state: 'refused', reason },
       ...{ descriptor: null, index: 0, term: 0 },
     })
@@ -149,7 +149,7 @@ export class Merger {
     return null
   }
 
-  answered({ right, version, state, descriptor, index, term, reason }: MergeAnswer): void {
+  answered({ right, version, state, descriptor, index, term, reason }: MergeResponse): void {
     const { range, group } = this.#replica
     const { taking } = range.merge
     if (taking === null || this.#proposing || !group.established) return
@@ -158,7 +158,7 @@ export class Merger {
       if (state === 'thawed') this.#decide('merge-end', '')
     } else if (state === 'refused') this.#decide('merge-cancel', reason)
     else if (state === 'frozen' && descriptor !== null) {
-      const fits = meet(range.latest, descriptor) && sameStores(range.latest, descriptor)
+      const fits = areAdjacent(range.latest, descriptor) && sameStores(range.latest, descriptor)
       if (fits) this.#propose(() => ({ type: 'merge-commit', right: descriptor, index, term }))
       else this.#decide('merge-cancel', 'the ranges are not adjacent or not on the same stores')
     }
@@ -209,7 +209,7 @@ export class Merger {
     const { frozen, taking } = this.#replica.range.merge
     if (frozen !== null) return `it is already being merged into range "${frozen.left}"`
     if (taking !== null) return `its merge with range "${taking.right}" is still in progress`
-    if (left.service !== right.service || !meet(left, right)) return 'the ranges are not adjacent'
+    if (left.service !== right.service || !areAdjacent(left, right)) return 'the ranges are not adjacent'
     if (!sameStores(left, right)) return 'their replicas are not on the same stores'
     return this.#replica.unsettled()
   }
@@ -219,7 +219,9 @@ export class Merger {
    * quorum.
    */
   #onAllDisks(index: number): boolean {
-    return this.#replica.landedIndex >= index && this.#replica.group.peers().every(({ match }) => match >= index)
+    return (
+      this.#replica.persistedAppliedIndex >= index && this.#replica.group.peers().every(({ match }) => match >= index)
+    )
   }
 
   #allFollow(): boolean {
@@ -237,8 +239,8 @@ function refusal(left: string, right: string, reason: string): BrokerError {
  */
 export function rightOf<Command, Response, Query, Answer, Effect>(
   { data, index }: Entry,
-  replica: RangeHost<Command, Response, Query, Answer, Effect>,
-  service: Service<Command, Response, Query, Answer, Effect>,
+  replica: Replica<Command, Response, Query, Answer, Effect>,
+  service: ReplicaSet<Command, Response, Query, Answer, Effect>,
 ): FrozenRange | 'waits' | null {
   const merge = decodeEntry(data, (payload) => service.coprocessor.decode(payload))
   if (merge.type !== 'merge-commit' || !replica.range.takes(merge)) return null

@@ -1,9 +1,9 @@
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ConfState, MemberChange } from '../../raft/index.ts'
-import type { RangeDescriptor, Replica } from '../../range/coprocessor.ts'
+import type { RangeDescriptor, ReplicaDescriptor } from '../../range/coprocessor.ts'
 import { lagOf } from '../health/metrics.ts'
-import type { Group } from '../replica/raft-group.ts'
+import type { RaftGroup } from '../replica/raft-group.ts'
 import type { Place } from '../replica/raft-schema.ts'
 
 /** The role that a store should have in a range. */
@@ -26,7 +26,7 @@ const VOTER_LAG_ENTRIES_MAX = 10_000
  */
 export function memberChanges(
   { replicas, id: range }: RangeDescriptor,
-  group: Group,
+  group: RaftGroup,
   changes: readonly ReplicaChange[],
 ): { members: MemberChange[]; places: Place[] } {
   const members: MemberChange[] = []
@@ -52,7 +52,7 @@ export function memberChanges(
 }
 
 /** Throws unless a majority of the new voters is reachable now. Otherwise the range would lose its quorum. */
-function checkMajority(range: string, group: Group, members: readonly MemberChange[]): void {
+function checkMajority(range: string, group: RaftGroup, members: readonly MemberChange[]): void {
   const { voters: before } = group.status().config
   const voters = new Set(before)
   for (const { id, type } of members) {
@@ -73,7 +73,7 @@ function whyLate(entries: number | null): string | null {
 }
 
 /** Returns the replica set for a Raft configuration. */
-export function replicasOf(config: ConfState, group: Group, range: string): Replica[] {
+export function replicasOf(config: ConfState, group: RaftGroup, range: string): ReplicaDescriptor[] {
   const voters = new Set([...config.voters, ...config.outgoing])
   const ids = new Set([...voters, ...config.learners, ...config.learnersNext])
   return [...ids]

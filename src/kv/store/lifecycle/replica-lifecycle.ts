@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib'
 import type { Bounds } from '../../engine/engine.ts'
 import type { ServiceName } from '../../range/coprocessor.ts'
-import { afterPrefix, newcomerKey } from '../../range/schema.ts'
+import { afterPrefix, uninitializedKey } from '../../range/schema.ts'
 import {
   type FamilyWrite,
   recordsPrefix,
@@ -9,9 +9,9 @@ import {
   type SnapshotOffer,
   SnapshotReceiver,
 } from '../../snapshot/index.ts'
-import { encodeState, goneKey, stateKey } from '../replica/raft-schema.ts'
+import { encodeState, stateKey, tombstoneKey } from '../replica/raft-schema.ts'
 import type { RangeLog } from '../replica/range-log.ts'
-import { newcomerRecord } from '../replica/uninitialized-replica.ts'
+import { uninitializedRecord } from '../replica/uninitialized-replica.ts'
 
 /** Creates the receiver for a snapshot that replaces the replica's data in `boundaries` and restarts its log. */
 export function receiverOf(
@@ -28,22 +28,27 @@ export function receiverOf(
     ...{ offer, limits: SNAPSHOT_LIMITS, checksum: crc32, nowMs, boundaries },
     firstWrites: [
       ...first.map((write): FamilyWrite => ({ family: 'raft', write })),
-      newcomerRecord(descriptor, to, snapshot),
+      uninitializedRecord(descriptor, to, snapshot),
     ],
     lastWrites: [
       { family: 'raft', write: { type: 'put', key: stateKey(descriptor.id), value: encodeState(state) } },
-      { family: 'meta', write: { type: 'delete', key: newcomerKey(descriptor.service, descriptor.id) } },
+      { family: 'meta', write: { type: 'delete', key: uninitializedKey(descriptor.service, descriptor.id) } },
     ],
   })
 }
 
 /** Returns the writes that destroy a replica's metadata and log, leaving `gone` as its tombstone (none if null). */
-export function forgetting(service: ServiceName, range: string, log: RangeLog, gone: Uint8Array | null): FamilyWrite[] {
+export function destroyReplicaWrites(
+  service: ServiceName,
+  range: string,
+  log: RangeLog,
+  gone: Uint8Array | null,
+): FamilyWrite[] {
   const records = recordsPrefix(service, range)
   const writes: FamilyWrite[] = [
     { family: 'meta', write: { type: 'deleteRange', start: records, end: afterPrefix(records)! } },
     ...log.remove().map((write): FamilyWrite => ({ family: 'raft', write })),
   ]
-  if (gone !== null) writes.push({ family: 'raft', write: { type: 'put', key: goneKey(range), value: gone } })
+  if (gone !== null) writes.push({ family: 'raft', write: { type: 'put', key: tombstoneKey(range), value: gone } })
   return writes
 }

@@ -14,17 +14,17 @@ import {
   SnapshotSender,
   TokenBucket,
 } from '../../snapshot/index.ts'
-import type { Hosted } from '../replica/replica-handle.ts'
-import type { Gathered } from '../write-batch.ts'
+import type { ReplicaHandle } from '../replica/replica-handle.ts'
+import type { WriteBatch } from '../write-batch.ts'
 
 /** A replica that can be the source of a snapshot. */
-export interface SnapshotSourceHost extends Hosted {
+export interface SnapshotSourceReplica extends ReplicaHandle {
   readonly descriptor: RangeDescriptor
   snapshot(): SnapshotOffer['snapshot'] | null
 }
 
 /** An accepted incoming snapshot. */
-export interface Admission {
+export interface SnapshotAdmission {
   receiver: SnapshotReceiver
   /** Called when the last batch is written, or when the install is aborted after the replica was cleared. */
   ended(outcome: 'installed' | 'emptied'): void
@@ -37,9 +37,9 @@ export interface SnapshotsOptions {
   now(): number
   send(store: string, service: ServiceName, toSender: boolean, message: SnapshotMessage): void
   /** Closes the replica so that the snapshot can be installed, or returns the reason for declining it. */
-  admit(offer: SnapshotOffer, from: string): Admission | 'needless' | { refused: string }
+  admit(offer: SnapshotOffer, from: string): SnapshotAdmission | 'needless' | { refused: string }
   /** Schedules the store loop, and the given replica if there is one. */
-  wake(host: Hosted | null): void
+  wake(host: ReplicaHandle | null): void
   bytesPerSecond: number | undefined
   limits?: Partial<SnapshotLimits>
 }
@@ -61,7 +61,7 @@ const REST_MS_MAX = 100
 const ELECTION_SILENCE_MS_MAX = 1_000
 
 interface Outgoing {
-  host: SnapshotSourceHost
+  host: SnapshotSourceReplica
   to: ReplicaId
   store: string
   /** Null while the snapshot is queued. */
@@ -72,7 +72,7 @@ interface Outgoing {
 interface Incoming {
   from: string
   offer: SnapshotOffer
-  admission: Admission
+  admission: SnapshotAdmission
 }
 
 /** Drives all incoming and outgoing snapshots of this store, and limits how many run concurrently. */
@@ -110,7 +110,7 @@ export class Snapshots {
   }
 
   /** Called when a replica of the range campaigns. Aborts the incoming snapshot if its sender has also gone silent. */
-  doubt(range: string): void {
+  abortIfSenderSilent(range: string): void {
     const nowMs = this.#options.now()
     for (const { offer, admission } of this.#incoming.values()) {
       if (offer.descriptor.id !== range || admission.receiver.silentMs(nowMs) < ELECTION_SILENCE_MS_MAX) continue
@@ -120,14 +120,14 @@ export class Snapshots {
   }
 
   /** Queues a snapshot from the local leader to replica `to`. */
-  request(host: SnapshotSourceHost, to: ReplicaId, store: string): void {
+  request(host: SnapshotSourceReplica, to: ReplicaId, store: string): void {
     for (const each of this.#outgoing.values()) if (each.host === host && each.to === to) return
     this.#outgoing.set(++this.#streams, { host, to, store, sender: null, term: host.group.term })
     this.#options.wake(null)
   }
 
   /** Cancels all outgoing snapshots of a replica. */
-  cancel(host: Hosted, reason: string): void {
+  cancel(host: ReplicaHandle, reason: string): void {
     for (const [stream, each] of this.#outgoing) {
       if (each.host !== host) continue
       if (each.sender === null) this.#outgoing.delete(stream)
@@ -167,7 +167,7 @@ export class Snapshots {
   }
 
   /** Sends the chunks that are ready, and adds received data to the next batch. */
-  pump(writeBatch: Gathered): void {
+  pump(writeBatch: WriteBatch): void {
     const nowMs = this.#options.now()
     for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, writeBatch)
     if (nowMs >= this.#restUntilMs) this.#sendAll(nowMs)
@@ -226,7 +226,7 @@ export class Snapshots {
     this.#options.wake(host)
   }
 
-  #offered(from: string, offer: SnapshotOffer, writeBatch: Gathered): void {
+  #offered(from: string, offer: SnapshotOffer, writeBatch: WriteBatch): void {
     const { service } = offer.descriptor
     const { stream } = offer
     const name = `${from} ${stream}`
@@ -242,15 +242,15 @@ export class Snapshots {
     this.#write(name, this.#incoming.get(name)!, this.#options.now(), writeBatch)
   }
 
-  #write(name: string, { from, offer, admission }: Incoming, nowMs: number, writeBatch: Gathered): void {
+  #write(name: string, { from, offer, admission }: Incoming, nowMs: number, writeBatch: WriteBatch): void {
     const { receiver } = admission
     const batch = receiver.next(nowMs)
     if (batch !== null) {
       for (const write of batch.writes) writeBatch.last.push(write)
       if (batch.sync) writeBatch.sync = true
       writeBatch.urgent = true
-      writeBatch.landings.push(() => {
-        receiver.landed(this.#options.now())
+      writeBatch.onPersisted.push(() => {
+        receiver.persisted(this.#options.now())
         this.#options.wake(null)
       })
     }

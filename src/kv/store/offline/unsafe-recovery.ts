@@ -1,5 +1,5 @@
 import type { Batch, Engine } from '../../engine/engine.ts'
-import type { Replica, ServiceName } from '../../range/coprocessor.ts'
+import type { ReplicaDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import {
   appliedKey,
   configKey,
@@ -8,8 +8,8 @@ import {
   descriptorKey,
   encodeDescriptor,
   mergeKey,
-  newcomerKey,
   recordOf,
+  uninitializedKey,
 } from '../../range/schema.ts'
 import { findMarker } from '../../snapshot/index.ts'
 import { storedConfig } from '../lifecycle/bootstrap.ts'
@@ -27,7 +27,7 @@ export interface Recovery {
   range: string
   service: ServiceName
   /** The local replica's role before recovery. */
-  role: Replica['role'] | null
+  role: ReplicaDescriptor['role'] | null
   /** The stores whose replicas will be dropped. */
   others: readonly string[]
   applied: number
@@ -104,7 +104,7 @@ export function votersOf(engine: Engine, { range, service }: Recovery): string[]
 function planOf(engine: Engine, store: string, service: ServiceName, range: string): Recovery {
   const none = { range, service, role: null, others: [], applied: 0, commit: 0, last: 0, lastTerm: 0, changes: 0 }
   const refused = (why: string): Recovery => ({ ...none, refused: why, alone: false })
-  if (engine.get('meta', newcomerKey(service, range)) !== undefined) {
+  if (engine.get('meta', uninitializedKey(service, range)) !== undefined) {
     return refused('the replica on this node is uninitialized: it has not received a snapshot yet')
   }
   if (findMarker(engine, service, range) !== null)

@@ -3,14 +3,14 @@ import { engineReader } from '../../range/boundary.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../range/verify.ts'
 import {
   decodeConfig,
-  decodeGone,
   decodeLogEntry,
   decodeState,
-  goneKey,
+  decodeTombstone,
   indexOf,
   type LogState,
   rangeOfKey,
   stateKey,
+  tombstoneKey,
 } from '../replica/raft-schema.ts'
 
 /** The records of one range found in the column family `raft`. */
@@ -46,8 +46,8 @@ export function verifyLogs(
     }
     const index = indexOf(key)
     if (index === null) {
-      if (Buffer.compare(key, goneKey(range)) === 0) {
-        log.gone = decodeGone(value).replica
+      if (Buffer.compare(key, tombstoneKey(range)) === 0) {
+        log.gone = decodeTombstone(value).replica
         return
       }
       demand(Buffer.compare(key, stateKey(range)) === 0, 'Unknown kind of Raft log record')

@@ -15,8 +15,8 @@ import {
   streamOf,
 } from '../../range/schema.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../range/verify.ts'
-import { decodeNewcomer } from '../replica/raft-schema.ts'
-import { ANSWERS } from '../transport/response-codec.ts'
+import { decodeUninitialized } from '../replica/raft-schema.ts'
+import { RESPONSE_CODEC } from '../transport/response-codec.ts'
 import { verifyConfig, verifyLogs } from './verify-log.ts'
 
 /** Verifies all of a service's records in one range. */
@@ -107,7 +107,7 @@ function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, ki
       decodeMergeState(value)
       return
     case 'n':
-      decodeNewcomer(value)
+      decodeUninitialized(value)
       record.isNewcomer = true
       return
     case 'i':
@@ -117,7 +117,7 @@ function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, ki
       return
     case 'w': {
       const { stream, first } = answersOf(rest)
-      record.answers.push({ key, stream, last: first + ANSWERS.decode(value).length - 1 })
+      record.answers.push({ key, stream, last: first + RESPONSE_CODEC.decode(value).length - 1 })
       return
     }
     default:

@@ -1,13 +1,13 @@
-import type { Outcome, RangeChild } from '../../range/apply-result.ts'
+import type { ApplyResult, RangeChild } from '../../range/apply-result.ts'
 import type { RangeDescriptor, Reader } from '../../range/coprocessor.ts'
-import type { Service } from '../replica-set.ts'
-import type { RangeHost } from './replica.ts'
+import type { ReplicaSet } from '../replica-set.ts'
+import type { Replica } from './replica.ts'
 
 /** Notifies the service's observer and the replica's watcher of an applied entry whose writes are readable. */
-export function tellObserver<Command, Response, Query, Answer, Effect>(
-  outcome: Outcome<Response, Effect>,
-  replica: RangeHost<Command, Response, Query, Answer, Effect>,
-  service: Service<Command, Response, Query, Answer, Effect>,
+export function notifyObserver<Command, Response, Query, Answer, Effect>(
+  outcome: ApplyResult<Response, Effect>,
+  replica: Replica<Command, Response, Query, Answer, Effect>,
+  service: ReplicaSet<Command, Response, Query, Answer, Effect>,
 ): void {
   const { index, nowMs, descriptor, writes, effects, child, merged } = outcome
   if (writes.length > 0 || effects.length > 0) {
@@ -27,7 +27,7 @@ function openChild<Command, Response, Query, Answer, Effect>(
   child: RangeChild,
   parent: RangeDescriptor,
   leads: boolean,
-  service: Service<Command, Response, Query, Answer, Effect>,
+  service: ReplicaSet<Command, Response, Query, Answer, Effect>,
 ): void {
   const { observer } = service
   const { reader } = service.openChild(child, leads).range
@@ -39,7 +39,7 @@ function notifyMerged<Command, Response, Query, Answer, Effect>(
   right: RangeDescriptor,
   left: RangeDescriptor,
   reader: Reader,
-  { observer }: Service<Command, Response, Query, Answer, Effect>,
+  { observer }: ReplicaSet<Command, Response, Query, Answer, Effect>,
 ): void {
   if (observer.merged !== undefined) return observer.merged(left, right, reader)
   observer.closed(right)

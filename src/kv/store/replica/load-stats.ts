@@ -9,7 +9,7 @@ const COMMANDS_PER_KEY = 32
 const KEYS_MIN = 16
 
 /** Counts a range's requests and samples their keys, for load-based splitting. */
-export class Traffic {
+export class LoadStats {
   /** Commands accepted since the replica was opened. */
   commands = 0
   queries = 0

@@ -1,7 +1,7 @@
 import type { Range } from '../../range/range.ts'
-import type { Show } from '../write-batch.ts'
+import type { Completion } from '../write-batch.ts'
 import type { Proposal } from './proposals.ts'
-import type { Group } from './raft-group.ts'
+import type { RaftGroup } from './raft-group.ts'
 
 const NOTHING = () => {}
 
@@ -10,11 +10,11 @@ const NOTHING = () => {}
  * might still be rejected when applied, because their predecessor is missing or an earlier entry changes the range.
  * Those wait for the normal response.
  */
-export function tellReceived<Command, Response, Query, Answer, Effect>(
-  { range, group }: { range: Range<Command, Response, Query, Answer, Effect>; group: Group },
+export function sendEarlyAcks<Command, Response, Query, Answer, Effect>(
+  { range, group }: { range: Range<Command, Response, Query, Answer, Effect>; group: RaftGroup },
   inFlight: ReadonlyMap<number, { proposal: Proposal<Command, Response> }>,
   index: number,
-  completions: Show[],
+  completions: Completion[],
 ): void {
   // Uncommitted entries from earlier terms could include a split.
   if (!group.established) return

@@ -1,5 +1,5 @@
 import type { Message, Persisted } from '../../raft/index.ts'
-import type { Gathered } from '../write-batch.ts'
+import type { WriteBatch } from '../write-batch.ts'
 
 /** The work to do when a batch has been written. */
 interface PendingPersist {
@@ -15,7 +15,7 @@ interface PendingPersist {
  * Tracks one replica's writes in pending batches, and holds its Raft messages until the state they depend on is
  * durable.
  */
-export class Landings {
+export class PendingPersists {
   readonly #send: (message: Message) => void
   readonly #onPersisted: (persisted: Persisted | null, applied: number) => void
   /** The latest pending write of log entries or hard state. */
@@ -28,14 +28,14 @@ export class Landings {
   }
 
   /** Records that the next batch contains log entries or hard state, and so must be synced. */
-  write(writeBatch: Gathered, persisted: Persisted, promises: readonly Message[], applied: number): void {
+  write(writeBatch: WriteBatch, persisted: Persisted, promises: readonly Message[], applied: number): void {
     writeBatch.sync = true
     this.#lastWrite = { persisted, promises: [...promises], applied }
     this.#register(writeBatch, this.#lastWrite)
   }
 
   /** Records that the next batch contains only the writes of entries up to `applied`, which need no sync. */
-  effects(writeBatch: Gathered, applied: number): void {
+  effects(writeBatch: WriteBatch, applied: number): void {
     this.#register(writeBatch, { persisted: null, promises: [], applied })
   }
 
@@ -50,8 +50,8 @@ export class Landings {
     this.#closed = true
   }
 
-  #register(writeBatch: Gathered, pending: PendingPersist): void {
-    writeBatch.landings.push(() => {
+  #register(writeBatch: WriteBatch, pending: PendingPersist): void {
+    writeBatch.onPersisted.push(() => {
       if (this.#lastWrite === pending) this.#lastWrite = null
       if (this.#closed) return
       this.#onPersisted(pending.persisted, pending.applied)

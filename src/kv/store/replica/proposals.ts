@@ -1,15 +1,15 @@
 import { BrokerError } from '../../../base/errors.ts'
 import { Fifo } from '../../../base/fifo.ts'
-import type { BatchAnswer, CommandBatch } from '../../client/transport.ts'
-import type { Outcome } from '../../range/apply-result.ts'
+import type { BatchCallback, CommandBatch } from '../../client/transport.ts'
+import type { ApplyResult } from '../../range/apply-result.ts'
 import type { Entry } from '../../range/entry.ts'
 import type { Range } from '../../range/range.ts'
 import type { StoreLimits } from '../limits.ts'
-import type { Group } from './raft-group.ts'
+import type { RaftGroup } from './raft-group.ts'
 
 interface ProposedBatch<Command, Response> {
   batch: CommandBatch<Command>
-  answer: BatchAnswer<Response>
+  answer: BatchCallback<Response>
   /** Whether the client wants an early acknowledgement when a quorum has received the entry. */
   early: boolean
 }
@@ -21,7 +21,7 @@ export type Proposal<Command, Response> =
 
 /** An applied entry whose observers and clients have not been notified yet. */
 export interface Applied<Command, Response, Effect> {
-  outcome: Outcome<Response, Effect>
+  outcome: ApplyResult<Response, Effect>
   committed: boolean
   /** Whether its writes must be in the engine before the notifications are sent. */
   waits: boolean
@@ -29,7 +29,7 @@ export interface Applied<Command, Response, Effect> {
 }
 
 type Queued<Command, Response> =
-  | { type: 'commands'; batch: CommandBatch<Command>; answer: BatchAnswer<Response> }
+  | { type: 'commands'; batch: CommandBatch<Command>; answer: BatchCallback<Response> }
   | AdminOperation<Command>
 
 /** A queued split or merge step. */
@@ -51,7 +51,7 @@ const FULL_BYTES = 256 * 1024
 export class Proposals<Command, Response, Query, Answer, Effect> {
   readonly #range: Range<Command, Response, Query, Answer, Effect>
   readonly #limits: StoreLimits
-  readonly #group: Group
+  readonly #group: RaftGroup
   readonly #queue = new Fifo<Queued<Command, Response>>()
   #commands = 0
   #bytes = 0
@@ -63,7 +63,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
    */
   #dueMs = Number.NEGATIVE_INFINITY
 
-  constructor(range: Range<Command, Response, Query, Answer, Effect>, limits: StoreLimits, group: Group) {
+  constructor(range: Range<Command, Response, Query, Answer, Effect>, limits: StoreLimits, group: RaftGroup) {
     this.#range = range
     this.#limits = limits
     this.#group = group
@@ -74,12 +74,12 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 
   /** Whether enough is queued to fill an entry. */
-  get ample(): boolean {
+  get batchFull(): boolean {
     return this.#waiting.commands >= FULL_COMMANDS || this.#waiting.bytes >= FULL_BYTES
   }
 
   /** Whether a queued batch wants an acknowledgement as soon as a quorum has received it in memory. */
-  get hurried(): boolean {
+  get wantsEarlyAck(): boolean {
     return this.#waiting.early > 0
   }
 
@@ -89,7 +89,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 
   /** Queues a client batch. Returns an error if it is rejected, and otherwise null. */
-  push(batch: CommandBatch<Command>, answer: BatchAnswer<Response>): BrokerError | null {
+  push(batch: CommandBatch<Command>, answer: BatchCallback<Response>): BrokerError | null {
     const error = this.#range.check(batch.epochVersion, batch.keys)
     if (error !== null) return error
     const { commandsMax, bytesMax } = this.#limits
@@ -106,7 +106,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
    * Queues the range's scheduled commands, ignoring the limits. They were due at `nowMs` and stay due even if the clock
    * is set back.
    */
-  pushOwn(batch: CommandBatch<Command>, answer: BatchAnswer<Response>, nowMs: number): void {
+  pushOwn(batch: CommandBatch<Command>, answer: BatchCallback<Response>, nowMs: number): void {
     this.#dueMs = Math.max(this.#dueMs, nowMs)
     this.#push(batch, answer)
   }
@@ -125,7 +125,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 
   /** Sends the responses for an applied proposal. The replica's watcher may delay them. */
-  answer(proposal: Proposal<Command, Response>, outcome: Outcome<Response, Effect>): void {
+  answer(proposal: Proposal<Command, Response>, outcome: ApplyResult<Response, Effect>): void {
     const { watcher } = this.#group
     if (watcher?.answers === undefined || proposal.type === 'act') return this.#answer(proposal, outcome)
     watcher.answers(outcome.index, {
@@ -157,7 +157,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     this.#group.watcher?.closed()
   }
 
-  #answer(proposal: Proposal<Command, Response>, outcome: Outcome<Response, Effect>): void {
+  #answer(proposal: Proposal<Command, Response>, outcome: ApplyResult<Response, Effect>): void {
     if (proposal.type === 'act') return proposal.answer(outcome.error)
     proposal.taken.forEach(({ batch, answer }, i) => {
       this.#release(batch)
@@ -166,7 +166,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     })
   }
 
-  #push(batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void {
+  #push(batch: CommandBatch<Command>, answer: BatchCallback<Response>): void {
     this.#commands += batch.run.count
     this.#bytes += batch.bytes
     this.#countWaiting(batch, 1)

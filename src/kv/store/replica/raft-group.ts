@@ -14,14 +14,14 @@ import {
   type SnapshotMeta,
   type Status,
 } from '../../raft/index.ts'
-import type { Replica } from '../../range/coprocessor.ts'
+import type { ReplicaDescriptor } from '../../range/coprocessor.ts'
 import type { StoreLimits } from '../limits.ts'
 import type { ReplicaWatcher } from '../replica-observer.ts'
 import type { RangeLog } from './range-log.ts'
 
-export interface GroupOptions {
+export interface RaftGroupOptions {
   replica: number
-  replicas: readonly Replica[]
+  replicas: readonly ReplicaDescriptor[]
   log: RangeLog
   config: ConfState
   /** The lowest replica id that has never been used. */
@@ -45,13 +45,13 @@ const SENDING_LOG_FACTOR = 4
 const SPARE_PART = 64
 
 /** The result of a Raft request: a proposal's log position, a read index, or the reason for rejection. */
-export type Asked =
+export type RaftRequestResult =
   | { type: 'accepted'; index: number; term: number }
   | { type: 'granted'; index: number }
   | { type: 'refused'; code: ErrorCode; message: string }
 
 /** The local member of a range's Raft group: the Raft state machine, its log, and the store of each peer. */
-export class Group {
+export class RaftGroup {
   readonly replica: number
   readonly log: RangeLog
   nextReplica: number
@@ -61,7 +61,7 @@ export class Group {
   watcher: ReplicaWatcher | null = null
   readonly #raft: RaftNode
   readonly #stores = new Map<number, string>()
-  readonly #pendingRequests = new Map<number, (asked: Asked) => void>()
+  readonly #pendingRequests = new Map<number, (asked: RaftRequestResult) => void>()
   /** For a single replica: the Ready returned by {@link take} whose entries {@link write} has yet to append. */
   #unwritten: Ready | null = null
   #config: ConfState
@@ -79,7 +79,7 @@ export class Group {
   /** The reasons why the group must not quiesce. */
   readonly #awake = new Set<string>()
 
-  constructor(options: GroupOptions) {
+  constructor(options: RaftGroupOptions) {
     const { replica, replicas, log, config, applied, random, limits, emptiedFor } = options
     this.nextReplica = options.nextReplica
     this.replica = replica
@@ -92,7 +92,7 @@ export class Group {
       ...{ id: replica, storage: log, random, hardState, applied, config },
       ...{ limits: limits ?? {}, emptiedFor: emptiedFor ?? null },
     })
-    log.cached = !this.alone
+    log.cached = !this.singleReplica
   }
 
   get config(): ConfState {
@@ -113,14 +113,14 @@ export class Group {
   }
 
   /** Whether this replica is the only voter, so that persisting an entry commits it. */
-  get sole(): boolean {
+  get singleVoter(): boolean {
     const { voters, outgoing } = this.#config
     return voters.length === 1 && voters[0] === this.replica && outgoing.length === 0
   }
 
   /** Whether this is the only replica, without even learners, so that it exchanges no messages. */
-  get alone(): boolean {
-    return this.sole && this.#config.learners.length === 0
+  get singleReplica(): boolean {
+    return this.singleVoter && this.#config.learners.length === 0
   }
 
   get quiescent(): boolean {
@@ -167,7 +167,7 @@ export class Group {
 
   /** Campaigns immediately if this replica is the only voter and not yet leader. Returns true if it did. */
   elect(): boolean {
-    if (!this.sole || this.#role !== 'follower') return false
+    if (!this.singleVoter || this.#role !== 'follower') return false
     this.#raft.step({ type: 'campaign' })
     return true
   }
@@ -176,13 +176,13 @@ export class Group {
    * Submits a request to Raft. The callback runs during {@link take}. A leadership transfer is granted when this
    * replica steps down, and refused if the target does not take over in time.
    */
-  ask(
+  submit(
     request:
       | { type: 'propose'; data: Uint8Array; early: boolean }
       | Omit<Extract<Input, { type: 'change' }>, 'context'>
       | { type: 'read' }
       | { type: 'transfer'; to: number },
-    asked: (asked: Asked) => void,
+    asked: (asked: RaftRequestResult) => void,
   ): void {
     const context = ++this.#contexts
     this.#pendingRequests.set(context, asked)
@@ -190,8 +190,8 @@ export class Group {
   }
 
   /** Whether this leader has a new commit index to broadcast. */
-  get hasNews(): boolean {
-    return this.leads && this.#raft.hasNews
+  get needsCommitBroadcast(): boolean {
+    return this.leads && this.#raft.needsCommitBroadcast
   }
 
   /**
@@ -201,7 +201,7 @@ export class Group {
    */
   take(writes: Write[], deferCommitBroadcast = false): Ready {
     const ready = this.#raft.ready(deferCommitBroadcast)
-    if (ready.entries.length > 0 && this.alone) this.#unwritten = ready
+    if (ready.entries.length > 0 && this.singleReplica) this.#unwritten = ready
     else if (ready.hardState !== null) writes.push(...this.log.append(ready.entries, ready.hardState))
     if (ready.leadership !== null) {
       const { role, term, leader } = ready.leadership
@@ -245,7 +245,7 @@ export class Group {
 
   configured(config: ConfState): void {
     this.#config = config
-    this.log.cached = !this.alone
+    this.log.cached = !this.singleReplica
   }
 
   /**
@@ -258,10 +258,10 @@ export class Group {
   compact(persistedIndex: number, limits: StoreLimits): Write[] {
     const { log } = this
     const { logBytesGroup, logBytesMax } = limits
-    log.landed(persistedIndex)
+    log.resultsPersisted(persistedIndex)
     // Compact in bulk, not after every entry.
     if (log.bytes <= logBytesGroup / SPARE_PART) return NO_WRITES
-    if (this.leads) this.learnEverywhere(this.neededFrom(persistedIndex))
+    if (this.leads) this.learnReplicatedIndex(this.neededFrom(persistedIndex))
     const spare = Math.min(persistedIndex, this.#replicatedIndex)
     if (log.bytesUpTo(spare) > logBytesGroup / SPARE_PART) return log.compact(spare, 0)
     if (log.bytes <= 2 * logBytesGroup) return NO_WRITES
@@ -270,12 +270,12 @@ export class Group {
   }
 
   /** Records that every replica has the log up to `index`, so no future leader will need those entries. */
-  learnEverywhere(index: number): void {
+  learnReplicatedIndex(index: number): void {
     this.#replicatedIndex = Math.max(this.#replicatedIndex, index)
   }
 
-  /** Returns the index that a leader should announce for {@link learnEverywhere}, or 0 if there is nothing new. */
-  takeEverywhere(): number {
+  /** Returns the index that a leader should announce for {@link learnReplicatedIndex}, or 0 if there is nothing new. */
+  takeReplicatedIndex(): number {
     const index = Math.min(this.#replicatedIndex, this.log.firstIndex() - 1)
     if (!this.leads || index <= this.#announcedIndex) return 0
     return (this.#announcedIndex = index)
@@ -342,7 +342,7 @@ export class Group {
     return this.#raft.peers()
   }
 
-  #complete(context: number, asked: Asked): void {
+  #complete(context: number, asked: RaftRequestResult): void {
     const answer = this.#pendingRequests.get(context)
     this.#pendingRequests.delete(context)
     answer?.(asked)

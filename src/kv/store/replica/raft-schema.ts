@@ -152,11 +152,11 @@ export function decodeConfig(bytes: Uint8Array): { config: ConfState; next: numb
   return { config, next }
 }
 
-export function goneKey(range: string): Uint8Array {
+export function tombstoneKey(range: string): Uint8Array {
   return encoder.encode(`${range}\0g`)
 }
 
-export const LOSS_KEY = goneKey('')
+export const LOSS_KEY = tombstoneKey('')
 
 /**
  * Records that a range was merged into the range `into` at boundary version `version`. No replica of it may be created
@@ -167,12 +167,12 @@ export interface Absorption {
   version: number
 }
 
-export interface Gone {
+export interface ReplicaTombstone {
   replica: number
   absorption: Absorption | null
 }
 
-export function encodeGone(replica: number, absorption: Absorption | null = null): Uint8Array {
+export function encodeTombstone(replica: number, absorption: Absorption | null = null): Uint8Array {
   const writer = new ByteWriter(64)
   writer.varint(replica)
   if (absorption === null) return writer.finish()
@@ -181,7 +181,7 @@ export function encodeGone(replica: number, absorption: Absorption | null = null
   return writer.finish()
 }
 
-export function decodeGone(bytes: Uint8Array): Gone {
+export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
   const reader = new ByteReader(bytes)
   const replica = reader.varint()
   if (reader.done) return { replica, absorption: null }
@@ -191,7 +191,7 @@ export function decodeGone(bytes: Uint8Array): Gone {
 }
 
 /** The `meta` record of an uninitialized replica, which is waiting for a snapshot. */
-export interface NewcomerRecord {
+export interface UninitializedRecord {
   replica: number
   /** See {@link RaftOptions.emptiedFor}. */
   emptiedFor: { index: number; term: number } | null
@@ -199,7 +199,7 @@ export interface NewcomerRecord {
   descriptor: RangeDescriptor
 }
 
-export function encodeNewcomer({ replica, emptiedFor, descriptor }: NewcomerRecord): Uint8Array {
+export function encodeUninitialized({ replica, emptiedFor, descriptor }: UninitializedRecord): Uint8Array {
   const writer = new ByteWriter(128)
   writer.u8(FORMAT)
   writer.varint(replica)
@@ -209,7 +209,7 @@ export function encodeNewcomer({ replica, emptiedFor, descriptor }: NewcomerReco
   return writer.finish()
 }
 
-export function decodeNewcomer(bytes: Uint8Array): NewcomerRecord {
+export function decodeUninitialized(bytes: Uint8Array): UninitializedRecord {
   const reader = new ByteReader(bytes)
   expectFormat(reader.u8())
   const replica = reader.varint()

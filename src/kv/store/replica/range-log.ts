@@ -167,7 +167,7 @@ export class RangeLog implements LogStorage {
    * Called when the results of entries up to `index` are in the engine. Evicts those entries from the cache, where each
    * keeps its whole network frame alive, and drops memory-only entries from the log.
    */
-  landed(index: number): void {
+  resultsPersisted(index: number): void {
     if (this.cached) this.#evictUpTo(index)
     const to = Math.min(index, this.#settled.index)
     const count = to - this.#compacted.index

@@ -1,26 +1,26 @@
 import type { BrokerError } from '../../../base/errors.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
-import type { Gathered } from '../write-batch.ts'
-import type { Group } from './raft-group.ts'
+import type { WriteBatch } from '../write-batch.ts'
+import type { RaftGroup } from './raft-group.ts'
 
 /** The store loop's view of a replica, without the service's type parameters. */
-export interface Hosted {
+export interface ReplicaHandle {
   readonly id: string
   readonly service: ServiceName
   /** The last locally known descriptor. */
   readonly descriptor: RangeDescriptor
-  readonly group: Group
+  readonly group: RaftGroup
   readonly halted: string | null
   /** Whether the replica has commands to propose or a commit index to broadcast with the next batch. */
   readonly waits: boolean
   /** Whether enough commands are queued to build the next entry while a batch is still in flight. */
-  readonly ample: boolean
+  readonly batchFull: boolean
   /** When scheduled commands are next due, in ms since 1970; Infinity if none are known. */
   readonly dueMs: number
   /** Time of the last applied entry; 0 if there is none. */
   readonly appliedMs: number
   /** Processes Raft's output and adds its writes to the batch. If `proposes` is set, proposes queued commands first. */
-  advance(nowMs: number, writeBatch: Gathered, proposes: boolean): void
+  advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void
   /** Fails all queued and in-flight requests with this error. */
   abort(error: BrokerError): void
 }

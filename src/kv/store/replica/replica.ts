@@ -1,28 +1,28 @@
 import { BrokerError } from '../../../base/errors.ts'
-import type { BatchAnswer, CommandBatch } from '../../client/transport.ts'
+import type { BatchCallback, CommandBatch } from '../../client/transport.ts'
 import type { ConfigChange, ConfState, Entry as LogEntry, Persisted, Ready, SnapshotMeta } from '../../raft/index.ts'
-import type { Outcome } from '../../range/apply-result.ts'
+import type { ApplyResult } from '../../range/apply-result.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry, isMergeCommit } from '../../range/entry.ts'
-import { takesPart } from '../../range/merge.ts'
+import { isMerging } from '../../range/merge.ts'
 import type { FrozenRange, MergeProposal, Range } from '../../range/range.ts'
 import { configKey } from '../../range/schema.ts'
-import { Expected } from '../health/consistency-check.ts'
-import { Merger, type MergingHost, rightOf } from '../lifecycle/merge.ts'
+import { ExpectedChecksum } from '../health/consistency-check.ts'
+import { Merger, type MergingReplica, rightOf } from '../lifecycle/merge.ts'
 import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
 import type { StoreLimits } from '../limits.ts'
-import type { Service } from '../replica-set.ts'
-import type { Gathered } from '../write-batch.ts'
-import { tellObserver } from './apply-notifications.ts'
-import { Traffic } from './load-stats.ts'
-import { tellReceived } from './memory-acks.ts'
-import { Landings } from './pending-persists.ts'
+import type { ReplicaSet } from '../replica-set.ts'
+import type { WriteBatch } from '../write-batch.ts'
+import { notifyObserver } from './apply-notifications.ts'
+import { LoadStats } from './load-stats.ts'
+import { sendEarlyAcks } from './memory-acks.ts'
+import { PendingPersists } from './pending-persists.ts'
 import { PendingReads } from './pending-reads.ts'
 import { type Applied, type Proposal, Proposals } from './proposals.ts'
-import type { Asked, Group } from './raft-group.ts'
+import type { RaftGroup, RaftRequestResult } from './raft-group.ts'
 import { decodePlaces, encodeConfig, encodePlaces, type Place } from './raft-schema.ts'
-import type { Hosted } from './replica-handle.ts'
-import { TimedWork } from './scheduled-commands.ts'
+import type { ReplicaHandle } from './replica-handle.ts'
+import { ScheduledCommands } from './scheduled-commands.ts'
 
 interface Committed {
   entry: LogEntry
@@ -39,11 +39,11 @@ const NO_ANSWER = () => {}
 const ENTRIES_IN_FLIGHT_MAX = 4
 
 /** An initialized replica. It connects a range's proposal queue, Raft group, state machine and observer. */
-export class RangeHost<Command, Response, Query, Answer, Effect> implements Hosted, MergingHost {
+export class Replica<Command, Response, Query, Answer, Effect> implements ReplicaHandle, MergingReplica {
   readonly range: Range<Command, Response, Query, Answer, Effect>
-  readonly group: Group
-  readonly traffic = new Traffic()
-  readonly #service: Service<Command, Response, Query, Answer, Effect>
+  readonly group: RaftGroup
+  readonly traffic = new LoadStats()
+  readonly #service: ReplicaSet<Command, Response, Query, Answer, Effect>
   readonly #limits: StoreLimits
   readonly #proposals: Proposals<Command, Response, Query, Answer, Effect>
   /** Proposals submitted to Raft in this iteration that have no log index yet. */
@@ -52,13 +52,13 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   readonly #inFlight = new Map<number, { term: number; proposal: Proposal<Command, Response> }>()
   /** Applied entries whose observers and clients have not been notified yet, in order. */
   #uncompleted: Applied<Command, Response, Effect>[] = []
-  landedIndex: number
-  readonly #pendingPersists: Landings
+  persistedAppliedIndex: number
+  readonly #pendingPersists: PendingPersists
   /** Raft configurations with the index at which each takes effect. The first is the one stored in the engine. */
   #configs: { index: number; config: ConfState }[]
   readonly #reads = new PendingReads()
-  readonly expected: Expected
-  readonly #scheduled: TimedWork<Command>
+  readonly expected: ExpectedChecksum
+  readonly #scheduled: ScheduledCommands<Command>
   readonly #changes: PendingChanges
   /** Whether this replica has been removed from its group. */
   #removed = false
@@ -67,30 +67,30 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   readonly #backlog: Committed[] = []
   readonly merger: Merger = new Merger(this)
   /** The left replica of a merge, to be woken after each step of this replica. */
-  awaitedBy: Hosted | null = null
+  awaitedBy: ReplicaHandle | null = null
 
   constructor(
-    service: Service<Command, Response, Query, Answer, Effect>,
+    service: ReplicaSet<Command, Response, Query, Answer, Effect>,
     range: Range<Command, Response, Query, Answer, Effect>,
-    group: Group,
+    group: RaftGroup,
     limits: StoreLimits,
   ) {
     this.#service = service
     this.range = range
-    this.expected = new Expected(range)
+    this.expected = new ExpectedChecksum(range)
     this.group = group
     this.#limits = limits
     this.#proposals = new Proposals(range, limits, group)
     this.#changes = new PendingChanges(range.latest.id)
-    this.#pendingPersists = new Landings(
+    this.#pendingPersists = new PendingPersists(
       (message) => service.send(this, message),
       (persisted, index) => this.#onPersisted(persisted, index),
     )
-    this.#scheduled = new TimedWork<Command>(range as never, group)
-    this.landedIndex = range.applied.index
+    this.#scheduled = new ScheduledCommands<Command>(range as never, group)
+    this.persistedAppliedIndex = range.applied.index
     this.#configs = [{ index: range.applied.index, config: group.config }]
     group.log.snapshotMeta = () => this.snapshot()
-    if (takesPart(range.merge)) group.keepAwake(true)
+    if (isMerging(range.merge)) group.keepAwake(true)
   }
 
   get id(): string {
@@ -105,8 +105,8 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
    * Returns the log position and configuration of the state in the engine. Accurate only while no batch is in flight.
    */
   snapshot(): SnapshotMeta | null {
-    const term = this.group.log.term(this.landedIndex)
-    return term === null ? null : { index: this.landedIndex, term, config: this.#configs[0]!.config }
+    const term = this.group.log.term(this.persistedAppliedIndex)
+    return term === null ? null : { index: this.persistedAppliedIndex, term, config: this.#configs[0]!.config }
   }
 
   get descriptor(): RangeDescriptor {
@@ -131,11 +131,11 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
 
   get waits(): boolean {
     if (this.#closed !== null) return false
-    return (this.#mayPropose && this.#proposals.queued > 0) || this.group.hasNews
+    return (this.#mayPropose && this.#proposals.queued > 0) || this.group.needsCommitBroadcast
   }
 
-  get ample(): boolean {
-    return this.#proposals.ample && this.#mayPropose
+  get batchFull(): boolean {
+    return this.#proposals.batchFull && this.#mayPropose
   }
 
   /** Commands and bytes that are queued or in flight. */
@@ -143,7 +143,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return this.#proposals.load
   }
 
-  enqueue(batch: CommandBatch<Command>, answer: BatchAnswer<Response>): BrokerError | null {
+  enqueue(batch: CommandBatch<Command>, answer: BatchCallback<Response>): BrokerError | null {
     const error = this.#refusal() ?? this.#proposals.push(batch, answer)
     if (error === null) this.traffic.noteCommands(batch.run.count, batch.keys)
     else this.traffic.refused += batch.run.count
@@ -171,15 +171,15 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
    */
   read(run: (error: BrokerError | null) => void): boolean {
     const { group } = this
-    if (group.sole && group.established) return true
+    if (group.singleVoter && group.established) return true
     const error = this.#refusal()
     if (error !== null) run(error)
     else if (!group.leads) this.#reads.untilEstablished(run)
-    else group.ask({ type: 'read' }, (asked) => this.#onReadIndex(asked, run))
+    else group.submit({ type: 'read' }, (asked) => this.#onReadIndex(asked, run))
     return false
   }
 
-  advance(nowMs: number, writeBatch: Gathered, proposes: boolean): void {
+  advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void {
     if (this.#closed !== null) return
     if (this.group.leads && proposes) {
       const due = this.#scheduled.take(nowMs, this.#limits.dueMax)
@@ -191,7 +191,8 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     this.#completeReadyEntries(writeBatch)
     this.#reads.run(this.range.applied.index, this.group.established, this.range.halted !== null)
     // Never compact a frozen range's log: the merge relies on every replica keeping it.
-    if (this.range.merge.frozen === null) writeBatch.raft.push(...this.group.compact(this.landedIndex, this.#limits))
+    if (this.range.merge.frozen === null)
+      writeBatch.raft.push(...this.group.compact(this.persistedAppliedIndex, this.#limits))
     if (this.awaitedBy !== null) this.#service.wake(this.awaitedBy)
   }
 
@@ -201,7 +202,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     if (error !== null) return answer(error)
     const next = places.reduce((most, { replica }) => Math.max(most, replica + 1), this.group.nextReplica)
     this.group.nextReplica = next
-    this.group.ask({ type: 'change', change, data: encodePlaces(places) }, (asked) => {
+    this.group.submit({ type: 'change', change, data: encodePlaces(places) }, (asked) => {
       if (asked.type === 'refused') answer(new BrokerError(asked.code, asked.message))
       else if (asked.type === 'accepted') this.#changes.add(asked, answer)
     })
@@ -211,7 +212,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   transfer(to: number, answer: (error: BrokerError | null) => void): void {
     const error = this.#refusal()
     if (error !== null) return answer(error)
-    this.group.ask({ type: 'transfer', to }, (asked) => {
+    this.group.submit({ type: 'transfer', to }, (asked) => {
       answer(asked.type === 'refused' ? new BrokerError(asked.code, asked.message) : null)
     })
   }
@@ -247,8 +248,8 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   }
 
   get #inFlightMax(): number {
-    const { ample, hurried } = this.#proposals
-    if (!this.group.sole) return ample || hurried ? ENTRIES_IN_FLIGHT_MAX : 1
+    const { batchFull: ample, wantsEarlyAck: hurried } = this.#proposals
+    if (!this.group.singleVoter) return ample || hurried ? ENTRIES_IN_FLIGHT_MAX : 1
     // Apply one entry while the previous one is written. Two in the same iteration would only share a batch.
     return this.#submitted === 0 && ample ? 2 : 1
   }
@@ -256,7 +257,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   /** Returns the error for requests to this replica, or null if it is the leader or the only voter. */
   #refusal(): BrokerError | null {
     if (this.#closed !== null) return this.#closed
-    if (this.group.leads || this.group.sole) return null
+    if (this.group.leads || this.group.singleVoter) return null
     const store = this.group.leaderStore
     const { id } = this.descriptor
     const message = store === null ? `Range "${id}" has no known leader` : `Range "${id}" is led by store "${store}"`
@@ -285,17 +286,17 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     }
     this.#submitted++
     const early = proposal.type === 'commands' && proposal.early
-    this.group.ask({ type: 'propose', data, early }, (asked) => this.#proposed(proposal, asked))
+    this.group.submit({ type: 'propose', data, early }, (asked) => this.#proposed(proposal, asked))
     return true
   }
 
-  #proposed(proposal: Proposal<Command, Response>, asked: Asked): void {
+  #proposed(proposal: Proposal<Command, Response>, asked: RaftRequestResult): void {
     this.#submitted--
     if (asked.type === 'accepted') this.#inFlight.set(asked.index, { term: asked.term, proposal })
     else if (asked.type === 'refused') this.#proposals.fail(proposal, new BrokerError(asked.code, asked.message))
   }
 
-  #drainReady(nowMs: number, writeBatch: Gathered, deferCommitBroadcast: boolean): void {
+  #drainReady(nowMs: number, writeBatch: WriteBatch, deferCommitBroadcast: boolean): void {
     for (;;) {
       const ready = this.group.take(writeBatch.raft, deferCommitBroadcast)
       this.#handleReady(ready, nowMs, writeBatch)
@@ -303,7 +304,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     }
   }
 
-  #handleReady(ready: Ready, nowMs: number, writeBatch: Gathered): void {
+  #handleReady(ready: Ready, nowMs: number, writeBatch: WriteBatch): void {
     const before = this.range.applied.index
     if (ready.leadership !== null) this.#onLeaderChange(nowMs)
     if (ready.entries.length > 0) {
@@ -317,7 +318,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
       const waits = this.#backlog.length > 0 || !this.#tryApplyCommitted({ entry, config }, writeBatch)
       if (waits) this.#backlog.push({ entry, config })
     }
-    if (ready.received > 0) tellReceived(this, this.#inFlight, ready.received, writeBatch.shows)
+    if (ready.received > 0) sendEarlyAcks(this, this.#inFlight, ready.received, writeBatch.completions)
     for (const message of ready.messages) this.#service.send(this, message)
     const { persisted, afterPersist } = ready
     const applied = this.range.applied.index
@@ -329,7 +330,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   /**
    * Applies a committed entry. Returns false if it is a merge commit and the local right replica has not caught up yet.
    */
-  #tryApplyCommitted({ entry, config }: Committed, writeBatch: Gathered): boolean {
+  #tryApplyCommitted({ entry, config }: Committed, writeBatch: WriteBatch): boolean {
     // Ignore entries after this replica's removal. In particular, a later split must not create a child here.
     if (this.#removed) return true
     const right = entry.type === 'command' && isMergeCommit(entry.data) ? rightOf(entry, this, this.#service) : null
@@ -342,9 +343,9 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
 
   #onPersisted(persisted: Persisted | null, applied: number): void {
     if (persisted !== null) this.group.persisted(persisted)
-    if (applied > this.landedIndex) {
-      this.landedIndex = applied
-      this.range.landed(applied)
+    if (applied > this.persistedAppliedIndex) {
+      this.persistedAppliedIndex = applied
+      this.range.persisted(applied)
       while (this.#configs.length > 1 && this.#configs[1]!.index <= applied) this.#configs.shift()
     }
     this.#service.wake(this)
@@ -370,21 +371,21 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
    * Applies a single voter's entries before they commit. Persisting them commits them, so their results can go in the
    * same batch. That saves a write and leaves nothing to replay after a crash.
    */
-  #applyAhead(entries: readonly LogEntry[], writeBatch: Gathered): void {
+  #applyAhead(entries: readonly LogEntry[], writeBatch: WriteBatch): void {
     const { group, range } = this
-    if (!group.sole || !group.leads) return
+    if (!group.singleVoter || !group.leads) return
     for (const entry of entries) {
       const follows = entry.index === range.applied.index + 1
       if (!follows || entry.type === 'config' || range.halted !== null) return
       if (entry.type === 'command' && isMergeCommit(entry.data)) return
-      if (!range.mayGoAhead) return
+      if (!range.mayApplyAhead) return
       const outcome = this.#apply(entry, true)
       if (range.applied.index < entry.index) return
       this.#addToBatch(outcome, { committed: false, waits: true, proposal: null }, writeBatch)
     }
   }
 
-  #committed(entry: LogEntry, writeBatch: Gathered, right: FrozenRange | null): void {
+  #committed(entry: LogEntry, writeBatch: WriteBatch, right: FrozenRange | null): void {
     const proposal = this.#claim(entry)
     const ahead = this.#uncompleted.find((each) => each.outcome.index === entry.index)
     if (ahead !== undefined) {
@@ -405,7 +406,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     else this.#addToBatch(outcome, keeps, writeBatch)
   }
 
-  #configured(entry: LogEntry, config: Ready['configs'][number]['config'], writeBatch: Gathered): void {
+  #configured(entry: LogEntry, config: Ready['configs'][number]['config'], writeBatch: WriteBatch): void {
     const { group, range } = this
     group.learnPlaces(decodePlaces(entry.data))
     group.configured(config)
@@ -442,7 +443,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     ahead: boolean,
     proposal: Proposal<Command, Response> | null = this.#inFlight.get(entry.index)?.proposal ?? null,
     right: FrozenRange | null = null,
-  ): Outcome<Response, Effect> {
+  ): ApplyResult<Response, Effect> {
     if (entry.type === 'empty') return this.range.applyNothing(ahead)
     const { coprocessor } = this.#service
     const decode = (payload: Uint8Array) => coprocessor.decode(payload)
@@ -451,9 +452,9 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   }
 
   #addToBatch(
-    outcome: Outcome<Response, Effect>,
+    outcome: ApplyResult<Response, Effect>,
     how: Omit<Applied<Command, Response, Effect>, 'outcome'>,
-    writeBatch: Gathered,
+    writeBatch: WriteBatch,
   ): void {
     for (const write of outcome.writes) writeBatch.data.push(write)
     for (const write of outcome.metaWrites) writeBatch.meta.push(write)
@@ -461,30 +462,30 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     if (how.waits || outcome.descriptor !== this.range.descriptor) writeBatch.urgent = true
     if (outcome.child !== null) writeBatch.raft.push(...this.#service.beginChild(outcome.child))
     if (outcome.merged !== null) this.#service.absorb(outcome.merged.id, this.range.latest)
-    if (outcome.merge !== null) this.group.keepAwake(takesPart(outcome.merge))
+    if (outcome.merge !== null) this.group.keepAwake(isMerging(outcome.merge))
     this.#uncompleted.push({ outcome, ...how })
     this.expected.check()
   }
 
-  #completeReadyEntries(writeBatch: Gathered): void {
+  #completeReadyEntries(writeBatch: WriteBatch): void {
     let count = 0
     for (const { committed, waits, outcome } of this.#uncompleted) {
-      if (!committed || (waits && outcome.index > this.landedIndex)) break
+      if (!committed || (waits && outcome.index > this.persistedAppliedIndex)) break
       count++
     }
     if (this.#removed && count === this.#uncompleted.length) {
-      writeBatch.shows.push({ observe: NO_ANSWER, answer: () => this.#service.remove(this) })
+      writeBatch.completions.push({ observe: NO_ANSWER, answer: () => this.#service.remove(this) })
     }
     if (count === 0) return
     for (const applied of this.#uncompleted.splice(0, count)) {
       const { outcome, proposal } = applied
       const answer = proposal === null ? NO_ANSWER : () => this.#proposals.answer(proposal, outcome)
-      writeBatch.shows.push({ observe: () => this.#observe(outcome), answer })
+      writeBatch.completions.push({ observe: () => this.#observe(outcome), answer })
     }
   }
 
-  #observe(outcome: Outcome<Response, Effect>): void {
-    tellObserver(outcome, this, this.#service)
+  #observe(outcome: ApplyResult<Response, Effect>): void {
+    notifyObserver(outcome, this, this.#service)
     if (outcome.merge !== null) {
       this.merger.decided()
       this.#service.merging(this)
@@ -493,7 +494,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     else this.#scheduled.scheduleSoon(outcome.nowMs)
   }
 
-  #onReadIndex(asked: Asked, run: (error: BrokerError | null) => void): void {
+  #onReadIndex(asked: RaftRequestResult, run: (error: BrokerError | null) => void): void {
     if (asked.type === 'refused') run(new BrokerError(asked.code, asked.message))
     else if (asked.type === 'granted') this.#reads.untilApplied(asked.index, run)
   }

@@ -1,6 +1,6 @@
 import type { CommandBatch } from '../../client/transport.ts'
 import type { Range } from '../../range/range.ts'
-import type { Group } from './raft-group.ts'
+import type { RaftGroup } from './raft-group.ts'
 
 /**
  * Minimum interval between polls for the next deadline, and so the maximum added delay. A poll reads the disk, which is
@@ -11,11 +11,11 @@ const POLL_MS = 20
 const RETRY_MS = 100
 
 /** Tracks when a range's scheduled commands, such as expiry and wills, are due while this replica leads. */
-export class TimedWork<Command> {
+export class ScheduledCommands<Command> {
   /** The next deadline in ms since 1970; Infinity if none is known. */
   dueMs = Number.POSITIVE_INFINITY
   readonly #range: Range<Command, unknown, never, unknown, unknown>
-  readonly #group: Group
+  readonly #group: RaftGroup
   /** Set if the coprocessor reported a past deadline but returned no commands. */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
@@ -25,7 +25,7 @@ export class TimedWork<Command> {
   #inFlight = false
   #takenMs = 0
 
-  constructor(range: Range<Command, unknown, never, unknown, unknown>, group: Group) {
+  constructor(range: Range<Command, unknown, never, unknown, unknown>, group: RaftGroup) {
     this.#range = range
     this.#group = group
   }

@@ -1,15 +1,15 @@
 import type { Clock } from '../../../base/clock.ts'
-import { Audit, type AuditOptions } from '../health/consistency-check.ts'
-import { Doubt } from '../health/stale-replica-check.ts'
-import type { Hosted } from './replica-handle.ts'
+import { ConsistencyCheck, type ConsistencyCheckOptions } from '../health/consistency-check.ts'
+import { StaleReplicaCheck } from '../health/stale-replica-check.ts'
+import type { ReplicaHandle } from './replica-handle.ts'
 
-export interface GroupTimeOptions extends AuditOptions {
+export interface RaftTickerOptions extends ConsistencyCheckOptions {
   clock: Clock
   /** Returns all local replicas. */
-  replicas(): Iterable<Hosted>
+  replicas(): Iterable<ReplicaHandle>
   /** Returns the initialized replicas. */
-  hosts(): Parameters<Audit['round']>[0]
-  wake(replica: Hosted): void
+  hosts(): Parameters<ConsistencyCheck['round']>[0]
+  wake(replica: ReplicaHandle): void
   /** Sends the queued packets. */
   flush(): void
 }
@@ -20,22 +20,22 @@ const TICK_MS = 100
 const ROUND_MS = 10_000
 
 /** Drives Raft ticks and periodic checks. Single-replica and quiesced groups get no ticks. */
-export class GroupTime {
-  readonly #options: GroupTimeOptions
+export class RaftTicker {
+  readonly #options: RaftTickerOptions
   #stopTicks: (() => void) | null = null
-  readonly #staleCheck: Doubt
-  readonly #consistencyCheck: Audit
+  readonly #staleCheck: StaleReplicaCheck
+  readonly #consistencyCheck: ConsistencyCheck
   #stopRound: (() => void) | null = null
 
-  constructor(options: GroupTimeOptions) {
+  constructor(options: RaftTickerOptions) {
     this.#options = options
-    this.#staleCheck = new Doubt(options)
-    this.#consistencyCheck = new Audit(options)
+    this.#staleCheck = new StaleReplicaCheck(options)
+    this.#consistencyCheck = new ConsistencyCheck(options)
   }
 
   /** Starts the timers if this replica needs them. Called whenever a replica has advanced. */
-  start({ group }: Hosted): void {
-    if (group.alone) return
+  start({ group }: ReplicaHandle): void {
+    if (group.singleReplica) return
     this.#round()
     if (!group.quiescent) this.#stopTicks ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
@@ -48,7 +48,7 @@ export class GroupTime {
   #tick(): void {
     this.#stopTicks = null
     for (const replica of this.#options.replicas()) {
-      if (replica.group.alone || replica.group.quiescent) continue
+      if (replica.group.singleReplica || replica.group.quiescent) continue
       replica.group.step({ type: 'tick' })
       this.#announceReplicatedIndex(replica)
       this.#options.wake(replica)
@@ -56,8 +56,8 @@ export class GroupTime {
   }
 
   /** Tells followers how far they can compact their logs. A lost packet is superseded by the next one. */
-  #announceReplicatedIndex({ id, group }: Hosted): void {
-    const index = group.takeEverywhere()
+  #announceReplicatedIndex({ id, group }: ReplicaHandle): void {
+    const index = group.takeReplicatedIndex()
     if (index === 0) return
     for (const peer of group.peers()) {
       const store = peer.id === group.replica ? undefined : group.storeOf(peer.id)

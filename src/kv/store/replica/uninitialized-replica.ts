@@ -1,43 +1,43 @@
 import type { Write } from '../../engine/engine.ts'
 import type { Message, Persisted } from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
-import { newcomerKey } from '../../range/schema.ts'
+import { uninitializedKey } from '../../range/schema.ts'
 import type { FamilyWrite } from '../../snapshot/index.ts'
-import type { Gathered } from '../write-batch.ts'
-import type { Group } from './raft-group.ts'
-import { encodeNewcomer } from './raft-schema.ts'
-import type { Hosted } from './replica-handle.ts'
+import type { WriteBatch } from '../write-batch.ts'
+import type { RaftGroup } from './raft-group.ts'
+import { encodeUninitialized } from './raft-schema.ts'
+import type { ReplicaHandle } from './replica-handle.ts'
 
-export interface NewcomerOptions {
+export interface UninitializedReplicaOptions {
   descriptor: RangeDescriptor
-  group: Group
+  group: RaftGroup
   emptiedFor: { index: number; term: number } | null
   send(message: Message): void
-  wake(handle: Hosted): void
+  wake(handle: ReplicaHandle): void
 }
 
 /**
  * A replica that has no state yet and is waiting for a snapshot. It can vote as far as its log allows. Its id is
  * persisted before it sends any vote or acknowledgement.
  */
-export class NewcomerHost implements Hosted {
+export class UninitializedReplica implements ReplicaHandle {
   readonly id: string
   readonly service: ServiceName
-  readonly group: Group
+  readonly group: RaftGroup
   /** The descriptor received from another store, or the one known when the replica was cleared. */
   readonly descriptor: RangeDescriptor
   readonly halted = null
   readonly waits = false
-  readonly ample = false
+  readonly batchFull = false
   readonly dueMs = Number.POSITIVE_INFINITY
   readonly appliedMs = 0
-  readonly #options: NewcomerOptions
+  readonly #options: UninitializedReplicaOptions
   #pendingPersists = 0
   #known: boolean
   #closed = false
 
   /** @param known whether the replica's record is already on disk */
-  constructor(options: NewcomerOptions, known: boolean) {
+  constructor(options: UninitializedReplicaOptions, known: boolean) {
     this.#options = options
     this.#known = known
     this.descriptor = options.descriptor
@@ -46,7 +46,7 @@ export class NewcomerHost implements Hosted {
     this.group = options.group
   }
 
-  advance(_nowMs: number, writeBatch: Gathered): void {
+  advance(_nowMs: number, writeBatch: WriteBatch): void {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
@@ -59,11 +59,11 @@ export class NewcomerHost implements Hosted {
       return
     }
     if (!this.#known)
-      writeBatch.last.push(newcomerRecord(this.descriptor, this.group.replica, this.#options.emptiedFor))
+      writeBatch.last.push(uninitializedRecord(this.descriptor, this.group.replica, this.#options.emptiedFor))
     this.#known = true
     writeBatch.sync = true
     this.#pendingPersists++
-    writeBatch.landings.push(() => this.#onPersisted(persisted, afterPersist))
+    writeBatch.onPersisted.push(() => this.#onPersisted(persisted, afterPersist))
   }
 
   abort(): void {
@@ -80,11 +80,11 @@ export class NewcomerHost implements Hosted {
 }
 
 /** Returns the write that records an uninitialized replica on disk. */
-export function newcomerRecord(
+export function uninitializedRecord(
   descriptor: RangeDescriptor,
   replica: number,
   emptiedFor: { index: number; term: number } | null,
 ): FamilyWrite {
-  const value = encodeNewcomer({ replica, emptiedFor, descriptor })
-  return { family: 'meta', write: { type: 'put', key: newcomerKey(descriptor.service, descriptor.id), value } }
+  const value = encodeUninitialized({ replica, emptiedFor, descriptor })
+  return { family: 'meta', write: { type: 'put', key: uninitializedKey(descriptor.service, descriptor.id), value } }
 }

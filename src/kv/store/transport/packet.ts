@@ -13,8 +13,8 @@ export type Packet =
   | { type: 'gone'; range: string; replica: ReplicaId }
   /** The range was merged into the range `into`, as of that range's boundary version `version`. */
   | { type: 'merged'; range: string; into: string; version: number }
-  | MergeAsk
-  | MergeAnswer
+  | MergeRequest
+  | MergeResponse
   /** The leader's rolling hash after the entry at `index`. */
   | { type: 'audit'; range: string; index: number; hash: number }
   /** The sender's replica is halted or destroyed, and must be replaced. */
@@ -28,7 +28,7 @@ export type Packet =
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 
 /** A request from the left range's leader to freeze or thaw the right range. It is repeated until answered. */
-export interface MergeAsk {
+export interface MergeRequest {
   type: 'merge-ask'
   /** The id of the right range. */
   range: string
@@ -40,7 +40,7 @@ export interface MergeAsk {
   thaw: boolean
 }
 
-export interface MergeAnswer {
+export interface MergeResponse {
   type: 'merge-answer'
   /** The id of the left range. */
   range: string

@@ -1,39 +1,39 @@
 import { unreachable } from '../../../base/assert.ts'
 import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import type { Expected } from '../health/consistency-check.ts'
+import type { ExpectedChecksum } from '../health/consistency-check.ts'
 import type { Snapshots } from '../lifecycle/snapshots.ts'
-import type { Group } from '../replica/raft-group.ts'
+import type { RaftGroup } from '../replica/raft-group.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
-import type { Hosted } from '../replica/replica-handle.ts'
-import type { MergeAnswer, MergeAsk, Packet } from './packet.ts'
+import type { ReplicaHandle } from '../replica/replica-handle.ts'
+import type { MergeRequest, MergeResponse, Packet } from './packet.ts'
 
 /** An initialized replica, which knows its range's descriptor. */
 interface InitializedReplica {
-  readonly group: Group
+  readonly group: RaftGroup
   readonly range: { readonly latest: RangeDescriptor }
   readonly halted: string | null
-  readonly expected: Expected
+  readonly expected: ExpectedChecksum
 }
 
-export interface CorrespondenceOptions {
+export interface RaftRouterOptions {
   snapshots: Snapshots
   /** Sends packets to another store. It may lose, delay or duplicate them. */
   send(store: string, packets: readonly Packet[]): void
-  replica(range: string): Hosted | undefined
+  replica(range: string): ReplicaHandle | undefined
   informed(range: string): InitializedReplica | undefined
-  wake(localReplica: Hosted): void
+  wake(localReplica: ReplicaHandle): void
   /**
    * Handles a descriptor that may place a replica here. Returns that replica's id if it was destroyed, and otherwise 0.
    */
   meet(descriptor: RangeDescriptor): ReplicaId | 0
   /** Destroys a replica that was removed from its group. */
-  remove(localReplica: Hosted): void
+  remove(localReplica: ReplicaHandle): void
   /** Returns the range that `range` was merged into, if this store knows of one. */
   absorption(range: string): Absorption | null
   /** Handles another store's report that `range` was merged into another range. */
   absorbed(range: string, proof: Absorption): void
-  merge(from: string, packet: MergeAsk | MergeAnswer): void
+  merge(from: string, packet: MergeRequest | MergeResponse): void
   /** Returns the highest id of a destroyed local replica of the range, or 0 if there is none. */
   erased(range: string): ReplicaId
   /** Removes the replica on `store` from a group that this store leads. */
@@ -47,13 +47,13 @@ const BUFFERED_VOTES_MAX = 64
  * Routes packets between local replicas and other stores, and handles packets for replicas that are missing or removed.
  * The packets for one store are batched per loop iteration.
  */
-export class Correspondence {
-  readonly #options: CorrespondenceOptions
+export class RaftRouter {
+  readonly #options: RaftRouterOptions
   readonly #outgoing = new Map<string, Packet[]>()
   /** The latest vote request for each range that has no local replica yet. */
   readonly #bufferedVotes = new Map<string, { from: string; message: Message }>()
 
-  constructor(options: CorrespondenceOptions) {
+  constructor(options: RaftRouterOptions) {
     this.#options = options
   }
 
@@ -68,7 +68,7 @@ export class Correspondence {
    * first and campaigns immediately. Dropping its request would leave the child without a leader for an election
    * timeout.
    */
-  opened(localReplica: Hosted): void {
+  opened(localReplica: ReplicaHandle): void {
     this.#options.wake(localReplica)
     const early = this.#bufferedVotes.get(localReplica.id)
     this.#bufferedVotes.delete(localReplica.id)
@@ -102,7 +102,7 @@ export class Correspondence {
       case 'audit':
         return this.#options.informed(packet.range)?.expected.expect(packet.index, packet.hash)
       case 'everywhere':
-        return this.#options.informed(packet.range)?.group.learnEverywhere(packet.index)
+        return this.#options.informed(packet.range)?.group.learnReplicatedIndex(packet.index)
       case 'damaged':
         return this.#replace(from, packet.range, packet.replica)
       case 'snapshot':
@@ -156,7 +156,7 @@ export class Correspondence {
       // The leader, which is sending the snapshot, may be dead. Then this replica's vote matters more than the
       // snapshot.
       this.#bufferVote(store, range, message)
-      this.#options.snapshots.doubt(range)
+      this.#options.snapshots.abortIfSenderSilent(range)
     }
     if (type !== 'heartbeat' || term < leadsIn) return
     // Use round 0, so that a replica without state never counts towards confirming a read or a lease.

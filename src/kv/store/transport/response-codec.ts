@@ -1,6 +1,6 @@
 import { deserialize, serialize } from 'node:v8'
 import { BrokerError } from '../../../base/errors.ts'
-import type { AnswerCodec } from '../../range/client-sessions.ts'
+import type { ResponseCodec } from '../../range/client-sessions.ts'
 import { ByteReader, ByteWriter } from '../../range/wire.ts'
 
 // Hot path: every replica encodes the responses of every entry. For six numbers this codec takes 1 us. V8's serializer
@@ -29,7 +29,7 @@ const LONE_SURROGATE = /\p{Surrogate}/u
  * Encodes responses for the disk and the network. Plain values use a compact custom format. Other values fall back to
  * V8's serializer, whose output an older Node.js version may reject.
  */
-export const ANSWERS: AnswerCodec = {
+export const RESPONSE_CODEC: ResponseCodec = {
   encode(responses) {
     const writer = new ByteWriter(16 + responses.length * 8)
     writer.u8(FORMAT)

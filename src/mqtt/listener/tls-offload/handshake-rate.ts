@@ -7,7 +7,7 @@ const BURST = 20
  * A leaky bucket that detects bursts of TLS handshakes that are too fast for the main thread. The caller passes the
  * time.
  */
-export class Rush {
+export class HandshakeBurstDetector {
   #level = 0
   #atMs = 0
 

@@ -9,7 +9,7 @@ import { type Handle, socketOf } from '../node-internals.ts'
 import { SocketTransport } from '../socket-transport.ts'
 import { Stages } from '../stages.ts'
 import { Channel } from './channel.ts'
-import { CHANNEL_FD, decodePort, machineMs, type Note, type Order } from './messages.ts'
+import { CHANNEL_FD, decodePort, machineMs, type TlsControlMessage, type TlsProcessCommand } from './messages.ts'
 import { bridge } from './pipe.ts'
 
 const nothing = () => {}
@@ -24,7 +24,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, nothing
 pipe.attach(new Socket({ fd: CHANNEL_FD }))
 pipe.onClose = () => process.exit(0)
 pipe.start()
-process.on('message', (order: Order, handle: unknown) => {
+process.on('message', (order: TlsProcessCommand, handle: unknown) => {
   if (order.type === 'port') usePort(order.port)
   else if (handle) serve(order, socketOf(handle as Handle))
 })
@@ -36,7 +36,7 @@ function usePort(text: string): void {
   else stages.use(credentials)
 }
 
-function serve({ id, listener, acceptedAt }: Extract<Order, { type: 'client' }>, socket: Socket): void {
+function serve({ id, listener, acceptedAt }: Extract<TlsProcessCommand, { type: 'client' }>, socket: Socket): void {
   socket.on('error', nothing)
   const accepted = {
     acceptedAtMs: clock.monotonic() - Math.max(0, machineMs() - acceptedAt),
@@ -60,6 +60,6 @@ function pong(): void {
   sendToNode(0, { type: 'pong', residentBytes: process.memoryUsage.rss() })
 }
 
-function sendToNode(id: number, note: Note): boolean {
+function sendToNode(id: number, note: TlsControlMessage): boolean {
   return channel.note(id, note)
 }

@@ -17,14 +17,14 @@ export interface Port {
 }
 
 /** A command from the node, sent over Node's IPC channel, which can transfer a socket. */
-export type Order =
+export type TlsProcessCommand =
   /** Configures a listener. Sent before its first client and after each certificate change. */
   | { type: 'port'; port: string }
   /** Hands over a client, with its unread socket handle. `acceptedAt` is a reading of {@link machineMs}. */
   | { type: 'client'; id: number; listener: string; acceptedAt: number }
 
 /** A control message on the data channel. It is sent with a client's stream id, or with 0. */
-export type Note =
+export type TlsControlMessage =
   /** The client's handshake succeeded and its stream is now open. */
   | ({ type: 'opened' } & Omit<Origin, 'acceptedAtMs'>)
   | { type: 'failed'; failure: HandshakeFailure; remoteAddress: string; reason: string | null }

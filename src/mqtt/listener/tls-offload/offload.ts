@@ -2,7 +2,7 @@ import { statSync } from 'node:fs'
 import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../../base/metrics.ts'
-import { Rush } from './handshake-rate.ts'
+import { HandshakeBurstDetector } from './handshake-rate.ts'
 import { type Handover, TlsProcess } from './tls-process.ts'
 
 /** After a TLS process has failed, no new one is started for this long. */
@@ -22,7 +22,7 @@ export class Offload implements MetricSource {
   readonly #options: OffloadOptions
   /** Change time of the program file when the node started. */
   readonly #stamp: number | null
-  readonly #burstDetector = new Rush()
+  readonly #burstDetector = new HandshakeBurstDetector()
   readonly #processes = new Set<TlsProcess>()
   /** The process that gets all clients of the current burst. */
   #chosen: TlsProcess | null = null

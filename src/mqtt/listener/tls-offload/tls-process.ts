@@ -5,7 +5,14 @@ import { type HandshakeFailure, type Outcome, plainAddress } from '../handshake.
 import { type Handle, peerOf } from '../node-internals.ts'
 import { LINGER_MS, SocketTransport } from '../socket-transport.ts'
 import { Channel } from './channel.ts'
-import { CHANNEL_FD, encodePort, machineMs, type Note, type Order, type Port } from './messages.ts'
+import {
+  CHANNEL_FD,
+  encodePort,
+  machineMs,
+  type Port,
+  type TlsControlMessage,
+  type TlsProcessCommand,
+} from './messages.ts'
 import { KIND } from './stream.ts'
 
 const CHECK_MS = 5_000
@@ -65,7 +72,7 @@ export class TlsProcess {
     this.ended = new Promise((resolve) => {
       this.#resolve = resolve
     })
-    const noted = (id: number, note: unknown) => this.#onControlMessage(id, note as Note)
+    const noted = (id: number, note: unknown) => this.#onControlMessage(id, note as TlsControlMessage)
     this.#channel = new Channel({ pipe: this.#pipe, clock, defer: setImmediate, noted })
     this.#child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe'] })
     this.#child.on('error', (error) => this.#end(error))
@@ -124,24 +131,27 @@ export class TlsProcess {
     const listener = port.options.name
     if (this.#ports.get(listener) !== port) {
       this.#ports.set(listener, port)
-      this.#child.send({ type: 'port', port: encodePort(port) } satisfies Order, () => {})
+      this.#child.send({ type: 'port', port: encodePort(port) } satisfies TlsProcessCommand, () => {})
     }
     const acceptedAt = machineMs() - (this.#clock.monotonic() - acceptedAtMs)
-    const order: Order = { type: 'client', id: this.#sentId, listener, acceptedAt }
+    const order: TlsProcessCommand = { type: 'client', id: this.#sentId, listener, acceptedAt }
     this.#child.send(order, handle as unknown as SendHandle, () => {
       closeHandle(pending)
       this.#sendNext()
     })
   }
 
-  #onControlMessage(id: number, note: Note): void {
+  #onControlMessage(id: number, note: TlsControlMessage): void {
     this.#missedPings = 0
     if (note.type === 'pong') this.residentBytes = note.residentBytes
     else if (note.type === 'failed') this.#fail(id, note.failure, note.reason, note.remoteAddress)
     else if (note.type === 'opened') this.#opened(id, note)
   }
 
-  #opened(id: number, { remoteAddress, remotePort, certificate }: Extract<Note, { type: 'opened' }>): void {
+  #opened(
+    id: number,
+    { remoteAddress, remotePort, certificate }: Extract<TlsControlMessage, { type: 'opened' }>,
+  ): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return this.#channel.put(id, KIND.RESET)
     this.#pending.delete(id)
@@ -166,7 +176,7 @@ export class TlsProcess {
     this.#cancelTimer = this.#clock.after(CHECK_MS, () => {
       if (++this.#missedPings > MISSED_PINGS_MAX) return this.#end(new Error('The process does not respond to pings'))
       if (this.connections === 0 && ++this.#idleChecks > IDLE_CHECKS_MAX) return this.retire()
-      this.#channel.note(0, { type: 'ping' } satisfies Note)
+      this.#channel.note(0, { type: 'ping' } satisfies TlsControlMessage)
       this.#failOverdue()
       this.#scheduleCheck()
     })

@@ -6,7 +6,7 @@ import type { DiscardReason, LinkKind } from '../../contract.ts'
 import { type ClockVerdict, judgeClocks } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
-import type { LinkMeters } from './metrics.ts'
+import type { LinkMetrics } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import {
   decodePacket,
@@ -27,7 +27,7 @@ import {
 export interface AcceptorOptions {
   /** Link options by kind. They must match those of the initiators. */
   links: { readonly [Kind in LinkKind]: LinkOptions }
-  meters: { readonly [Kind in LinkKind]: LinkMeters }
+  meters: { readonly [Kind in LinkKind]: LinkMetrics }
   cluster: string
   node: HostId
   incarnation: number

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { assert } from '../../../base/assert.ts'
-import type { LinkMeters } from './metrics.ts'
+import type { LinkMetrics } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import { encodeWall, FRAME_HEADER_BYTES, type FramePacket, stampFrame } from './packet.ts'
 
@@ -33,7 +33,7 @@ export class Flow {
   /** The wall clock to send with standalone acknowledgements, so that the peer notices a clock step. 0 sends none. */
   wallMs = 0
   readonly #options: LinkOptions
-  readonly #meters: LinkMeters
+  readonly #meters: LinkMetrics
   /** The frames from number `#first` on: those not yet acknowledged, followed by those not yet sent. */
   readonly #kept: KeptFrame[] = []
   #head = 0
@@ -59,7 +59,7 @@ export class Flow {
   #lastReceivedMs = 0
   #pinged = false
 
-  constructor(options: LinkOptions, meters: LinkMeters) {
+  constructor(options: LinkOptions, meters: LinkMetrics) {
     assert(options.windowBytes >= 2 * options.frameBytesMax, 'The window must hold at least two frames')
     this.#options = options
     this.#meters = meters
@@ -185,14 +185,14 @@ export class Flow {
    * Pings the peer immediately and shortens the silence timeout, because it may have restarted without closing the
    * connection.
    */
-  doubt(writes: Buffer[], nowMs: number): void {
+  probe(writes: Buffer[], nowMs: number): void {
     this.#lastReceivedMs = Math.min(this.#lastReceivedMs, nowMs + PROBE_MS_MAX - this.#options.silenceMsMax)
     this.#pinged = true
     this.take(writes, nowMs, true)
   }
 
   /** True if frames are unacknowledged and the peer has been silent for a second or more. */
-  isHeldUp(nowMs: number): boolean {
+  isStalled(nowMs: number): boolean {
     return this.bufferedBytes > 0 && nowMs - this.#lastReceivedMs >= PROBE_MS_MAX
   }
 

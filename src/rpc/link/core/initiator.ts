@@ -7,7 +7,7 @@ import type { DiscardReason, LinkKind, LinkState } from '../../contract.ts'
 import { CLOCKS_APART_MS_MAX, type ClockVerdict, judgeClocks, sharesTime } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
-import type { LinkMeters } from './metrics.ts'
+import type { LinkMetrics } from './metrics.ts'
 import { backoffMs, type LinkOptions } from './options.ts'
 import {
   type ChallengePacket,
@@ -31,7 +31,7 @@ export interface InitiatorOptions extends LinkOptions {
   kind: LinkKind
   random: Random
   authenticator: Authenticator
-  meters: LinkMeters
+  meters: LinkMetrics
 }
 
 /** `connection` is the number from {@link InitiatorReady.dial}. Inputs for earlier connections are ignored. */
@@ -161,7 +161,7 @@ export class Initiator {
       case 'hint':
         this.#failures = 0
         if (this.#state === 'waiting' || this.#state === 'refused') this.#dial(nowMs)
-        else if (this.#phase === 'open') this.#session.flow.doubt(this.#ready.writes, nowMs)
+        else if (this.#phase === 'open') this.#session.flow.probe(this.#ready.writes, nowMs)
         break
       case 'restarted':
         this.#restarted(input.lastIncarnation, nowMs)
@@ -198,7 +198,7 @@ export class Initiator {
 
   #lapse(nowMs: number): void {
     if (this.#phase !== 'open') this.#session.flow.detach()
-    else if (this.#session.flow.isHeldUp(nowMs)) this.#hangUp(nowMs, 'waiting')
+    else if (this.#session.flow.isStalled(nowMs)) this.#hangUp(nowMs, 'waiting')
   }
 
   #dial(nowMs: number): void {

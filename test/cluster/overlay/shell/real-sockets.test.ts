@@ -6,7 +6,7 @@ import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
 import type { HostId } from '../../../../src/base/ids.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { Overlay } from '../../../../src/cluster/overlay/index.ts'
-import { UnderlayHost } from '../../../../src/cluster/underlay/index.ts'
+import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
 import { at, freePorts, until } from '../../underlay/shell/real-cluster.ts'
 import { bytes, text } from '../sim-overlay.ts'
 
@@ -21,12 +21,12 @@ afterEach(async () => {
 /** One node on real loopback sockets. */
 class Node {
   readonly id: HostId
-  readonly underlay: UnderlayHost
+  readonly underlay: UnderlayDriver
   overlay!: Overlay
 
   constructor(index: number, ports: readonly number[]) {
     this.id = `h${index}` as HostId
-    this.underlay = new UnderlayHost({
+    this.underlay = new UnderlayDriver({
       ...{ clusterName: 'test', host: '127.0.0.1', port: ports[index]!, advertise: null, expect: 0 },
       ...{ seeds: index === 0 ? [] : [at(ports[0]!)], secrets: ['secret'], insecure: false, mutualTls: false },
       ...{ hostId: this.id, statePath: join(folder, `${index}.json`), metadata: new Map(), userData: false },

@@ -4,7 +4,7 @@ import type { HostId } from '../../../../src/base/ids.ts'
 import type { Logger } from '../../../../src/base/logging.ts'
 import type { UnderlayNotice } from '../../../../src/cluster/underlay/contract.ts'
 import type { Address, ClusterId, HostView } from '../../../../src/cluster/underlay/core/index.ts'
-import { Narrator } from '../../../../src/cluster/underlay/shell/event-log.ts'
+import { MembershipLog } from '../../../../src/cluster/underlay/shell/event-log.ts'
 import { LagMeter } from '../../../../src/cluster/underlay/shell/lag-meter.ts'
 import { World } from '../../../sim/world.ts'
 
@@ -13,11 +13,11 @@ const view = (change: Partial<HostView> = {}): HostView => ({
   ...{ state: 'alive', stateIncarnation: 3, ...change },
 })
 
-function narrator(clock: Clock = new World({ seed: 1 }).clock): { lines: string[]; narrator: Narrator } {
+function narrator(clock: Clock = new World({ seed: 1 }).clock): { lines: string[]; narrator: MembershipLog } {
   const lines: string[] = []
   const at = (level: string) => (_fields: object, line: string) => lines.push(`${level}: ${line}`)
   const log: Logger = { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') }
-  return { lines, narrator: new Narrator(log, clock, 'farm', ['10.0.0.1:7946', 'flock:7946']) }
+  return { lines, narrator: new MembershipLog(log, clock, 'farm', ['10.0.0.1:7946', 'flock:7946']) }
 }
 
 const contact = '10.0.0.9:7946' as Address
@@ -76,7 +76,7 @@ test.each<[UnderlayNotice, string]>([
   [{ type: 'departed' }, 'info: Announced the shutdown'],
 ])('%j is logged as: %s', (notice, line) => {
   const told = narrator()
-  told.narrator.tell(notice)
+  told.narrator.logNotice(notice)
   expect(told.lines).toHaveLength(1)
   expect(told.lines[0]).toMatch(new RegExp(`^${line}`))
 })

@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
-import { Envelope, SEAL_BYTES } from '../../../../src/cluster/underlay/shell/keyring.ts'
+import { Keyring, SEAL_BYTES } from '../../../../src/cluster/underlay/shell/keyring.ts'
 
 const text = (opened: Uint8Array | string) => (typeof opened === 'string' ? opened : Buffer.from(opened).toString())
 const bytes = Buffer.from('\x01 a packet')
 
 const [one, two, both, none] = await Promise.all([
-  Envelope.derive(['one']),
-  Envelope.derive(['two']),
-  Envelope.derive(['two', 'one']),
-  Envelope.derive([]),
+  Keyring.derive(['one']),
+  Keyring.derive(['two']),
+  Keyring.derive(['two', 'one']),
+  Keyring.derive([]),
 ])
 
 test('the first key encrypts, and all keys decrypt', () => {
@@ -53,7 +53,7 @@ test('a replay is detected among the last 16,384 packets, also after a key chang
   const sealed = one.seal(bytes, 'datagram')
   one.open(sealed, 'datagram')
   expect(one.open(sealed, 'datagram')).toBe('replayed')
-  const rotated = await Envelope.derive(['two', 'one'], one)
+  const rotated = await Keyring.derive(['two', 'one'], one)
   expect(rotated.open(sealed, 'datagram')).toBe('replayed')
   for (let i = 0; i < 16_384; i++) one.open(one.seal(bytes, 'datagram'), 'datagram')
   expect(one.open(sealed, 'datagram')).toBe('replayed')
@@ -71,6 +71,6 @@ test('plain and encrypted packets are not interchangeable', () => {
 })
 
 test('secrets are Unicode-normalized', async () => {
-  const [composed, decomposed] = await Promise.all([Envelope.derive(['caf\u00e9']), Envelope.derive(['cafe\u0301'])])
+  const [composed, decomposed] = await Promise.all([Keyring.derive(['caf\u00e9']), Keyring.derive(['cafe\u0301'])])
   expect(text(composed.open(decomposed.seal(bytes, 'datagram'), 'datagram'))).toBe('\x01 a packet')
 })

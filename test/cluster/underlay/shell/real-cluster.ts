@@ -6,8 +6,8 @@ import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
 import type { HostId } from '../../../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../../../src/base/logging.ts'
 import type { MetricSink } from '../../../../src/base/metrics.ts'
-import type { UnderlayHostOptions, UnderlayNotice } from '../../../../src/cluster/underlay/index.ts'
-import { UnderlayHost } from '../../../../src/cluster/underlay/index.ts'
+import type { UnderlayDriverOptions, UnderlayNotice } from '../../../../src/cluster/underlay/index.ts'
+import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
 
 /** Underlays on real loopback sockets, each with its own directory. */
 export class RealCluster {
@@ -15,14 +15,14 @@ export class RealCluster {
   readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-underlay-'))
 
   /** Chooses the ports in advance, so that nodes can be each other's seeds before they start. */
-  static async of(count: number, options: (ports: number[], i: number) => Partial<UnderlayHostOptions> = () => ({})) {
+  static async of(count: number, options: (ports: number[], i: number) => Partial<UnderlayDriverOptions> = () => ({})) {
     const cluster = new RealCluster()
     const ports = await freePorts(count)
     for (let i = 0; i < count; i++) cluster.add(i, { port: ports[i]!, ...options(ports, i) })
     return cluster
   }
 
-  add(index: number, options: Partial<UnderlayHostOptions>): RealHost {
+  add(index: number, options: Partial<UnderlayDriverOptions>): RealHost {
     const host = new RealHost(index, join(this.#folder, `${index}.json`), options)
     this.hosts.push(host)
     return host
@@ -51,25 +51,25 @@ export class RealCluster {
 
 export class RealHost {
   id: HostId
-  node!: UnderlayHost
+  node!: UnderlayDriver
   up = false
   readonly statePath: string
   readonly notices: UnderlayNotice[] = []
   readonly payloads: { from: HostId; bytes: Uint8Array }[] = []
   readonly fatal: Error[] = []
   readonly lines: string[] = []
-  options: Partial<UnderlayHostOptions>
+  options: Partial<UnderlayDriverOptions>
   /** Called with the driver before any listener is added. */
-  before: (node: UnderlayHost) => void = () => {}
+  before: (node: UnderlayDriver) => void = () => {}
 
-  constructor(index: number, statePath: string, options: Partial<UnderlayHostOptions>) {
+  constructor(index: number, statePath: string, options: Partial<UnderlayDriverOptions>) {
     this.id = `h${index}` as HostId
     this.statePath = statePath
     this.options = options
   }
 
   async start(): Promise<void> {
-    this.node = new UnderlayHost({
+    this.node = new UnderlayDriver({
       ...{ clusterName: 'test', host: '127.0.0.1', port: 0, advertise: null, seeds: [], expect: 0, secrets: [] },
       ...{ insecure: false, mutualTls: false, hostId: this.id, statePath: this.statePath, metadata: new Map() },
       ...{ userData: false, dissolve: async () => true, fatal: (error: Error) => this.fatal.push(error) },

@@ -5,7 +5,7 @@ import { systemClock } from '../../../../src/base/clock.ts'
 import type { Address } from '../../../../src/cluster/underlay/core/index.ts'
 import { addressOf } from '../../../../src/cluster/underlay/shell/addresses.ts'
 import { ShellCounters } from '../../../../src/cluster/underlay/shell/counters.ts'
-import { Envelope } from '../../../../src/cluster/underlay/shell/keyring.ts'
+import { Keyring } from '../../../../src/cluster/underlay/shell/keyring.ts'
 import { bindSockets, type Sockets } from '../../../../src/cluster/underlay/shell/sockets.ts'
 import { Transport } from '../../../../src/cluster/underlay/shell/transport.ts'
 import { until } from './real-cluster.ts'
@@ -30,7 +30,7 @@ async function side(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
   const heard: string[] = []
   const text = (bytes: Uint8Array | null) => (bytes === null ? 'nothing' : Buffer.from(bytes).toString())
   const transport: Transport = new Transport({
-    ...{ clock: systemClock, counters, sockets, envelope: await Envelope.derive(secrets) },
+    ...{ clock: systemClock, counters, sockets, envelope: await Keyring.derive(secrets) },
     handlers: {
       datagram: (from, bytes) => heard.push(`datagram ${text(bytes)} from ${from}`),
       request: (request, bytes, from) => {
