@@ -3,7 +3,7 @@ import { BrokerError } from '../base/errors.ts'
 import type { ApiRoute } from './index.ts'
 
 /** Wraps routes so that their error messages show node names instead of node ids. */
-export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<NodeNames, 'inText'>): ApiRoute[] {
+export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<NodeNames, 'replaceIds'>): ApiRoute[] {
   const withNames = async <Answer>(answer: () => Answer | Promise<Answer>): Promise<Answer> => {
     try {
       return await answer()

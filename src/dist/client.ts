@@ -86,7 +86,7 @@ export class DistClient implements Dist {
     else this.#barrier.awaitMatchLease(tenant, bytes, done)
   }
 
-  doubt(): () => void {
+  suspend(): () => void {
     return this.#barrier === null ? () => {} : this.#barrier.suspend()
   }
 

@@ -11,7 +11,7 @@ export interface SettingsSourceOptions {
   configured: ConfiguredSettings
   plugin: SettingsPlugin | null
   /** Counts the calls to the plugin and reports its failures. */
-  guard?: Pick<PluginGuard, 'note'>
+  guard?: Pick<PluginGuard, 'record'>
   logger: Logger
   /** Maximum number of tenants whose settings are cached. The oldest entry is evicted first. */
   tenantsMax?: number

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { connected } from './caller.ts'
+import { connected } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 test('messages for a restarted node survive until the link to it has reconnected', async () => {

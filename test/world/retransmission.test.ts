@@ -77,12 +77,12 @@ test('a refused QoS 2 retransmission frees its packet id for the next message', 
 
   const after = await connected(it, machine!, { id: 'p', ...PERSISTENT_SESSION })
   const { dist } = machine!.node!.services.parts
-  const isSure = vi.spyOn(dist, 'isSure').mockReturnValue(false)
-  vi.spyOn(dist, 'whenSure').mockImplementationOnce((_tenant, _bytes, done) => {
+  const hasMatchLease = vi.spyOn(dist, 'hasMatchLease').mockReturnValue(false)
+  vi.spyOn(dist, 'awaitMatchLease').mockImplementationOnce((_tenant, _bytes, done) => {
     done(new BrokerError('NO_QUORUM', 'No match lease'))
   })
   expect((await world.resolve(after.publish('t', 'first', { qos: 2, dup: true }))).code).toBe(0x83)
-  isSure.mockRestore()
+  hasMatchLease.mockRestore()
   expect((await world.resolve(after.publish('t', 'second', { qos: 2, messageId: 1 }))).code).toBe(0)
   await world.run(2_000)
   expect(subscriber.got).toEqual(['first', 'second'])

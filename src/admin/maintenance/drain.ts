@@ -21,7 +21,7 @@ export interface DrainInfo {
 export interface DrainOptions {
   control: AdminRpc
   names: NodeNames
-  keeper: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToGive'>
+  keeper: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
   /** Null if this node serves no MQTT clients. */
   mover: Redirector | null
   connections(): number

@@ -60,7 +60,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }, environment?: HttpEnvironment) {
     const { clock, deadlineMs } = guard
     const { headers, callsMax: connectionsMax, url, checkUrl, rememberedMax } = options
-    const common = { clock, environment, headers, deadlineMs, connectionsMax, answerBytesMax: RESPONSE_BYTES_MAX }
+    const common = { clock, environment, headers, deadlineMs, connectionsMax, responseBytesMax: RESPONSE_BYTES_MAX }
     this.#options = options
     this.#clock = clock
     this.#guard = new PluginGuard('webhook', guard)

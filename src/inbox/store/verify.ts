@@ -330,7 +330,7 @@ class Verifier {
 
 function checkEntry(sequence: number, value: Uint8Array): void {
   const flags = value[0] ?? 0xff
-  demand((flags & 3) < 3 && flags < 0x20, `A queue entry has invalid flags ${flags}`)
+  demand((flags & 3) < 3 && flags < 0x40, `A queue entry has invalid flags ${flags}`)
   const { message } = decodeEntry(sequence, 1, false, value)
   demand(isReleased(value) || isValidTopicName(message!.topic), 'The topic of a queued message is not valid')
 }

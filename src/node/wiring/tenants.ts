@@ -17,7 +17,7 @@ export interface TenantParts {
   settings: SettingsSource
   quotas: Quotas
   retain: Retain
-  cluster: Pick<ClusterNode, 'control' | 'roster'>
+  cluster: Pick<ClusterNode, 'control' | 'memberList'>
   limits: NodeLimits
   log: Logger
 }

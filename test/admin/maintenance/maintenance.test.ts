@@ -35,7 +35,7 @@ function flock() {
       changed: (level) => done.push(level),
     })
     const keeper = {
-      ...{ draining: false, leadersToGive: 2 },
+      ...{ draining: false, leadersToTransfer: 2 },
       drain: async () => void (keeper.draining = true),
       endDrain: () => void (keeper.draining = false),
     }

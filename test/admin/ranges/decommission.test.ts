@@ -120,7 +120,10 @@ test('a leaving node removes itself only once it has no replicas', async () => {
   ])
   expect(state.gone.has('A')).toBe(true)
   expect(departure.info('A')).toEqual({ node: 'nA', id: 'A', state: 'gone', plan: null })
-  await expect(departure.cancel('A')).rejects.toMatchObject({ code: 'CONFLICT', message: /nA is gone/ })
+  await expect(departure.cancel('A')).rejects.toMatchObject({
+    code: 'CONFLICT',
+    message: expect.stringMatching(/nA has already been removed/),
+  })
 })
 
 test('a dead node that gossip has forgotten can be decommissioned by id', async () => {

@@ -14,7 +14,7 @@ const bytes = (text: string) => new TextEncoder().encode(text)
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
   const nodes = localAdminCluster('n1', 'n2')
   const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], ...entry })
-  const dist = { isSure: () => sure, match } as unknown as Dist
+  const dist = { hasMatchLease: () => sure, match } as unknown as Dist
   const inbox = {
     head: async ({ inbox: client }: InboxKey) => {
       if (client.startsWith('x')) throw new Error('no quorum')
@@ -99,7 +99,7 @@ test('a leaderless queue and an unresponsive node do not prevent the rest of the
     nodes: [{ node: 'id-n2', filters: ['a'] }],
     groups: [{ group: 'g', filter: 'a', ordered: false, members }] as unknown as TopicEntry['groups'],
   })
-  const [outer, inner] = [vi.spyOn(nodes[1]!.control, 'ask'), vi.spyOn(nodes[0]!.control, 'ask')]
+  const [outer, inner] = [vi.spyOn(nodes[1]!.control, 'request'), vi.spyOn(nodes[0]!.control, 'request')]
   const { receivers } = await explains[1]!.topic('other' as TenantId, 'a')
   expect(receivers[1]).toMatchObject({ kind: 'group', queuedMessages: null })
   // The forwarded request's timeout is longer than those of the requests that it causes.

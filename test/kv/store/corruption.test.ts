@@ -4,11 +4,11 @@ import { type Logger, silentLogger } from '../../../src/base/logging.ts'
 import { readFailed } from '../../../src/kv/engine/disk/errors.ts'
 import { queryFailed } from '../../../src/kv/store/health/corruption.ts'
 
-function replica(sole: boolean) {
+function replica(singleVoter: boolean) {
   const said: string[] = []
   const halted: string[] = []
   const log = { ...silentLogger, error: (_fields: object, text: string) => void said.push(text) } as Logger
-  const host = { id: 'r', group: { sole }, range: { halt: (reason: string) => void halted.push(reason) } }
+  const host = { id: 'r', group: { singleVoter }, range: { halt: (reason: string) => void halted.push(reason) } }
   return { said, halted, fail: (cause: unknown) => queryFailed(host, cause, log) }
 }
 

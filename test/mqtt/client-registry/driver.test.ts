@@ -26,7 +26,7 @@ const LINK = {
 class FakeConnection {
   readonly node: FakeNode
   readonly key: string
-  readonly publishedFar = false
+  readonly hasForwarded = false
   token = null
   state: 'asks' | 'open' | 'refused' | 'closing' | 'closed' = 'asks'
 

@@ -100,7 +100,7 @@ export class FakeInbox implements Inbox {
   attachError: Error | null = null
   leaseError: Error | null = null
   headError: Error | null = null
-  readonly lease = { untilMs: Number.POSITIVE_INFINITY, look: (_nowMs: number) => {} }
+  readonly lease = { untilMs: Number.POSITIVE_INFINITY, check: (_nowMs: number) => {} }
   /** Called when a session ends with its connection, to remove its routes. */
   ended: (key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]) => void = () => {}
   #incarnation = 0

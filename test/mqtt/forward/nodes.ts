@@ -49,7 +49,7 @@ class SharedRoutes {
 }
 
 /** `dist` of one node, over shared routes. */
-class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'weigh' | 'isSure'> {
+class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'addCacheCost' | 'hasMatchLease'> {
   /** If true, it knows no routes, like a replica that is behind. */
   blind = false
   readonly #shared: SharedRoutes

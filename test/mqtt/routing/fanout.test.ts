@@ -135,7 +135,7 @@ describe("a shared group's member", () => {
   const groupOf = (members: readonly FakeSubscriber[], ordered = false) => ({
     ordered,
     members: members.map((who) => toTarget(who, optionsOf())),
-    resting: new Set<FakeSubscriber>(),
+    suspended: new Set<FakeSubscriber>(),
     next: 0,
     route: null as never,
     rate: null as never,

@@ -26,7 +26,7 @@ function setup(settings: Partial<TenantSettings> = {}) {
   const weights: [string, number][] = []
   const dist = {
     touch() {},
-    weigh: (entry: TopicEntry, bytes: number) => void weights.push([entry.topic, bytes]),
+    addCacheCost: (entry: TopicEntry, bytes: number) => void weights.push([entry.topic, bytes]),
     changeWith: (change: RouteChange, done: (error: null) => void) => {
       changes.push(change)
       done(null)

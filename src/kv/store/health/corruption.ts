@@ -4,7 +4,7 @@ import { isReadFailure } from '../../engine/disk/errors.ts'
 
 interface Damaged {
   readonly id: string
-  readonly group: { readonly sole: boolean }
+  readonly group: { readonly singleVoter: boolean }
   readonly range: { halt(reason: string): void }
 }
 
@@ -19,7 +19,7 @@ export function queryFailed(replica: Damaged, cause: unknown, log: Logger): Brok
     if (cause instanceof BrokerError) return cause
     return new BrokerError('INVALID_ARGUMENT', 'The query failed', { cause })
   }
-  if (!replica.group.sole) replica.range.halt(`its data cannot be read: ${cause.message}`)
+  if (!replica.group.singleVoter) replica.range.halt(`its data cannot be read: ${cause.message}`)
   if (logged.has(replica)) return cause
   logged.add(replica)
   log.error({ range: replica.id, err: cause }, `Cannot read stored data of range "${replica.id}": ${cause.message}`)
