@@ -477,6 +477,13 @@ test('an intact store passes the check', async () => {
   expect(damageOf(await healthy.engine())).toEqual([])
 })
 
+test('a retained message that a SUBSCRIBE queued passes the check', async () => {
+  const records = healthy.clone()
+  const queuedBySubscribe = 0x20
+  records.flip('inbox', part(records, SLEEPER, PART_ENTRY), 0, queuedBySubscribe)
+  expect(damageOf(await records.engine())).toEqual([])
+})
+
 /** The services' coprocessors, run on a store without a node. */
 const SERVICES = {
   dist: [routeCoprocessor, Buffer.from('default\0b')],
