@@ -1,6 +1,6 @@
 /**
- * Writes the program to build/ as a few files: a start that reads a thousand modules takes twice as long.
- * Not minified, so that a stack trace names what it means; `node --enable-source-maps` shows lines of src/.
+ * Bundles the program into a few files in build/, because loading a thousand modules doubles the start-up time.
+ * The output is not minified, so stack traces keep their names. `node --enable-source-maps` shows the lines of src/.
  */
 import { createHash } from 'node:crypto'
 import { chmodSync, writeFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ import { Visitor } from 'rolldown/utils'
 
 const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
 const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
-/** They look for their binaries beside themselves. */
+/** Not bundled, because these packages load native binaries from their own directories. */
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */
 const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
@@ -36,7 +36,7 @@ const { output } = await build({
   output: {
     dir: 'build',
     postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),
-    // V8 keeps and reads such text as one byte a character.
+    // V8 stores ASCII source with one byte per character.
     charset: 'ascii',
     comments: { jsdoc: false },
     sourcemap: true,
@@ -48,9 +48,9 @@ chmodSync('build/main.js', 0o755)
 writeFileSync('build/build-id', `${idOf(output)}\n`)
 
 /**
- * Node 20 gives each `{ ...old, added }` a hidden class of its own: 1.7 µs instead of 0.1, garbage that only a full collection
- * takes, and slow code wherever the object is read. With anything before the spread it does not, so the prototype that the object
- * has anyway is put there. No line moves. It can go when Node 22 is the oldest.
+ * Node 20 creates a new hidden class for each `{ ...old, added }`, which costs 1.7 µs instead of 0.1 and slows every later read.
+ * Any property before the spread avoids that, so this inserts the default prototype there. Line numbers do not change.
+ * Node 22 does not need it.
  */
 function shareShapes(code) {
   const starts = []
@@ -62,14 +62,14 @@ function shareShapes(code) {
   return { code: pieces.join('__proto__: Object.prototype, '), map: null }
 }
 
-/** The same for the same program, whoever builds it. */
+/** A hash of the output, so identical builds have the same id on every machine. */
 function idOf(files) {
   const hash = createHash('sha256')
   for (const { type, fileName, code } of files) if (type === 'chunk') hash.update(`${fileName}\0${code}\0`)
   return hash.digest('hex').slice(0, 8)
 }
 
-/** That of the source: what a module looks for beside itself is there. */
+/** Keeps a chunk at the path of its source, so that paths relative to a module still resolve. */
 function placeOf(module) {
   const path = relative('src', module)
   return path.startsWith('..') ? 'shared/[name].js' : path.replace(/\.[jt]s$/, '.js')

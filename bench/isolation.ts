@@ -96,7 +96,14 @@ async function measure(name: Name, load: Load): Promise<Windows> {
     ...load.set,
   ]
   const broker = await startBroker({
-    ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set, first: true },
+    name: 'flockmq',
+    host: '127.0.0.1',
+    port: 0,
+    pid: 0,
+    apiPort: 0,
+    mosquittoConf: [],
+    set,
+    first: true,
   })
   // Both tenants use this listener.
   const target = secure === null ? broker.target : { ...broker.target, port: secure.port, tls: true }

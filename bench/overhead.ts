@@ -56,7 +56,13 @@ async function measure(load: Load): Promise<string> {
 
 async function run(set: string[], { seconds }: Load): Promise<Measured> {
   const broker = await startBroker({
-    ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set },
+    name: 'flockmq',
+    host: '127.0.0.1',
+    port: 0,
+    pid: 0,
+    apiPort: 0,
+    mosquittoConf: [],
+    set,
   })
   const scrapes = set.length > 0 ? setInterval(() => scrape(broker).catch(() => {}), scrapeEveryMs) : undefined
   try {

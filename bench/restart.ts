@@ -40,8 +40,15 @@ export async function measureRestart(
     }
     const ms = extra.firstSessionMs!
     return {
-      ...{ received: 1, seconds: ms / 1000, receivedPerSecond: 1000 / ms, latency: null, ...noMessages },
-      ...{ cpuMicrosPerMessage: null, brokerCpuPercent: null, generatorCpuPercent: 0, extra },
+      received: 1,
+      seconds: ms / 1000,
+      receivedPerSecond: 1000 / ms,
+      latency: null,
+      ...noMessages,
+      cpuMicrosPerMessage: null,
+      brokerCpuPercent: null,
+      generatorCpuPercent: 0,
+      extra,
     }
   } finally {
     removeFolder(folder)
@@ -86,15 +93,13 @@ async function storeRetained(broker: RunningBroker, spec: Spec, log: (text: stri
       const count = Math.min(piece, share - from)
       const topics = Array.from({ length: count }, (_, i) => `retained/${publisher}/${from + i}`)
       const ring = new PublishRing({
-        ...{
-          version: 4 as const,
-          qos: 1 as const,
-          retain: true,
-          payloadBytes: payload,
-          publisher,
-          topics,
-          slotsMin: 1,
-        },
+        version: 4 as const,
+        qos: 1 as const,
+        retain: true,
+        payloadBytes: payload,
+        publisher,
+        topics,
+        slotsMin: 1,
       })
       const how = { ring, qos: 1 as const, inFlight, onePerSegment: false, copies: null, openLoop: false }
       const link = new Publisher(linkTo(broker, `p${publisher}`), flow, { ...how, limit: count, untilReceived: false })

@@ -41,7 +41,12 @@ export function apiCommands(program: Command): void {
 
 async function measure(load: Load): Promise<string> {
   const broker = await startBroker({
-    ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [] },
+    name: 'flockmq',
+    host: '127.0.0.1',
+    port: 0,
+    pid: 0,
+    apiPort: 0,
+    mosquittoConf: [],
     set: load.set,
     allCores: load.sessions > 0,
   })

@@ -39,7 +39,13 @@ export function scrapeCommand(program: Command): void {
 
 async function measure(load: Load): Promise<string> {
   const broker = await startBroker({
-    ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set: load.set },
+    name: 'flockmq',
+    host: '127.0.0.1',
+    port: 0,
+    pid: 0,
+    apiPort: 0,
+    mosquittoConf: [],
+    set: load.set,
     first: true,
   })
   const clients: MqttClient[] = []

@@ -36,43 +36,40 @@ interface Scenario {
 /** The cluster scenarios. By default, each service has three ranges with different leaders. */
 const scenarios: Scenario[] = [
   {
-    ...{ name: 'pairs', about: 'publishers on one node, their subscribers on another', scenario: 'pairs' },
+    name: 'pairs',
+    about: 'publishers on one node, their subscribers on another',
+    scenario: 'pairs',
     defaults: { placing: 'across', warmup: 3 },
   },
   {
-    ...{ name: 'fan-out', about: 'one publisher, 300 subscribers on all nodes', scenario: 'fan-out' },
+    name: 'fan-out',
+    about: 'one publisher, 300 subscribers on all nodes',
+    scenario: 'fan-out',
     defaults: { placing: 'spread', connections: 300, warmup: 3 },
   },
   {
-    ...{
-      name: 'offline-acks',
-      about: 'QoS 1 to offline persistent sessions, replicated to three nodes',
-      scenario: 'offline-acks',
-    },
+    name: 'offline-acks',
+    about: 'QoS 1 to offline persistent sessions, replicated to three nodes',
+    scenario: 'offline-acks',
     defaults: { placing: 'spread', payload: 256 },
   },
   {
-    ...{
-      name: 'latency',
-      about: 'publishers on one node and their subscribers on another, at a fixed rate',
-      scenario: 'latency',
-    },
+    name: 'latency',
+    about: 'publishers on one node and their subscribers on another, at a fixed rate',
+    scenario: 'latency',
     defaults: { placing: 'across', rate: 2_000, warmup: 3 },
   },
   {
-    ...{
-      name: 'kill',
-      about: 'offline-acks at 5,000/s on all nodes but the last, which is killed during the run',
-      scenario: 'offline-acks',
-    },
-    ...{ defaults: { placing: 'survivors', rate: 5_000, seconds: 10 }, kill: true },
+    name: 'kill',
+    about: 'offline-acks at 5,000/s on all nodes but the last, which is killed during the run',
+    scenario: 'offline-acks',
+    defaults: { placing: 'survivors', rate: 5_000, seconds: 10 },
+    kill: true,
   },
   {
-    ...{
-      name: 'flood',
-      about: 'saturate the nodes for minutes, and count elections and suspicions',
-      scenario: 'pairs',
-    },
+    name: 'flood',
+    about: 'saturate the nodes for minutes, and count elections and suspicions',
+    scenario: 'pairs',
     defaults: { placing: 'spread', seconds: 300 },
   },
 ]

@@ -36,7 +36,11 @@ export class Ranges {
       ranges: (Omit<Range, 'leader'> & { leader: { node: string } | null; replicas: { kind: string }[] })[]
     }
     return ranges.map(({ id, service, start, end, leader, replicas }) => ({
-      ...{ id, service, start, end, leader: leader?.node ?? null },
+      id,
+      service,
+      start,
+      end,
+      leader: leader?.node ?? null,
       voters: replicas.filter(({ kind }) => kind === 'voter').length,
     }))
   }

@@ -70,8 +70,11 @@ export async function runLong(context: Context): Promise<Measured> {
   const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
   const extra = {
     ...summary(seconds),
-    ...{ drained: drained ? 1 : 0, diskEmptyMib: emptyMib, diskAfterDrainMib: afterMib },
-    ...{ ...cost, ...anomalyCounts(flow) },
+    drained: drained ? 1 : 0,
+    diskEmptyMib: emptyMib,
+    diskAfterDrainMib: afterMib,
+    ...cost,
+    ...anomalyCounts(flow),
   }
   return { ...window, sent, ...queues.account(), extra, series: minutes(seconds) }
 }
@@ -216,9 +219,13 @@ function minutes(seconds: readonly Second[]): Record<string, number>[] {
     const rates = some.map(({ acked }) => acked)
     const last = some.at(-1)!
     rows.push({
-      ...{ minute: 1 + at / 60, meanPerSecond: mean(rates), minPerSecond: Math.min(...rates) },
+      minute: 1 + at / 60,
+      meanPerSecond: mean(rates),
+      minPerSecond: Math.min(...rates),
       p99Ms: mean(some.map(({ p99Ms }) => p99Ms)),
-      ...{ queuedMib: last.queuedMib, rssMib: last.rssMib, diskMib: last.diskMib },
+      queuedMib: last.queuedMib,
+      rssMib: last.rssMib,
+      diskMib: last.diskMib,
     })
   }
   return rows

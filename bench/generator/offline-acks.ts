@@ -125,7 +125,12 @@ export function createAckedPublishers(
   for (let publisher = 0; publisher < connections; publisher++) {
     const topics = topicsOf(publisher)
     const ring = new PublishRing({
-      ...{ version, qos, retain: false, payloadBytes: payload, publisher, topics },
+      version,
+      qos,
+      retain: false,
+      payloadBytes: payload,
+      publisher,
+      topics,
       slotsMin: inFlight,
     })
     const how = { ring, qos, inFlight, onePerSegment, copies: null, openLoop: rate > 0, timeAcks: true }

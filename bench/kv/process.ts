@@ -42,8 +42,14 @@ function notHere(): BrokerError {
 const [name, incarnation, folder] = process.argv.slice(2) as [string, string, string | undefined]
 const common = { clock: systemClock, random: systemRandom, log: silentLogger }
 const rpc = await startRpc({
-  ...{ cluster: 'bench', node: name as HostId, incarnation: Number(incarnation), host: '127.0.0.1', port: 0 },
-  ...{ secrets: ['bench'], tls: null, ...common },
+  cluster: 'bench',
+  node: name as HostId,
+  incarnation: Number(incarnation),
+  host: '127.0.0.1',
+  port: 0,
+  secrets: ['bench'],
+  tls: null,
+  ...common,
 })
 const engine = folder === undefined ? null : await RocksEngine.open({ path: folder })
 const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
@@ -79,7 +85,10 @@ const handlers = {
     const codec = { encode: records.encode, decode: records.decode, values: RESPONSE_CODEC }
     const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, () => knownRanges)
     client = new RoutedClient({
-      ...{ service: 'inbox', transport, incarnation: `${name}-${incarnation}`, ...common },
+      service: 'inbox',
+      transport,
+      incarnation: `${name}-${incarnation}`,
+      ...common,
       commandBytes: ({ key, value }) => key.length + value.length,
     })
     load = new Load(client)

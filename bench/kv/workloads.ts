@@ -12,7 +12,12 @@ const KEYS = 1_000_000
 const NOTHING = undefined as never
 
 const LOAD: Omit<LoadOptions, 'parts'> = {
-  ...{ rate: 0, inFlight: 512, valueBytes: VALUE_BYTES, once: false, keys: KEYS, fill: false },
+  rate: 0,
+  inFlight: 512,
+  valueBytes: VALUE_BYTES,
+  once: false,
+  keys: KEYS,
+  fill: false,
 }
 
 export interface ThroughputOptions extends FleetOptions {
@@ -173,9 +178,13 @@ export async function move(options: MoveOptions, log: ProgressLog): Promise<{ fi
     const audit = await calls.call('audit', NOTHING)
     const peaks = fleet.stores.map((_, i) => Math.max(...rssMib.map((row) => row[i] ?? 0)))
     const figures = {
-      ...{ copiedMs: Math.round(copiedMs), mibPerSecond: round(bytes / 1_048_576 / (copiedMs / 1_000)) },
-      ...{ p99BeforeMs: before.p99, p99Ms: during.p99, maxMs: during.max },
-      ...{ p99VotesMs: after.p99, failed: during.failed + after.failed },
+      copiedMs: Math.round(copiedMs),
+      mibPerSecond: round(bytes / 1_048_576 / (copiedMs / 1_000)),
+      p99BeforeMs: before.p99,
+      p99Ms: during.p99,
+      maxMs: during.max,
+      p99VotesMs: after.p99,
+      failed: during.failed + after.failed,
       ...audit,
       rssPeakMib: peaks.join('/'),
     }

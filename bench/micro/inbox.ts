@@ -20,7 +20,9 @@ const defer = (callback: () => void) => void setImmediate(callback)
 const common = { clock: systemClock, random: systemRandom, defer, log: silentLogger }
 const store = new Store({ ...common, engine: new MemoryEngine(), storeId: 'n1' })
 const inbox = createInbox({
-  ...{ ...common, node: 'n1', incarnations: { next: () => 1 } },
+  ...common,
+  node: 'n1',
+  incarnations: { next: () => 1 },
   serve: (coprocessor, observer) => store.serve(coprocessor, observer),
 })
 const noop = { nodeGone: async () => {}, renewed: async () => {}, memberLost: async () => {} }
@@ -29,8 +31,14 @@ inbox.start({ ...noop, publishWill: async () => {}, sessionEnded: () => {}, drop
 let connections = 0
 async function attach(name: string): Promise<SessionHandle> {
   const attached = await inbox.attach({
-    ...{ tenant: TENANT, inbox: name as InboxId, connection: `n1/${++connections}`, node: 'n1', cleanStart: true },
-    ...{ expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 } },
+    tenant: TENANT,
+    inbox: name as InboxId,
+    connection: `n1/${++connections}`,
+    node: 'n1',
+    cleanStart: true,
+    expirySeconds: 3_600,
+    will: null,
+    client: { user: '', address: '', protocol: 5 },
     limits: { messagesMax: 1_000_000, bytesMax: 10 ** 9, dropPolicy: 'oldest', filtersMax: 10 },
   })
   return attached.owner
@@ -42,8 +50,14 @@ function target({ inbox, incarnation }: SessionHandle): InsertTarget {
 
 function message(bytes: number): Message {
   return {
-    ...{ topic: 'bench/pairs/0042/value', payload: Buffer.alloc(bytes), qos: 1, retain: false, properties: NO_BYTES },
-    ...{ expirySeconds: NO_EXPIRY, timestamp: systemClock.now() * 1024, publisher: 'publisher-0042' },
+    topic: 'bench/pairs/0042/value',
+    payload: Buffer.alloc(bytes),
+    qos: 1,
+    retain: false,
+    properties: NO_BYTES,
+    expirySeconds: NO_EXPIRY,
+    timestamp: systemClock.now() * 1024,
+    publisher: 'publisher-0042',
   }
 }
 

@@ -152,8 +152,13 @@ const entries: Entry[] = Array.from({ length: 100 }, (_, at) => {
 })
 const ends = { from: 1, to: 2, term: 7 }
 const append: Message = {
-  ...{ ...ends, type: 'append', answer: 'stored' },
-  ...{ previousIndex: 999, previousTerm: 7, commit: 990, entries },
+  ...ends,
+  type: 'append',
+  answer: 'stored',
+  previousIndex: 999,
+  previousTerm: 7,
+  commit: 990,
+  entries,
 }
 const beats = Array.from({ length: 1_000 }, (_, at) => {
   const message: Message = { ...ends, type: 'heartbeat', commit: 100_000 + at, round: at, quiesce: false }

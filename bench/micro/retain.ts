@@ -28,8 +28,14 @@ function topicOf(i: number): string {
 
 function retained(i: number, expirySeconds: number): Message {
   return {
-    ...{ topic: topicOf(i), payload: PAYLOAD, qos: 1, retain: true, properties: NO_BYTES, expirySeconds },
-    ...{ timestamp: Date.now() * 1024 + i, publisher: `client${i % 1_000}` },
+    topic: topicOf(i),
+    payload: PAYLOAD,
+    qos: 1,
+    retain: true,
+    properties: NO_BYTES,
+    expirySeconds,
+    timestamp: Date.now() * 1024 + i,
+    publisher: `client${i % 1_000}`,
   } as Message
 }
 
@@ -92,7 +98,11 @@ async function measure(count: number, rocksdb: boolean): Promise<void> {
   const before = usedBytes()
   const engine = await openEngine(rocksdb)
   const store = new Store({
-    ...{ engine, clock: systemClock, random: systemRandom, storeId: 'bench', log: silentLogger },
+    engine,
+    clock: systemClock,
+    random: systemRandom,
+    storeId: 'bench',
+    log: silentLogger,
   })
   const slices: number[] = []
   const retain = createRetain({

@@ -103,7 +103,10 @@ function operationOf(route: ApiRoute): object {
     return { name, in: 'query', ...(needs.includes(name) ? { required: true } : {}), schema }
   })
   return {
-    ...{ operationId: nameOf(method, path), tags: [tag], summary, 'x-role': role },
+    operationId: nameOf(method, path),
+    tags: [tag],
+    summary,
+    'x-role': role,
     ...(overTenant && {
       'x-over-tenant': true,
       description: 'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its role.',

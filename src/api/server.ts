@@ -95,7 +95,9 @@ export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], 
 function addRoute(server: FastifyInstance, route: ApiRoute, streams: Streams): void {
   const validation = new Validation(route)
   server.route({
-    ...{ method: route.method, url: `/api/v1${route.path}`, ...guarded(route) },
+    method: route.method,
+    url: `/api/v1${route.path}`,
+    ...guarded(route),
     ...(route.bodyBytesMax === undefined ? {} : { bodyLimit: route.bodyBytesMax }),
     exposeHeadRoute: !('stream' in route),
     handler: async (request, reply) => {

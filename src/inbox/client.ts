@@ -129,7 +129,13 @@ export class InboxClient implements Inbox {
     const happened = (update: FeedUpdate) => observer.onRemoteUpdate(update)
     const watches = others === undefined ? null : new FeedWatchClient({ ...others, ranges, clock, happened, done })
     this.#scheduler = new FeedScheduler({
-      ...{ ranges, clock, defer, log, node, watches, lease: this.lease },
+      ranges,
+      clock,
+      defer,
+      log,
+      node,
+      watches,
+      lease: this.lease,
       nodeIncarnation: () => leases?.front.incarnation ?? 1,
       covers: (key) => observer.covers(key),
       expired: (key, count) => this.#countDropped(key, 'expired', count),
@@ -164,7 +170,10 @@ export class InboxClient implements Inbox {
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
     this.#memberGc = new GroupMemberGc({
-      ...{ clock, defer, ranges, led: () => observer.readers(others?.led()) },
+      clock,
+      defer,
+      ranges,
+      led: () => observer.readers(others?.led()),
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),
     })
     observer.connect(this.#scheduler, confirm, this.#watchServer)
@@ -216,7 +225,11 @@ export class InboxClient implements Inbox {
     const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous, tail = 0 } = response
     const owner: SessionHandle = { tenant, inbox, incarnation, connection, attachment, tailAtAttach: tail }
     return {
-      ...{ owner, sessionPresent, subscriptions, received, previous },
+      owner,
+      sessionPresent,
+      subscriptions,
+      received,
+      previous,
       ...(response.willPending && { willPending: true }),
       groups: groupsOf(request, subscriptions),
       ended: ended === null ? null : { ...ended, groups: groupsOf(request, ended.subscriptions) },
@@ -430,9 +443,13 @@ export class InboxClient implements Inbox {
   stats(led?: ReadonlySet<string>): InboxStats {
     const { front, leaders } = this.#leases ?? { front: null, leaders: null }
     return {
-      ...{ ...this.#observer.stats(led), watching: this.#scheduler.watching },
-      ...{ leasesHeld: front?.held ?? 0, leaseClosed: front?.closed ?? 0, selfFenced: front?.fenced ?? 0 },
-      ...{ fences: leaders?.fences ?? 0, fencedSessions: leaders?.sessions ?? 0 },
+      ...this.#observer.stats(led),
+      watching: this.#scheduler.watching,
+      leasesHeld: front?.held ?? 0,
+      leaseClosed: front?.closed ?? 0,
+      selfFenced: front?.fenced ?? 0,
+      fences: leaders?.fences ?? 0,
+      fencedSessions: leaders?.sessions ?? 0,
     }
   }
 

@@ -57,7 +57,12 @@ export function createInbox(options: InboxOptions): Inbox & { readonly stored: I
   const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({
-    ...{ node, incarnations, clock, defer, log, ports },
+    node,
+    incarnations,
+    clock,
+    defer,
+    log,
+    ports,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
   const { watch } = leases.leaders

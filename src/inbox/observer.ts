@@ -187,8 +187,13 @@ export class InboxObserver implements RangeObserver<Effect> {
   stats(led?: ReadonlySet<string>): StoredStats {
     const { sessions, attached, messages, bytes } = this.stored.sum(led)
     return {
-      ...{ sessions, attached, queuedMessages: messages, queuedBytes: bytes },
-      ...{ inserts: this.#inserts, drops: this.#drops, willsFired: this.#wills },
+      sessions,
+      attached,
+      queuedMessages: messages,
+      queuedBytes: bytes,
+      inserts: this.#inserts,
+      drops: this.#drops,
+      willsFired: this.#wills,
       watched: this.#watchServer?.watched ?? 0,
       pushed: this.#watchServer?.pushed ?? 0,
       malformed: this.#watchServer?.malformed ?? 0,

@@ -84,13 +84,15 @@ export class ClusterNode {
     }
     const log = memberNameLogger(context.log, nameOf)
     const underlay: UnderlayDriver = new UnderlayDriver({
-      ...{ clusterName: cluster.name, host: cluster.host, port: cluster.port, advertise: cluster.advertise },
-      ...{
-        seeds: cluster.seeds,
-        expect: foundersExpected(config),
-        secrets: cluster.secret,
-        insecure: cluster.insecure,
-      },
+      clusterName: cluster.name,
+      host: cluster.host,
+      port: cluster.port,
+      advertise: cluster.advertise,
+
+      seeds: cluster.seeds,
+      expect: foundersExpected(config),
+      secrets: cluster.secret,
+      insecure: cluster.insecure,
       mutualTls: rpc.tls.ca !== null,
       hostId: context.hostId,
       statePath: join(context.dataPath, CLUSTER_FILE),
@@ -103,7 +105,9 @@ export class ClusterNode {
         return true
       },
       fatal: (error) => exitOnClusterRejection(error, context),
-      ...{ log, clock, random },
+      log,
+      clock,
+      random,
     })
     let waiting: Waiting | null = null
     underlay.on((notice) => {
@@ -183,8 +187,15 @@ export class ClusterNode {
     const { id: node, life } = this.underlay.self
     for (const service of servicesOf(config.node.roles)) {
       this.registry.announce({
-        ...{ service, node, version: context.version, draining, id: `${node}.${life.toString(36)}` },
-        ...{ tags: this.tags, weight: 1, load: 0, address: '' },
+        service,
+        node,
+        version: context.version,
+        draining,
+        id: `${node}.${life.toString(36)}`,
+        tags: this.tags,
+        weight: 1,
+        load: 0,
+        address: '',
         reference: service === 'mqtt' ? config.mqtt.rebalance.reference : null,
       })
     }

@@ -151,12 +151,18 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({
     serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
-    ...{ clock, defer, random, log, node, incarnations, leases: options.leases },
+    clock,
+    defer,
+    log,
+    node,
+    incarnations,
+    leases: options.leases,
     others: options.others && { peers: options.others.peers, led: options.others.led },
     isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
   })
   const retain = createRetain({
-    ...{ clock, others: options.others },
+    clock,
+    others: options.others,
     serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
   })
   const traffic = new TenantTraffic()
@@ -173,7 +179,15 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const parts = { ...options, dist, table, inbox, passOn }
   const joined = options.others === undefined ? null : joinFrontEnds(options.others, parts)
   const router = new Router({
-    ...{ dist, inbox, retain, table, node, log, random, clock, ...joined?.routing },
+    dist,
+    inbox,
+    retain,
+    table,
+    node,
+    log,
+    random,
+    clock,
+    ...joined?.routing,
     settings: plugins.settings,
     events: plugins.events,
     traffic,
@@ -249,7 +263,13 @@ function joinFrontEnds(
 ): JoinedFrontEnds {
   const lifeOf = (tenant: TenantId, topic: string) => dist.match(tenant, topic)
   const deliveries = new Forwarder({
-    ...{ peers, run, table, lifeOf, clock, random, passOn },
+    peers,
+    run,
+    table,
+    lifeOf,
+    clock,
+    random,
+    passOn,
     events: plugins.events,
     lease: inbox.lease,
   })

@@ -7,8 +7,13 @@ import { type PendingWrites, WAIT_MS } from './pending-writes.ts'
  * finished.
  */
 const STORED: RequestChannel<Uint8Array, Uint8Array> = {
-  ...{ type: 'request', number: CHANNEL.retained, name: 'retained', kind: 'deliveries', lapses: true },
-  ...{ request: bytesCodec, answer: bytesCodec },
+  type: 'request',
+  number: CHANNEL.retained,
+  name: 'retained',
+  kind: 'deliveries',
+  lapses: true,
+  request: bytesCodec,
+  answer: bytesCodec,
 }
 
 const NOTHING = new Uint8Array(0)

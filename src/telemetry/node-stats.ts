@@ -65,9 +65,23 @@ export function collectNodeStats({ traffic, stored, events }: NodeStatsSources, 
 }
 
 const NAMES = Object.keys({
-  ...{ uptimeSeconds: 0, connections: 0, connects: 0, sessions: 0, attached: 0, queuedMessages: 0, queuedBytes: 0 },
-  ...{ retained: 0, transientSubscriptions: 0, inFlight: 0, bytesReceived: 0, bytesSent: 0, messagesReceived: 0 },
-  ...{ messagesSent: 0, messageBytesReceived: 0, messageBytesSent: 0, dropped: 0 },
+  uptimeSeconds: 0,
+  connections: 0,
+  connects: 0,
+  sessions: 0,
+  attached: 0,
+  queuedMessages: 0,
+  queuedBytes: 0,
+  retained: 0,
+  transientSubscriptions: 0,
+  inFlight: 0,
+  bytesReceived: 0,
+  bytesSent: 0,
+  messagesReceived: 0,
+  messagesSent: 0,
+  messageBytesReceived: 0,
+  messageBytesSent: 0,
+  dropped: 0,
 } satisfies NodeStats) as (keyof NodeStats)[]
 
 /** Parses the statistics of another node. Fields that an older version does not send count as 0. */

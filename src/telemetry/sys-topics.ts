@@ -72,7 +72,9 @@ export class SysTopics {
     this.#average(stats, nowMs)
     const loads = [...this.#loads].map(([topic, value]) => [`load/${topic}`, value.toFixed(2)])
     return {
-      ...{ version: `flockmq version ${version}`, ...trafficTopics(all), ...textsOf(stored) },
+      version: `flockmq version ${version}`,
+      ...trafficTopics(all),
+      ...textsOf(stored),
       ...Object.fromEntries(loads),
     }
   }

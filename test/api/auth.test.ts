@@ -112,7 +112,8 @@ test('without tokens, only loopback hosts are accepted and cross-origin requests
   expect((await get('/healthz', { host: 'probe.example' })).status).toBe(200)
   // DNS rebinding: the page's own host name resolves to 127.0.0.1.
   expect(await get('/metrics', { host: 'evil.example' })).toMatchObject({
-    ...{ status: 403, detail: expect.stringContaining('not "evil.example": set api.token') },
+    status: 403,
+    detail: expect.stringContaining('not "evil.example": set api.token'),
   })
   expect((await get('/metrics', { host, origin: 'https://evil.example' })).status).toBe(403)
   expect((await get('/metrics', { host, origin: 'null' })).status).toBe(403)

@@ -9,12 +9,14 @@ afterEach(() => api.stop())
 test('the OpenAPI document reflects the route definition', async () => {
   const body = { type: 'object', required: ['value'], properties: { value: { type: 'string' } } }
   const route = echo({
-    ...{ method: 'PUT', path: '/things/:id/parts', role: 'operate', body },
-    ...{
-      params: { id: { type: 'string', maxLength: 9 } },
-      query: { dry: { type: 'boolean' }, at: { type: 'string' } },
-      needs: ['at'],
-    },
+    method: 'PUT',
+    path: '/things/:id/parts',
+    role: 'operate',
+    body,
+
+    params: { id: { type: 'string', maxLength: 9 } },
+    query: { dry: { type: 'boolean' }, at: { type: 'string' } },
+    needs: ['at'],
   })
   api = await openTestApi({ routes: [route, echo({ path: '/things/:id/parts' })] })
   const response = await fetch(`${api.address}/api/docs/openapi.json`)
@@ -24,7 +26,10 @@ test('the OpenAPI document reflects the route definition', async () => {
   const { put, get } = document.paths['/api/v1/things/{id}/parts']!
   expect(get!.operationId).toBe('getThingsByIdParts')
   expect(put).toMatchObject({
-    ...{ operationId: 'putThingsByIdParts', 'x-role': 'operate', tags: ['things'], summary: 'Echoes.' },
+    operationId: 'putThingsByIdParts',
+    'x-role': 'operate',
+    tags: ['things'],
+    summary: 'Echoes.',
     parameters: [
       { name: 'id', in: 'path', required: true, schema: { type: 'string', maxLength: 9 } },
       { name: 'dry', in: 'query', schema: { type: 'boolean' } },

@@ -5,9 +5,16 @@ import { ManualClock, tenant } from '../plugin/helpers.ts'
 /** Starts only the HTTP server, by default on loopback without tokens. */
 export function openTestApi(options: Partial<ApiOptions> = {}): Promise<Api> {
   return startApi({
-    ...{ host: '127.0.0.1', port: 0, tokens: [], tls: { cert: null, key: null } },
-    ...{ clock: new ManualClock(), log: silentLogger, metrics: [], routes: [] },
-    ...{ health: () => ({ ready: true, degraded: false, reasons: [] }), ...options },
+    host: '127.0.0.1',
+    port: 0,
+    tokens: [],
+    tls: { cert: null, key: null },
+    clock: new ManualClock(),
+    log: silentLogger,
+    metrics: [],
+    routes: [],
+    health: () => ({ ready: true, degraded: false, reasons: [] }),
+    ...options,
   })
 }
 
@@ -18,7 +25,12 @@ export function token(name: string, role: ApiToken['role'], of: string | null = 
 /** A route that echoes its request. */
 export function echo(route: Partial<Extract<ApiRoute, { answer: unknown }>>): ApiRoute {
   return {
-    ...{ method: 'GET', path: '/things', role: 'read', tag: 'things', summary: 'Echoes.' },
-    ...{ answer: ({ params, query, body }) => ({ params, query, body }), ...route },
+    method: 'GET',
+    path: '/things',
+    role: 'read',
+    tag: 'things',
+    summary: 'Echoes.',
+    answer: ({ params, query, body }) => ({ params, query, body }),
+    ...route,
   }
 }

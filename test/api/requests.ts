@@ -29,7 +29,9 @@ export function operationsOf(document: object): Operation[] {
   const { paths } = document as { paths: Record<string, Record<string, Description>> }
   return Object.entries(paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, { parameters = [], requestBody, responses }]) => ({
-      ...{ method: method.toUpperCase(), path, parameters },
+      method: method.toUpperCase(),
+      path,
+      parameters,
       body: requestBody === undefined ? null : (requestBody.content['application/json']?.schema ?? 'bytes'),
       streams: 'text/event-stream' in (responses['200']?.content ?? {}),
     })),

@@ -86,14 +86,18 @@ test("the body is validated against the route's schema at every depth", async ()
 
 test('other content types and larger bodies are accepted only by routes that declare them', async () => {
   const bytes = echo({
-    ...{ method: 'POST', path: '/bytes', body: 'bytes', bodyBytesMax: 200_000 },
+    method: 'POST',
+    path: '/bytes',
+    body: 'bytes',
+    bodyBytesMax: 200_000,
     answer: ({ body }) => ({ bytes: (body as Buffer).length, first: (body as Buffer)[0] }),
   })
   const big = echo({ method: 'POST', path: '/big', body: { type: 'object', additionalProperties: true } })
   api = await openTestApi({ routes: [bytes, big, { ...big, path: '/bigger', bodyBytesMax: 200_000 }] })
   const body = new Uint8Array(150_000).fill(255)
   expect((await ask('/bytes', { method: 'POST', body, type: 'image/png' })).answer).toEqual({
-    ...{ bytes: 150_000, first: 255 },
+    bytes: 150_000,
+    first: 255,
   })
   // A JSON body is also passed as raw bytes.
   expect((await ask('/bytes', { method: 'POST', body: '{}' })).answer).toMatchObject({ bytes: 2 })
@@ -139,7 +143,12 @@ test('an unknown path gets 404, and an unsupported method 405', async () => {
 test('each error code has its status, and an unexpected error reveals no details', async () => {
   const log = recordingLogger()
   const statuses: Partial<Record<ErrorCode, number>> = {
-    ...{ NOT_FOUND: 404, CONFIG_INVALID: 400, CONFLICT: 409, NO_QUORUM: 503, TIMEOUT: 504, QUOTA_EXCEEDED: 429 },
+    NOT_FOUND: 404,
+    CONFIG_INVALID: 400,
+    CONFLICT: 409,
+    NO_QUORUM: 503,
+    TIMEOUT: 504,
+    QUOTA_EXCEEDED: 429,
   }
   const routes = Object.keys(statuses).map((code): ApiRoute => {
     return echo({ path: `/${code}`, answer: () => Promise.reject(new BrokerError(code as ErrorCode, `It is ${code}`)) })

@@ -101,7 +101,10 @@ describe('a token', () => {
     const extended = (method: string, data: string | null) =>
       auth().plugin.authenticateExtended({
         ...authRequest(),
-        ...{ method, data: data === null ? null : Buffer.from(data), exchange: {}, reauthentication: true },
+        method,
+        data: data === null ? null : Buffer.from(data),
+        exchange: {},
+        reauthentication: true,
       })
     expect(await extended('jwt', token)).toMatchObject({ result: 'accepted', data: null })
     expect(await extended('jwt', null)).toMatchObject({ result: 'refused' })

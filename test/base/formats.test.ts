@@ -2,8 +2,14 @@ import { type Message, messageBytes, readMessage, writeMessage } from '../../src
 import { frozen } from '../formats.ts'
 
 const message: Message = {
-  ...{ topic: 'a/é', payload: Buffer.from('hi'), qos: 2, retain: true, properties: Buffer.of(1, 1) },
-  ...{ expirySeconds: 300, timestamp: 1_700_000_000_000 * 1_024, publisher: 'p1' },
+  topic: 'a/é',
+  payload: Buffer.from('hi'),
+  qos: 2,
+  retain: true,
+  properties: Buffer.of(1, 1),
+  expirySeconds: 300,
+  timestamp: 1_700_000_000_000 * 1_024,
+  publisher: 'p1',
 }
 
 frozen<Message>(

@@ -9,16 +9,15 @@ const NOBODY = () => false
 
 function publish(id: string, more: Partial<Publish> = {}): Publish {
   return {
-    ...{
-      id,
-      publisher: id.split('-')[0]!,
-      topic: 't/a',
-      qos: 2,
-      number: Number(id.split('-')[1]),
-      sentMs: 10,
-      sends: 1,
-    },
-    ...{ answeredMs: 20, outcome: 'ok' },
+    id,
+    publisher: id.split('-')[0]!,
+    topic: 't/a',
+    qos: 2,
+    number: Number(id.split('-')[1]),
+    sentMs: 10,
+    sends: 1,
+    answeredMs: 20,
+    outcome: 'ok',
     ...more,
   }
 }

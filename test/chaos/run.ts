@@ -85,7 +85,10 @@ export async function chaos(options: ChaosOptions, say: (line: string) => void):
     crowd.end()
     for (const line of await cluster.check()) crowd.judge.report('damage', '-', line)
     return {
-      ...{ options, rounds, rssMibMax, noNetwork: cluster.noNetwork },
+      options,
+      rounds,
+      rssMibMax,
+      noNetwork: cluster.noNetwork,
       faults: Object.fromEntries(cluster.counts),
       counts: { ...crowd.judge.counts, subacksProbed: probes.passed },
       findings: crowd.judge.findings,

@@ -74,14 +74,20 @@ export class ChaosWorkload {
     this.#say = say
     this.judge = judge(this.history)
     const common = (clientId: string, i: number): PeerOptions => ({
-      ...{ clientId, version: i % 2 === 0 ? 5 : 4, surroundings: this.#surroundings() },
-      ...{ patienceMs: PATIENCE_MS, redialMsMax: REDIAL_MS_MAX },
+      clientId,
+      version: i % 2 === 0 ? 5 : 4,
+      surroundings: this.#surroundings(),
+      patienceMs: PATIENCE_MS,
+      redialMsMax: REDIAL_MS_MAX,
     })
     const many = <T>(count: number, name: string, make: (options: PeerOptions, i: number) => T) =>
       Array.from({ length: count }, (_, i) => make(common(`${name}${i + 1}`, i), i))
     const subscriber = (options: PeerOptions, i: number): SubscriberOptions => ({
       ...options,
-      ...{ filter: FILTERS[i % FILTERS.length]!, qos: i % 4 === 3 ? 1 : 2, ackMsMax: 3, refusable: true },
+      filter: FILTERS[i % FILTERS.length]!,
+      qos: i % 4 === 3 ? 1 : 2,
+      ackMsMax: 3,
+      refusable: true,
       receiveMaximum: i % 3 === 2 ? 20 : 65_535,
     })
     const listener = (options: PeerOptions, i: number) =>

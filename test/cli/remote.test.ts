@@ -102,8 +102,12 @@ test('pub and sub over the API deliver retained messages, then live ones', async
     'published 1 message to n/1; no matching subscribers\n',
   )
   expect(JSON.parse(await flockmq('sub', '-t', 'n/#', '-C', '1', '--json', ...tenant))).toMatchObject({
-    ...{ topic: 'n/1', payload: 'old', retain: true, clientId: 'desk' },
-    ...{ contentType: 'text/plain', userProperties: { a: '1' } },
+    topic: 'n/1',
+    payload: 'old',
+    retain: true,
+    clientId: 'desk',
+    contentType: 'text/plain',
+    userProperties: { a: '1' },
   })
   printed = ''
   const reading = start('sub', '--api', node.api, '-t', 'n/#', '-t', 'other', '-C', '2', '-v', ...tenant)

@@ -48,7 +48,10 @@ test('the membership state file', () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
   const path = join(folder, 'cluster.json')
   const state: SavedState = {
-    ...{ clusterName: 'flock', incarnation: 300, left: false, peers: ['10.0.0.1:7946' as Address] },
+    clusterName: 'flock',
+    incarnation: 300,
+    left: false,
+    peers: ['10.0.0.1:7946' as Address],
     cluster: { id: 'c1' as ClusterId, formedAtMs: 1_000, lonely: true, founding: true },
   }
   const format = {

@@ -43,12 +43,22 @@ test('without any input, every option has its default', () => {
   const roles = ['mqtt', 'dist', 'inbox', 'retain', 'api']
   expect(config.node).toEqual({ name: 'box', zone: null, tags: [], roles, data: './data', stopSecondsMax: 10 })
   expect(config.cluster).toEqual({
-    ...{ name: 'flockmq', host: '127.0.0.1', port: 7946, advertise: null },
-    ...{ seeds: [], expect: null, secret: [], insecure: false },
+    name: 'flockmq',
+    host: '127.0.0.1',
+    port: 7946,
+    advertise: null,
+    seeds: [],
+    expect: null,
+    secret: [],
+    insecure: false,
   })
   expect(config.rpc).toEqual({ host: '127.0.0.1', port: 7947, tls: { cert: null, key: null, ca: null } })
   expect(config.api).toEqual({
-    ...{ host: '127.0.0.1', port: 8091, token: null, tokens: {}, tls: { cert: null, key: null } },
+    host: '127.0.0.1',
+    port: 8091,
+    token: null,
+    tokens: {},
+    tls: { cert: null, key: null },
   })
   expect(config.log).toEqual({ level: 'info', format: 'pretty' })
   expect(Object.keys(config.mqtt.listeners)).toEqual(['tcp', 'ws'])

@@ -23,7 +23,10 @@ afterEach(endAll)
 afterAll(removeWritten)
 
 const FILLED = {
-  ...{ 'metadata.name': 'flockmq-0', 'status.podIP': '10.1.2.3', 'cluster-secret': 'gossip', 'api-token': 'token' },
+  'metadata.name': 'flockmq-0',
+  'status.podIP': '10.1.2.3',
+  'cluster-secret': 'gossip',
+  'api-token': 'token',
 }
 const files: [string, () => string, Environment][] = [
   ['docker', () => 'deploy/docker/flockmq.yml', SECRETS],

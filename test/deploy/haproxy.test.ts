@@ -188,7 +188,10 @@ async function stateOf(socket: string, server: string): Promise<string | null> {
 
 async function client(port: number, localAddress: string): Promise<MqttClient> {
   const made = new MqttClient(() => connect({ host: '127.0.0.1', port, localAddress }), {
-    ...{ protocolVersion: 5, username: 'alice', password: 'secret', clientId: `from-${localAddress}` },
+    protocolVersion: 5,
+    username: 'alice',
+    password: 'secret',
+    clientId: `from-${localAddress}`,
     reconnectPeriod: 100,
     reconnectOnConnackError: true,
   })

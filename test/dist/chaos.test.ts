@@ -39,7 +39,11 @@ class Scene {
       new RouteTable({ defer: this.world.defer, now: this.world.clock.monotonic, cacheBytesMax: 20_000, seed })
     const kept = seed % 2 === 0 ? makeTable() : null
     this.chaos = chaosWorld({
-      ...{ seed, world: this.world, coprocessor: routeCoprocessor, crashMs: 700, splitMs: 200 },
+      seed,
+      world: this.world,
+      coprocessor: routeCoprocessor,
+      crashMs: 700,
+      splitMs: 200,
       makeObserver: () => {
         if (kept === null) this.#entries.clear()
         this.table = kept ?? makeTable()

@@ -16,7 +16,10 @@ function setup(engine = new MemoryEngine(), splits = ['t1\0c', 't1\0f/']) {
   const dist = createDist({
     serve: (coprocessor, observer, options) =>
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map((key) => Buffer.from(key)) }),
-    ...{ defer, now: () => systemClock.monotonic(), cacheBytesMax: 1024 * 1024, seed: 1 },
+    defer,
+    now: () => systemClock.monotonic(),
+    cacheBytesMax: 1024 * 1024,
+    seed: 1,
   })
   return { store, dist, engine }
 }

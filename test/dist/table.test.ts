@@ -14,8 +14,12 @@ const TENANT = 't1' as TenantId
 function descriptor(id: string, start?: string, end?: string, version = 1): RangeDescriptor {
   const bound = (text?: string) => (text === undefined ? undefined : Buffer.from(text))
   return {
-    ...{ id, service: 'dist', epoch: { version, confVersion: 1 }, replicas: [] },
-    ...{ start: bound(start), end: bound(end) },
+    id,
+    service: 'dist',
+    epoch: { version, confVersion: 1 },
+    replicas: [],
+    start: bound(start),
+    end: bound(end),
   }
 }
 

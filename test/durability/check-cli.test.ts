@@ -60,7 +60,9 @@ test('reports damage by key, and exits with an error code', async () => {
   expect(stdout).toMatch(/\n\d damaged\n$/)
   const json = JSON.parse((await runCli(['check', data, '--json'])).stdout)
   expect(json.damage).toContainEqual({
-    ...{ family: 'inbox', range: 'inbox-1', key: tally.toString('hex') },
+    family: 'inbox',
+    range: 'inbox-1',
+    key: tally.toString('hex'),
     reason: expect.stringContaining('a queue state record has version 9'),
   })
 }, 60_000)

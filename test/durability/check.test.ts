@@ -498,8 +498,12 @@ test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('split ranges of %
   await world.resolve(healthy.writeTo(engine))
   const [coprocessor, key] = SERVICES[service]
   const store = new Store({
-    ...{ engine, clock: machine.clock(), defer: machine.defer(), random: world.random },
-    ...{ storeId: 'node', log: silentLogger },
+    engine,
+    clock: machine.clock(),
+    defer: machine.defer(),
+    random: world.random,
+    storeId: 'node',
+    log: silentLogger,
   })
   const observer = { opened() {}, applied() {}, closed() {} }
   store.open(coprocessor as never, observer)
@@ -511,8 +515,12 @@ test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('split ranges of %
   expect(damageOf(left)).toEqual([])
   const clock = world.process('next').clock()
   const next = new Store({
-    ...{ engine: left, clock, defer: world.defer, random: world.random },
-    ...{ storeId: 'node', log: silentLogger },
+    engine: left,
+    clock,
+    defer: world.defer,
+    random: world.random,
+    storeId: 'node',
+    log: silentLogger,
   })
   next.open(coprocessor as never, observer)
   await world.run(10_000)

@@ -125,7 +125,10 @@ export class Publisher extends Peer {
     const publish: Publish = {
       id: `${this.clientId}-${number}`,
       publisher: this.clientId,
-      ...{ topic, qos, number, sends: 0 },
+      topic,
+      qos,
+      number,
+      sends: 0,
       sentMs: this.around.now(),
       answeredMs: null,
       outcome: 'unknown',

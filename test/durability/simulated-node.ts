@@ -121,8 +121,14 @@ export class SimulatedNode {
     running.wires.add(wire)
     wire.onGone = () => running.wires.delete(wire)
     running.server.accept(wire.transport, {
-      ...{ listener: 'tcp', type: 'tcp', remoteAddress: '127.0.0.1', remotePort: 1 },
-      ...{ secure: false, certificate: null, certificateTenant: null, acceptedAtMs: world.clock.monotonic() },
+      listener: 'tcp',
+      type: 'tcp',
+      remoteAddress: '127.0.0.1',
+      remotePort: 1,
+      secure: false,
+      certificate: null,
+      certificateTenant: null,
+      acceptedAtMs: world.clock.monotonic(),
     })
     return wire
   }

@@ -18,7 +18,9 @@ export class Simulation implements Stage {
     this.node = new SimulatedNode({ world: this.world, ...options })
     const { world, node, history } = this
     this.surroundings = {
-      ...{ dial: node.dial, history, random: world.random },
+      dial: node.dial,
+      history,
+      random: world.random,
       now: () => world.elapsedMs,
       later: (ms, callback) => void world.clock.after(ms, callback),
     }

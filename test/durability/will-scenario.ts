@@ -48,8 +48,13 @@ export class WillScenario {
       ['later-1', 1, DELAY_SECONDS, 1_000],
     ]
     this.#bearers = kinds.map(([name, qos, delaySeconds, expirySeconds]) => ({
-      ...{ name, qos, delaySeconds, expirySeconds },
-      ...{ connection: null, will: null, lostMs: 0 },
+      name,
+      qos,
+      delaySeconds,
+      expirySeconds,
+      connection: null,
+      will: null,
+      lostMs: 0,
     }))
   }
 
@@ -84,8 +89,15 @@ export class WillScenario {
     const { surroundings } = this.#stage
     const id = `${bearer.name}-${++this.#wills}`
     const will: Publish = {
-      ...{ id, publisher: bearer.name, topic: `w/${id}`, qos: bearer.qos, number: this.#wills, sends: 1 },
-      ...{ sentMs: surroundings.now(), answeredMs: null, outcome: 'unknown' },
+      id,
+      publisher: bearer.name,
+      topic: `w/${id}`,
+      qos: bearer.qos,
+      number: this.#wills,
+      sends: 1,
+      sentMs: surroundings.now(),
+      answeredMs: null,
+      outcome: 'unknown',
     }
     const { delaySeconds, expirySeconds, qos } = bearer
     const connected = await tryConnect(this.#stage, bearer.name, {

@@ -29,7 +29,9 @@ function chaosOf(seed: number, options: Options) {
     makeObserver: () => observer,
     splits: [startOf('h'), startOf('p')],
     splitKey: (world) => startOf(NAMES[world.random.below(NAMES.length)]!),
-    ...{ crashMs: 600, splitMs: 500, hangMs: 1_500 },
+    crashMs: 600,
+    splitMs: 500,
+    hangMs: 1_500,
     ...options,
   })
   return { chaos, observer }
@@ -57,7 +59,13 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
   const led = () => (chaos.store?.ranges() ?? []).filter(({ leads }) => leads).map(({ descriptor }) => descriptor)
   const others = (name: string) => ({ peers: links.node(name).peers, led })
   const back = new InboxClient({
-    ...{ ranges: client, observer, clock, defer, log: silentLogger, node: 'store', others: others('store') },
+    ranges: client,
+    observer,
+    clock,
+    defer,
+    log: silentLogger,
+    node: 'store',
+    others: others('store'),
   })
   const front = new InboxObserver(silentLogger, defer)
   const fleet = new Fleet(world, client, front, watcher, { ...others('n1'), led: () => [] })

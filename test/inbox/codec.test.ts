@@ -25,12 +25,21 @@ const bool = fc.boolean()
 const qos = fc.constantFrom(0, 1, 2)
 const options = fc.record({ qos, noLocal: bool, retainAsPublished: bool, subscriptionId: fc.nat(268_435_455) })
 const limits = fc.record({
-  ...{ messagesMax: count, bytesMax: count, dropPolicy: fc.constantFrom('oldest', 'newest'), queueQos0: bool },
+  messagesMax: count,
+  bytesMax: count,
+  dropPolicy: fc.constantFrom('oldest', 'newest'),
+  queueQos0: bool,
   filtersMax: fc.nat(),
 })
 const messages = fc.record({
-  ...{ topic: text, payload: bytes, qos, retain: bool, properties: bytes, publisher: text },
-  ...{ expirySeconds: fc.constantFrom(-1, 0, 5, 0xfffffffe), timestamp: count },
+  topic: text,
+  payload: bytes,
+  qos,
+  retain: bool,
+  properties: bytes,
+  publisher: text,
+  expirySeconds: fc.constantFrom(-1, 0, 5, 0xfffffffe),
+  timestamp: count,
 })
 const fence = { key: bytes, incarnation: count, connection: text }
 const member = { key: bytes, member: text, connection: text }
@@ -70,16 +79,17 @@ const command = fc.oneof(
     digest: fc.nat(0xffffffff),
   }),
   fc.record({
-    ...{
-      ...of('attach'),
-      key: bytes,
-      connection: text,
-      node: text,
-      nodeIncarnation: count,
-      cleanStart: bool,
-      expirySeconds: fc.nat(0xffffffff),
-    },
-    ...{ user: text, address: text, protocol: fc.constantFrom(3, 4, 5), limits },
+    ...of('attach'),
+    key: bytes,
+    connection: text,
+    node: text,
+    nodeIncarnation: count,
+    cleanStart: bool,
+    expirySeconds: fc.nat(0xffffffff),
+    user: text,
+    address: text,
+    protocol: fc.constantFrom(3, 4, 5),
+    limits,
     will: fc.option(fc.record({ message: messages, delaySeconds: fc.nat(0xffffffff) })),
   }),
   fc.record({ ...of('detach'), ...fence, expirySeconds: optionalCount, discardWill: bool, sentUpTo: count }),
@@ -110,7 +120,9 @@ const command = fc.oneof(
   fc.record({ type: fc.constantFrom('index', 'sweep'), key: bytes }),
   fc.record({
     type: fc.constantFrom('enter', 'fence', 'exit', 'routed'),
-    ...{ key: bytes, node: text, incarnation: count },
+    key: bytes,
+    node: text,
+    incarnation: count,
   }),
 )
 
@@ -129,8 +141,15 @@ describe('a batch in the log', () => {
   test('stores a message once, however many inboxes it is for', () => {
     const shared = message('x'.repeat(10_000))
     const insert = (inbox: number, what: Message): Command => ({
-      ...{ type: 'insert', key: inboxStart('t' as never, `c${inbox}` as never), incarnation: 1, qos: 1, retain: false },
-      ...{ standing: false, subscriptionIds: [], message: what, dedup: null },
+      type: 'insert',
+      key: inboxStart('t' as never, `c${inbox}` as never),
+      incarnation: 1,
+      qos: 1,
+      retain: false,
+      standing: false,
+      subscriptionIds: [],
+      message: what,
+      dedup: null,
     })
     const many = Array.from({ length: 1_000 }, (_, i) => insert(i, shared))
     expect(encodeCommands(many).length).toBeLessThan(10_000 + 1_000 * 20)

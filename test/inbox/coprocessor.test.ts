@@ -46,33 +46,32 @@ const options = { qos: 1, noLocal: false, retainAsPublished: false, subscription
 
 function attach(connection: string, fields: Partial<Extract<Command, { type: 'attach' }>> = {}): Command {
   return {
-    ...{
-      type: 'attach',
-      key,
-      connection,
-      node: 'n1',
-      nodeIncarnation: 1,
-      cleanStart: false,
-      expirySeconds: 60,
-      will: null,
-    },
-    ...{ user: 'u', address: '', protocol: 5, limits: LIMITS },
+    type: 'attach',
+    key,
+    connection,
+    node: 'n1',
+    nodeIncarnation: 1,
+    cleanStart: false,
+    expirySeconds: 60,
+    will: null,
+    user: 'u',
+    address: '',
+    protocol: 5,
+    limits: LIMITS,
     ...fields,
   }
 }
 
 function insert(to: Uint8Array, incarnation: number, payload: string): Command {
   return {
-    ...{
-      type: 'insert',
-      key: to,
-      incarnation,
-      qos: 1,
-      retain: false,
-      standing: false,
-      subscriptionIds: [],
-      dedup: null,
-    },
+    type: 'insert',
+    key: to,
+    incarnation,
+    qos: 1,
+    retain: false,
+    standing: false,
+    subscriptionIds: [],
+    dedup: null,
     message: message(payload),
   }
 }
@@ -165,17 +164,15 @@ test('a feed begins at the first entry that is not trimmed', () => {
 test('a former owner of a session cannot replace the current one in a group', () => {
   const lone = new Lone()
   const open = (connection: string, incarnation: number, attachment: number): Command => ({
-    ...{
-      type: 'member-open',
-      key: group,
-      member: 'c',
-      connection,
-      incarnation,
-      attachment,
-      node: 'n1',
-      nodeIncarnation: 1,
-      credit: 1,
-    },
+    type: 'member-open',
+    key: group,
+    member: 'c',
+    connection,
+    incarnation,
+    attachment,
+    node: 'n1',
+    nodeIncarnation: 1,
+    credit: 1,
   })
   lone.apply({ type: 'join', key: group, member: 'c', incarnation: 5, options, limits: LIMITS })
   expect(lone.apply(open('2', 5, 2), open('1', 5, 1), open('1', 4, 3), open('3', 6, 1))).toEqual([

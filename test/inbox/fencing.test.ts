@@ -74,8 +74,18 @@ function pick({ present, fenced }: { present: number; fenced: number }) {
 
 function attach(name: string, node: string, nodeIncarnation: number, fields: object = {}): Command {
   return {
-    ...{ type: 'attach', key: key(name), connection: `${node}/${nodeIncarnation}/${name}`, node, nodeIncarnation },
-    ...{ cleanStart: false, expirySeconds: 60, will: null, user: 'u', address: '', protocol: 5, limits: LIMITS },
+    type: 'attach',
+    key: key(name),
+    connection: `${node}/${nodeIncarnation}/${name}`,
+    node,
+    nodeIncarnation,
+    cleanStart: false,
+    expirySeconds: 60,
+    will: null,
+    user: 'u',
+    address: '',
+    protocol: 5,
+    limits: LIMITS,
     ...fields,
   } as Command
 }
@@ -132,7 +142,11 @@ describe('a fence', () => {
     ranges.apply(ALL, about('fence', 'n1', 1))
     ranges.work(ALL)
     const trim = (member: string): Command => ({
-      ...{ type: 'member-trim', key: group, member, connection: member, sequences: [] },
+      type: 'member-trim',
+      key: group,
+      member,
+      connection: member,
+      sequences: [],
     })
     expect(ranges.apply(ALL, trim('a'), trim('b'))).toEqual(['conflict', 'done'])
     const late = { ...open, member: 'a', connection: 'late', node: 'n1', nodeIncarnation: 1 }

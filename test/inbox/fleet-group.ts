@@ -60,13 +60,14 @@ export class GroupDevice {
     const { fleet, group } = this.#all
     const attach = (): Promise<Attached> =>
       fleet.inbox.attach({
-        ...{
-          tenant: TENANT,
-          inbox: this.name as SessionHandle['inbox'],
-          connection: `g/${++fleet.connections}`,
-          node: 'n1',
-        },
-        ...{ cleanStart: false, expirySeconds: 0xffffffff, will: null, limits: LIMITS },
+        tenant: TENANT,
+        inbox: this.name as SessionHandle['inbox'],
+        connection: `g/${++fleet.connections}`,
+        node: 'n1',
+        cleanStart: false,
+        expirySeconds: 0xffffffff,
+        will: null,
+        limits: LIMITS,
         client: { user: '', address: '', protocol: 5 },
       })
     // An attach fails quickly if its range is unavailable, so the client retries.

@@ -41,7 +41,12 @@ export class Fleet implements WillPublisher {
     this.world = world
     this.#watcher = watcher
     this.inbox = new InboxClient({
-      ...{ ranges, observer, clock: world.clock, defer: world.defer, log: silentLogger, node: 'n1' },
+      ranges,
+      observer,
+      clock: world.clock,
+      defer: world.defer,
+      log: silentLogger,
+      node: 'n1',
       others,
     })
   }
@@ -123,8 +128,14 @@ export class Device {
     const connection = `n1/${++fleet.connections}`
     const will = `${name}-will-${++this.wills}`
     const attached = await fleet.inbox.attach({
-      ...{ tenant: TENANT, inbox: name as SessionHandle['inbox'], connection, node: 'n1', cleanStart: false },
-      ...{ expirySeconds: 0xffffffff, client: { user: '', address: '', protocol: 5 }, limits: LIMITS },
+      tenant: TENANT,
+      inbox: name as SessionHandle['inbox'],
+      connection,
+      node: 'n1',
+      cleanStart: false,
+      expirySeconds: 0xffffffff,
+      client: { user: '', address: '', protocol: 5 },
+      limits: LIMITS,
       will: { message: toMessage(will, name, 1), delaySeconds: 0 },
     })
     if (this.incarnation !== 0 && attached.owner.incarnation !== this.incarnation) {
@@ -257,14 +268,15 @@ export class Publisher {
 
   async start(): Promise<void> {
     const attached = await this.fleet.inbox.attach({
-      ...{
-        tenant: TENANT,
-        inbox: this.name as SessionHandle['inbox'],
-        connection: this.name,
-        node: 'n1',
-        cleanStart: false,
-      },
-      ...{ expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 }, limits: LIMITS },
+      tenant: TENANT,
+      inbox: this.name as SessionHandle['inbox'],
+      connection: this.name,
+      node: 'n1',
+      cleanStart: false,
+      expirySeconds: 3_600,
+      will: null,
+      client: { user: '', address: '', protocol: 5 },
+      limits: LIMITS,
     })
     this.#owner = attached.owner
   }
@@ -314,7 +326,13 @@ export class Publisher {
 
 function toMessage(payload: string, publisher: string, qos: QoS): Message {
   return {
-    ...{ topic: 't', payload: Buffer.from(payload), qos, retain: false, properties: NO_BYTES, publisher },
-    ...{ expirySeconds: NO_EXPIRY, timestamp: 1 },
+    topic: 't',
+    payload: Buffer.from(payload),
+    qos,
+    retain: false,
+    properties: NO_BYTES,
+    publisher,
+    expirySeconds: NO_EXPIRY,
+    timestamp: 1,
   }
 }

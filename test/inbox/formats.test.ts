@@ -24,8 +24,14 @@ import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../fo
 
 const MS = 1_700_000_000_000
 const message: Message = {
-  ...{ topic: 'a/b', payload: Buffer.from('hi'), qos: 1, retain: true, properties: Buffer.of(1, 1) },
-  ...{ expirySeconds: 300, timestamp: MS * 1_024, publisher: 'p1' },
+  topic: 'a/b',
+  payload: Buffer.from('hi'),
+  qos: 1,
+  retain: true,
+  properties: Buffer.of(1, 1),
+  expirySeconds: 300,
+  timestamp: MS * 1_024,
+  publisher: 'p1',
 }
 const key = schema.inboxStart('t' as TenantId, 'c1' as InboxId)
 const owner = { key, incarnation: 300, connection: 'x1' }
@@ -38,8 +44,15 @@ const options = { qos: 2, noLocal: true, retainAsPublished: true, subscriptionId
 const commands: EachType<Command> = {
   insert: [
     {
-      ...{ type: 'insert', key, incarnation: 300, qos: 1, retain: true, standing: true, subscriptionIds: [5, 300] },
-      ...{ message, dedup: { publisher: 'p1' as InboxId, number: 400, floor: 350 } },
+      type: 'insert',
+      key,
+      incarnation: 300,
+      qos: 1,
+      retain: true,
+      standing: true,
+      subscriptionIds: [5, 300],
+      message,
+      dedup: { publisher: 'p1' as InboxId, number: 400, floor: 350 },
     },
     '01012101054318bcfe568000000000012c00030002000000020000612f6270310101686901000574006331007dac02000205ac020270319003de02',
   ],
@@ -60,8 +73,17 @@ const commands: EachType<Command> = {
   ],
   attach: [
     {
-      ...{ type: 'attach', key, connection: 'x1', node: 'n1', nodeIncarnation: 3, cleanStart: true },
-      ...{ expirySeconds: 0xffffffff, will: { message, delaySeconds: 60 }, user: 'u', address: '::1', protocol: 5 },
+      type: 'attach',
+      key,
+      connection: 'x1',
+      node: 'n1',
+      nodeIncarnation: 3,
+      cleanStart: true,
+      expirySeconds: 0xffffffff,
+      will: { message, delaySeconds: 60 },
+      user: 'u',
+      address: '::1',
+      protocol: 5,
       limits,
     },
     '01012101054318bcfe568000000000012c00030002000000020000612f627031010168690105057400633100027831026e310301ffffffff0f01003c0175033a3a3105ac02a01f0309',
@@ -89,8 +111,13 @@ const commands: EachType<Command> = {
   leave: [{ type: 'leave', key, member: 'c2', incarnation: 300 }, '0100010d057400633100026332ad02'],
   'member-open': [
     {
-      ...{ type: 'member-open', ...member, incarnation: 300, attachment: 2 },
-      ...{ node: 'n1', nodeIncarnation: 3, credit: 400 },
+      type: 'member-open',
+      ...member,
+      incarnation: 300,
+      attachment: 2,
+      node: 'n1',
+      nodeIncarnation: 3,
+      credit: 400,
     },
     '0100010e057400633100026332027832ac0202026e31039003',
   ],
@@ -128,9 +155,20 @@ test('every release assigns a publisher to the same member', () => {
 // --- records on disk
 
 const session: records.Session = {
-  ...{ incarnation: 300, connection: 'x1', attached: false, attachment: 2, resumed: true, node: 'n1' },
-  ...{ nodeIncarnation: 3, user: 'u', address: '::1', protocol: 5, expirySeconds: 60, detachedAtMs: MS },
-  ...{ filters: 4, filtersMax: 9 },
+  incarnation: 300,
+  connection: 'x1',
+  attached: false,
+  attachment: 2,
+  resumed: true,
+  node: 'n1',
+  nodeIncarnation: 3,
+  user: 'u',
+  address: '::1',
+  protocol: 5,
+  expirySeconds: 60,
+  detachedAtMs: MS,
+  filters: 4,
+  filtersMax: 9,
 }
 frozen(
   'a session on disk',
@@ -145,9 +183,18 @@ frozen<records.QueueState>(
   {
     tally: [
       {
-        ...{ incarnation: 300, attached: true, head: 1, tail: 2, window: 3, droppedTo: 4, sentUpTo: 5, messages: 6 },
+        incarnation: 300,
+        attached: true,
+        head: 1,
+        tail: 2,
+        window: 3,
+        droppedTo: 4,
+        sentUpTo: 5,
+        messages: 6,
         limits: { messagesMax: 300, bytesMax: 4_000, dropNewest: true, queueQos0: true },
-        ...{ bytes: 7, trim: 8, publishers: 9 },
+        bytes: 7,
+        trim: 8,
+        publishers: 9,
       },
       '01074072c000000000004072c0000000000040af4000000000003ff000000000000040000000000000004008000000000000401000000000000040140000000000004018000000000000401c0000000000004020000000000000402200000000000000000000',
     ],
@@ -194,8 +241,15 @@ frozen(
   { subscription: [{ filter: 'a/+', options, pending: true }, '011e00000005'] },
 )
 const groupMember = {
-  ...{ inbox: 'c2', incarnation: 300, options, connection: 'x2', attachment: 2 },
-  ...{ node: 'n1', nodeIncarnation: 3, credit: 400, assigned: 5 },
+  inbox: 'c2',
+  incarnation: 300,
+  options,
+  connection: 'x2',
+  attachment: 2,
+  node: 'n1',
+  nodeIncarnation: 3,
+  credit: 400,
+  assigned: 5,
 }
 frozen<SharedGroupRecord>(
   'a group on disk',
@@ -232,8 +286,15 @@ frozen(
 )
 
 const entry: FeedEntry = {
-  ...{ sequence: 300, packetId: 0, qos: 1, dup: false, released: false, message },
-  ...{ retain: true, standing: true, subscriptionIds: [5, 300] },
+  sequence: 300,
+  packetId: 0,
+  qos: 1,
+  dup: false,
+  released: false,
+  message,
+  retain: true,
+  standing: true,
+  subscriptionIds: [5, 300],
 }
 const released = { ...entry, qos: 2, released: true, message: null, retain: false, standing: false } as const
 frozen<FeedEntry>(
@@ -286,7 +347,10 @@ const attached = { attachment: 2, sessionPresent: true, subscriptions, previous:
 const responses: EachType<Extract<Response, { type: string }>> = {
   attached: [
     {
-      ...{ type: 'attached', incarnation: 300, ...attached, received: [{ packetId: 1, number: 400 }] },
+      type: 'attached',
+      incarnation: 300,
+      ...attached,
+      received: [{ packetId: 1, number: 400 }],
       ended: { incarnation: 299, subscriptions },
     },
     '010109080474797065060861747461636865640b696e6361726e6174696f6e04ac020a6174746163686d656e7404020e73657373696f6e50726573656e74030d737562736372697074696f6e73080109030666696c7465720603612f2b076f7074696f6e73090403716f730402076e6f4c6f63616c031172657461696e41735075626c6973686564030e737562736372697074696f6e496404050770656e64696e67030870726576696f757309020a636f6e6e656374696f6e06027830046e6f646506026e3208726563656976656408010902087061636b657449640401066e756d62657204900305656e64656409020b696e6361726e6174696f6e04ab020d737562736372697074696f6e73080109030666696c7465720603612f2b076f7074696f6e73090403716f730402076e6f4c6f63616c031172657461696e41735075626c6973686564030e737562736372697074696f6e496404050770656e64696e6703',
@@ -341,9 +405,19 @@ const queries: EachType<Query> = {
 }
 frozen('a query', STRUCTURED, queries)
 const head: InboxHead = {
-  ...{ tenant: 't' as TenantId, inbox: 'c1' as InboxId, incarnation: 300, connection: 'x1', node: 'n1', user: 'u' },
-  ...{ address: '::1', protocol: 5, expirySeconds: 60, detachedAtMs: MS, subscriptions: 4 },
-  ...{ queuedMessages: 5, queuedBytes: 600 },
+  tenant: 't' as TenantId,
+  inbox: 'c1' as InboxId,
+  incarnation: 300,
+  connection: 'x1',
+  node: 'n1',
+  user: 'u',
+  address: '::1',
+  protocol: 5,
+  expirySeconds: 60,
+  detachedAtMs: MS,
+  subscriptions: 4,
+  queuedMessages: 5,
+  queuedBytes: 600,
 }
 const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
   feed: [

@@ -151,7 +151,13 @@ export class World implements WillPublisher {
     const random = seededRandom(1)
     const { clock } = this
     this.store = new Store({
-      ...{ engine, clock, random, storeId: 'n1', log: silentLogger, defer, decodeAlways: true },
+      engine,
+      clock,
+      random,
+      storeId: 'n1',
+      log: silentLogger,
+      defer,
+      decodeAlways: true,
       // Time does not advance here.
     })
     const initialSplits = splits.map((at) => inboxStart(TENANT, at as InboxId))
@@ -161,7 +167,10 @@ export class World implements WillPublisher {
         return this.ranges
       },
       others: peers && { peers, led: () => this.led },
-      ...{ clock, random, defer, log: silentLogger, node: 'n1' },
+      clock,
+      defer,
+      log: silentLogger,
+      node: 'n1',
       incarnations: { next: () => this.#life },
     })
   }

@@ -13,8 +13,12 @@ const at = (key: string | undefined) => (key === undefined ? undefined : Buffer.
 function range(id: string, version: number, start?: string, end?: string, store = 'leader'): RangeDescriptor {
   const replicas = [{ store, replica: 1, role: 'voter' as const }]
   return {
-    ...{ id, service: 'inbox', epoch: { version, confVersion: 1 } },
-    ...{ start: at(start), end: at(end), replicas },
+    id,
+    service: 'inbox',
+    epoch: { version, confVersion: 1 },
+    start: at(start),
+    end: at(end),
+    replicas,
   }
 }
 
@@ -50,7 +54,10 @@ class Front {
 
   constructor() {
     this.leases = new InboxLeaseHolder({
-      ...{ node: 'n1', clock: this.clock, log: silentLogger, here: () => [] },
+      node: 'n1',
+      clock: this.clock,
+      log: silentLogger,
+      here: () => [],
       incarnations: { next: () => ++this.#incarnation },
       slept: () => {},
       askHere: () => {},

@@ -108,6 +108,9 @@ test('startup counts many sessions in slices, exactly, despite concurrent change
   await after.settle()
   const bytes = stats.queuedBytes / 700
   expect(after.inbox.stats()).toMatchObject({
-    ...{ sessions: 699, attached: 699, queuedMessages: 700, queuedBytes: 700 * bytes },
+    sessions: 699,
+    attached: 699,
+    queuedMessages: 700,
+    queuedBytes: 700 * bytes,
   })
 })

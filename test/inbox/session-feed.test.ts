@@ -36,8 +36,13 @@ const key = inboxStart(TENANT, 'c' as InboxId)
 function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
-    ...{ listen: (each: SessionFeed) => each.resync(), reserve: () => true, release: () => {} },
-    ...{ nowMs: () => 0, wake: () => {}, tickLater: () => {}, closed: () => {} },
+    listen: (each: SessionFeed) => each.resync(),
+    reserve: () => true,
+    release: () => {},
+    nowMs: () => 0,
+    wake: () => {},
+    tickLater: () => {},
+    closed: () => {},
     pages: new QueueReadScheduler({ after: () => () => {} }),
   } as unknown as FeedScheduler
   const client = new Client()
@@ -50,7 +55,9 @@ test('an entry that a lagging replica reports may have been sent already, so it 
   const answers: Record<string, InboxQueryResult> = {
     open: { type: 'feed', head: 1, tail: 3, window: 64, sentUpTo: 2, messagesMax: 1_000, queueQos0: false },
     entries: {
-      ...{ type: 'entries', sequences: [1, 2], examined: 2 },
+      type: 'entries',
+      sequences: [1, 2],
+      examined: 2,
       values: ['1', '2'].map((text) => encodeEntry(message(text), { qos: 1, ...plain })),
     },
   }

@@ -264,8 +264,15 @@ test('sessions are listed in pages across all ranges, separately for each tenant
   const names = ['a', 'b', 'h', 'i', 'p', 'q', 'z']
   for (const name of names) await world.owner(name)
   await world.inbox.attach({
-    ...{ tenant: 'acme2' as typeof TENANT, inbox: 'b' as InboxId, connection: 'x', node: 'n1', cleanStart: false },
-    ...{ expirySeconds: 1, will: null, client: { user: '', address: '', protocol: 4 }, limits: LIMITS },
+    tenant: 'acme2' as typeof TENANT,
+    inbox: 'b' as InboxId,
+    connection: 'x',
+    node: 'n1',
+    cleanStart: false,
+    expirySeconds: 1,
+    will: null,
+    client: { user: '', address: '', protocol: 4 },
+    limits: LIMITS,
   })
   for (const limit of [1, 2, 3, 7, 100]) {
     const found: string[] = []

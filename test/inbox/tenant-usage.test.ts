@@ -52,8 +52,18 @@ test('a session attached right after a merge is counted once', () => {
   /** Applies a log entry, and returns a function that reports its effects to the observer. */
   const attach = (range: RangeDescriptor, name: string) => {
     const command: Command = {
-      ...{ type: 'attach', key: keyOf(name), connection: name, node: 'n1', nodeIncarnation: 1, cleanStart: false },
-      ...{ expirySeconds: 60, will: null, user: '', address: '', protocol: 5, limits: LIMITS },
+      type: 'attach',
+      key: keyOf(name),
+      connection: name,
+      node: 'n1',
+      nodeIncarnation: 1,
+      cleanStart: false,
+      expirySeconds: 60,
+      will: null,
+      user: '',
+      address: '',
+      protocol: 5,
+      limits: LIMITS,
     }
     const reader = readerOf(range)
     const context = { nowMs: START_MS, index: 1, boundary: range }

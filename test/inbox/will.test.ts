@@ -221,7 +221,10 @@ describe('a will', () => {
     await world.owner('replaced', { cleanStart: true, client: { user: 'v', address: '127.0.0.1', protocol: 5 } })
     await world.advance(5_000)
     expect(Object.fromEntries(world.wills.map(({ client, user }) => [client, user]))).toEqual({
-      ...{ 'at once': null, later: 'u', ended: 'u', replaced: 'u' },
+      'at once': null,
+      later: 'u',
+      ended: 'u',
+      replaced: 'u',
     })
   })
 

@@ -25,7 +25,9 @@ async function run(seed: number, options: Options = {}, count = 400): Promise<{ 
     coprocessor: () => new Toy(),
     makeObserver: () => observer,
     splits: [bytes('kg'), bytes('kp')],
-    ...{ crashMs: 500, splitMs: 400, hangMs: 1_500 },
+    crashMs: 500,
+    splitMs: 400,
+    hangMs: 1_500,
     ...options,
   })
   const { world, client } = chaos

@@ -49,7 +49,11 @@ import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../fo
 import { bytes, LIMITS } from './snapshot/fixture.ts'
 
 const DESCRIPTOR: RangeDescriptor = {
-  ...{ id: 'r1', service: 'inbox', epoch: { version: 2, confVersion: 300 }, start: bytes('b'), end: undefined },
+  id: 'r1',
+  service: 'inbox',
+  epoch: { version: 2, confVersion: 300 },
+  start: bytes('b'),
+  end: undefined,
   replicas: [
     { store: 's1', replica: 1, role: 'voter' },
     { store: 's2', replica: 2, role: 'learner' },
@@ -79,8 +83,15 @@ const packets: EachType<Packet> = {
   ],
   'merge-answer': [
     {
-      ...{ type: 'merge-answer', range: 'r1', right: 'r2', version: 5, state: 'refused', descriptor: DESCRIPTOR },
-      ...{ index: 300, term: 7, reason: 'no' },
+      type: 'merge-answer',
+      range: 'r1',
+      right: 'r2',
+      version: 5,
+      state: 'refused',
+      descriptor: DESCRIPTOR,
+      index: 300,
+      term: 7,
+      reason: 'no',
     },
     '0100070272310272320502011b02723105696e626f7802ac02010162000202733101010273320202ac0207026e6f',
   ],
@@ -174,11 +185,13 @@ frozen<Letters>(
     answers: [
       [
         {
-          ...{ kind: 'match', range: 'r1' },
+          kind: 'match',
+          range: 'r1',
           message: { type: 'answer', answer: { type: 'granted', ...who, ask: 3, index: 9, forMs: 2_500 } },
         },
         {
-          ...{ kind: 'node', range: 'r2' },
+          kind: 'node',
+          range: 'r2',
           message: { type: 'answer', answer: { type: 'refused', ...who, ask: 4, reason: 'fenced' } },
         },
       ],
@@ -243,7 +256,10 @@ const logEntries: EachType<LogEntry> = {
   command: [{ type: 'command', index: 9, term: 300, data: bytes('ab'), change: null }, '01ac0200026162'],
   config: [
     {
-      ...{ type: 'config', index: 9, term: 3, data: bytes('x') },
+      type: 'config',
+      index: 9,
+      term: 3,
+      data: bytes('x'),
       change: {
         members: [
           { type: 'add-voter', id: 4 },

@@ -10,8 +10,14 @@ import { Publication } from '../../src/mqtt/routing/publication.ts'
 import { type EachType, frozen } from '../formats.ts'
 
 const message: Message = {
-  ...{ topic: 'a/b', payload: Buffer.from('hi'), qos: 1, retain: true, properties: Buffer.of(1, 1) },
-  ...{ expirySeconds: 300, timestamp: 1_700_000_000_000 * 1_024, publisher: 'p1' },
+  topic: 'a/b',
+  payload: Buffer.from('hi'),
+  qos: 1,
+  retain: true,
+  properties: Buffer.of(1, 1),
+  expirySeconds: 300,
+  timestamp: 1_700_000_000_000 * 1_024,
+  publisher: 'p1',
 }
 const names: TopicNames = { tenant: 't', topic: 'a/b', filters: ['a/+', '#'], group: null }
 const ofGroup = { ...names, filters: ['a/+'] }

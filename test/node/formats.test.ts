@@ -28,10 +28,20 @@ frozen<reportCodec.RangeLeaderReport>(
     range: [
       {
         descriptor: {
-          ...{ id: 'r1', service: 'dist', epoch: { version: 2, confVersion: 3 }, start: key, end: undefined },
+          id: 'r1',
+          service: 'dist',
+          epoch: { version: 2, confVersion: 3 },
+          start: key,
+          end: undefined,
           replicas: [{ store: 'h1', replica: 1, role: 'voter' }],
         },
-        ...{ term: 300, sizeBytes: 2 ** 40, writeLoad: 5, queryLoad: 6, splitHint: key, middleKey: key, busy: true },
+        term: 300,
+        sizeBytes: 2 ** 40,
+        writeLoad: 5,
+        queryLoad: 6,
+        splitHint: key,
+        middleKey: key,
+        busy: true,
         lag: { h2: 300 },
       },
       '01140272310464697374020301016b00010268310101ac028080808080200506016b016b0101026832ac02',
@@ -74,8 +84,16 @@ frozen<ServiceInstance>(
   {
     service: [
       {
-        ...{ service: 'mqtt', id: 'h1.2', node: 'h1' as HostId, address: '10.0.0.1:7947', version: '0.1.0' },
-        ...{ tags: ['a', 'b'], reference: 'r', weight: 2, draining: true, load: 0.5 },
+        service: 'mqtt',
+        id: 'h1.2',
+        node: 'h1' as HostId,
+        address: '10.0.0.1:7947',
+        version: '0.1.0',
+        tags: ['a', 'b'],
+        reference: 'r',
+        weight: 2,
+        draining: true,
+        load: 0.5,
       },
       '0269640468312e320776657273696f6e05302e312e30047461677303610a62097265666572656e6365017206776569676874013208647261696e696e670474727565046c6f616403302e35',
     ],

@@ -11,9 +11,18 @@ const NOW = Date.parse('2026-01-02T03:04:05Z')
 
 function member(given: Partial<Member>): Member {
   return {
-    ...{ name: 'n1', id: '0123456789abcdef' as HostId, address: '10.0.0.1:7946', rpc: '10.0.0.1:7947', state: 'alive' },
-    ...{ since: new Date(NOW - 5_000).toISOString(), version: '0.1.0', zone: null, roles: ['mqtt', 'dist'] },
-    ...{ incarnation: 3, self: false, ...given },
+    name: 'n1',
+    id: '0123456789abcdef' as HostId,
+    address: '10.0.0.1:7946',
+    rpc: '10.0.0.1:7947',
+    state: 'alive',
+    since: new Date(NOW - 5_000).toISOString(),
+    version: '0.1.0',
+    zone: null,
+    roles: ['mqtt', 'dist'],
+    incarnation: 3,
+    self: false,
+    ...given,
   }
 }
 
@@ -55,8 +64,11 @@ test('member metadata round-trips, and its largest form fits', () => {
   expect(identityOf(record(metadataOf(bare)))).toEqual(bare)
   expect(identityOf(record(new Map()))).toEqual({ ...bare, name: 'h' })
   const longest = {
-    ...{ name: '\u{1f426}'.repeat(64), version: '10.20.30-beta.1+01234567', zone: 'z'.repeat(64) },
-    ...{ roles: ['mqtt', 'dist', 'inbox', 'retain'], rpc: `[${'f'.repeat(39)}]:65535` },
+    name: '\u{1f426}'.repeat(64),
+    version: '10.20.30-beta.1+01234567',
+    zone: 'z'.repeat(64),
+    roles: ['mqtt', 'dist', 'inbox', 'retain'],
+    rpc: `[${'f'.repeat(39)}]:65535`,
   }
   expect(metadataBytes(metadataOf(longest))).toBeLessThanOrEqual(METADATA_BYTES_MAX)
 })

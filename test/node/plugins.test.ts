@@ -301,7 +301,12 @@ describe('loading plugins', () => {
     const { plugins } = await start({ 'u.mjs': module }, { userProperties: './u.mjs' })
     const ask = (topic: string) =>
       plugins.userProperties!.userProperties({
-        ...{ tenant: tenant('t'), clientId: 'c', user: '', timeMs: 0, topic, userProperties: [] },
+        tenant: tenant('t'),
+        clientId: 'c',
+        user: '',
+        timeMs: 0,
+        topic,
+        userProperties: [],
       })
     const given = answers.map((_, index) => ask(String(index)))
     expect(given).toEqual([null, [['a', 'b']], ...answers.slice(2).map(() => null)])

@@ -13,8 +13,14 @@ import { type EachType, type Format, frozen, STRUCTURED } from '../formats.ts'
 
 const TIMESTAMP = 1_700_000_000_000 * 1_024
 const message: Message = {
-  ...{ topic: 'a/b', payload: Buffer.from('hi'), qos: 1, retain: true, properties: Buffer.of(1, 1) },
-  ...{ expirySeconds: 300, timestamp: TIMESTAMP, publisher: 'p1' },
+  topic: 'a/b',
+  payload: Buffer.from('hi'),
+  qos: 1,
+  retain: true,
+  properties: Buffer.of(1, 1),
+  expirySeconds: 300,
+  timestamp: TIMESTAMP,
+  publisher: 'p1',
 }
 const key = schema.topicKey('t' as TenantId, 'a/b')
 const slot = schema.messageSlot(message)

@@ -164,7 +164,9 @@ export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainCl
   const defer = (callback: () => void) => void setImmediate(callback)
   return names.map((node) => {
     const peers = {
-      ...{ node, linkState: () => 'open', beforeFrames: defer },
+      node,
+      linkState: () => 'open',
+      beforeFrames: defer,
       handleRequests: (_channel: unknown, handler: RequestHandler<Uint8Array, Uint8Array>) =>
         handlers.set(node, handler),
       request: (to: string, _channel: unknown, request: Uint8Array, _options: unknown, done: () => void) =>

@@ -24,7 +24,12 @@ const TOPICS = 'abcdefgh'.split('').flatMap((name) => [name, `${name}/x`, `${nam
 
 function openStore(world: World, engine: MemoryEngine, splits: string[]) {
   const store = new Store({
-    ...{ engine, clock: world.clock, random: seededRandom(1), storeId: 's1', log: silentLogger, defer: world.defer },
+    engine,
+    clock: world.clock,
+    random: seededRandom(1),
+    storeId: 's1',
+    log: silentLogger,
+    defer: world.defer,
     decodeAlways: true,
   })
   const retain = createRetain({
@@ -91,7 +96,9 @@ describe('under chaos', () => {
       makeObserver: () => observer,
       splits: [key('c'), key('f')],
       commandBytes,
-      ...{ crashMs: 600, splitMs: 500, hangMs: 2_000 },
+      crashMs: 600,
+      splitMs: 500,
+      hangMs: 2_000,
     })
     const { world } = chaos
     const retain = new RetainClient(chaos.client, observer, world.clock)

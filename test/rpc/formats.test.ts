@@ -15,14 +15,26 @@ const wallMs = 1_700_000_000_000
 const packets: EachType<packet.Packet> = {
   frame: [
     {
-      ...{ type: 'frame', number: 2 ** 40, ack: 300, credit: 2 ** 33, ping: true, late: true, wallMs: 0 },
+      type: 'frame',
+      number: 2 ** 40,
+      ack: 300,
+      credit: 2 ** 33,
+      ping: true,
+      late: true,
+      wallMs: 0,
       body: Buffer.from('body'),
     },
     '090000000000010000112c0100000000000019000000000200000020032a84808000626f6479',
   ],
   hello: [
     {
-      ...{ type: 'hello', version: 1, cluster: 'c1', node: 'h1', incarnation: 300, target: 'h2', kind: 'deliveries' },
+      type: 'hello',
+      version: 1,
+      cluster: 'c1',
+      node: 'h1',
+      incarnation: 300,
+      target: 'h2',
+      kind: 'deliveries',
       nonce,
     },
     '32250801120263311a02683120ac022a02683230023a1030313233343536373839616263646566',
@@ -156,8 +168,22 @@ frozen<{ hint: unknown }>(
 
 test('channel numbers are unchanged, and none is reused', () => {
   expect(CHANNEL).toMatchObject({
-    ...{ raft: 1, propose: 2, query: 3, snapshot: 4, lease: 5, deliver: 6, clients: 7, group: 8, match: 9 },
-    ...{ routeFeed: 10, inboxFeed: 11, retained: 12, control: 13, inboxWatch: 14, quotas: 15, received: 16 },
+    raft: 1,
+    propose: 2,
+    query: 3,
+    snapshot: 4,
+    lease: 5,
+    deliver: 6,
+    clients: 7,
+    group: 8,
+    match: 9,
+    routeFeed: 10,
+    inboxFeed: 11,
+    retained: 12,
+    control: 13,
+    inboxWatch: 14,
+    quotas: 15,
+    received: 16,
     clock: 17,
   })
 })

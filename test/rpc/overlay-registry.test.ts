@@ -6,8 +6,16 @@ import type { ServiceInstance } from '../../src/rpc/index.ts'
 import { OverlayRegistry } from '../../src/rpc/registry/overlay-registry.ts'
 
 const own: ServiceInstance = {
-  ...{ service: 'dist', id: 'n1.7', node: 'n1' as HostId, address: '10.0.0.1:7947', version: '1.2.3' },
-  ...{ tags: ['zone=a', 'big'], reference: 'mqtt-1:1883', weight: 2, draining: false, load: 0.5 },
+  service: 'dist',
+  id: 'n1.7',
+  node: 'n1' as HostId,
+  address: '10.0.0.1:7947',
+  version: '1.2.3',
+  tags: ['zone=a', 'big'],
+  reference: 'mqtt-1:1883',
+  weight: 2,
+  draining: false,
+  load: 0.5,
 }
 
 /** Creates a fake overlay with one agent per name, and a fake underlay with two nodes. */

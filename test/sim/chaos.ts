@@ -111,7 +111,12 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     this.#calm = true
     this.transport.rates = {
       ...this.transport.rates,
-      ...{ delay: 0, refuse: 0, loseRequest: 0, loseAnswer: 0, doubt: 0, repeat: 0 },
+      delay: 0,
+      refuse: 0,
+      loseRequest: 0,
+      loseAnswer: 0,
+      doubt: 0,
+      repeat: 0,
     }
     if (this.#running === null) this.start()
     this.#running!.engine.resume()

@@ -122,7 +122,10 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     const engine = machine.disk('db')
     const store = new Store({
       engine: this.#options.starting?.(name, engine) ?? engine,
-      ...{ clock: machine.clock(), defer: machine.defer(), random: world.random, storeId: name },
+      clock: machine.clock(),
+      defer: machine.defer(),
+      random: world.random,
+      storeId: name,
       log: silentLogger,
       lossy: this.#lossy.has(name),
       fatal: (error) => (this.#options.fatal ?? ((_, cause) => world.fail(cause)))(name, error),
@@ -134,7 +137,9 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     const founders = stores.slice(0, voters)
     const leases = this.#makeLeases(name)
     const transport = store.open(coprocessor(), observer, {
-      ...{ splits, stores: founders.includes(name) ? founders : [], watch: leases?.watch },
+      splits,
+      stores: founders.includes(name) ? founders : [],
+      watch: leases?.watch,
     })
     this.#running.set(name, { store, engine, observer, transport, leases })
     if (this.#lossy.has(name)) void store.flushed().then(() => this.#lossy.delete(name))
@@ -184,7 +189,10 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     }
     return new RoutedClient({
       service: this.#options.coprocessor().service,
-      ...{ transport, incarnation: name, clock: world.clock, random: world.random },
+      transport,
+      incarnation: name,
+      clock: world.clock,
+      random: world.random,
       log: { ...silentLogger, error: (fields, message) => world.fail(Object.assign(new Error(message), fields)) },
       limits: { deadlineMs },
     })

@@ -64,7 +64,9 @@ async function database(): Promise<Database> {
   ends.push(() => void server.close().closeAllConnections())
   const found: Database = {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/write?db=x`,
-    ...{ requests, status: 204, hangUp: () => server.closeAllConnections() },
+    requests,
+    status: 204,
+    hangUp: () => server.closeAllConnections(),
     headers: {},
     body: 'a long story',
     until: async (count) => {
@@ -97,7 +99,10 @@ function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) 
   }
   const push = new InfluxPush({
     options: { url, token: 'secret', periodSeconds: 1 },
-    ...{ node: 'n1', reader: new MetricReader([source], log), clock: quick(answerMs, delays), log },
+    node: 'n1',
+    reader: new MetricReader([source], log),
+    clock: quick(answerMs, delays),
+    log,
   })
   push.start()
   ends.push(() => push.stop())
@@ -105,7 +110,8 @@ function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) 
     let found = 0
     push.collect({
       counter: (_name, _help, value, labels) => void (labels!.outcome === outcome && (found = value)),
-      ...{ gauge() {}, histogram() {} },
+      gauge() {},
+      histogram() {},
     })
     return found
   }
@@ -199,9 +205,13 @@ test.skipIf(!hasInfluxd)("a real InfluxDB stores the metrics (skipped without De
   const influxd = spawn('influxd', ['-config', '/dev/null'], {
     stdio: 'ignore',
     env: {
-      ...{ ...process.env, INFLUXDB_REPORTING_DISABLED: 'true', INFLUXDB_BIND_ADDRESS: `127.0.0.1:${rpc}` },
-      ...{ INFLUXDB_HTTP_BIND_ADDRESS: `127.0.0.1:${http}`, INFLUXDB_META_DIR: `${folder}/meta` },
-      ...{ INFLUXDB_DATA_DIR: `${folder}/data`, INFLUXDB_DATA_WAL_DIR: `${folder}/wal` },
+      ...process.env,
+      INFLUXDB_REPORTING_DISABLED: 'true',
+      INFLUXDB_BIND_ADDRESS: `127.0.0.1:${rpc}`,
+      INFLUXDB_HTTP_BIND_ADDRESS: `127.0.0.1:${http}`,
+      INFLUXDB_META_DIR: `${folder}/meta`,
+      INFLUXDB_DATA_DIR: `${folder}/data`,
+      INFLUXDB_DATA_WAL_DIR: `${folder}/wal`,
     },
   })
   ends.push(() => {

@@ -30,13 +30,12 @@ function clusterOf(names: string, enabled: string) {
       options: { enabled: enabled.includes(id), periodSeconds: 10, tenant: 'ops' },
       version: '1',
       figures: () => parseNodeStats({ connections: 1 }),
-      ...{
-        members,
-        control: control as unknown as AdminRpc,
-        clock: world.clock,
-        hlc: new HybridClock(),
-        log: silentLogger,
-      },
+
+      members,
+      control: control as unknown as AdminRpc,
+      clock: world.clock,
+      hlc: new HybridClock(),
+      log: silentLogger,
       router: {
         publishMessage: async (tenant, message) => {
           if (!dead.has(id)) published.push({ by: id, tenant, message })

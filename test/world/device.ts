@@ -137,7 +137,10 @@ export class Device {
     this.links.push(link)
     if (will !== undefined) this.wills.set(link, will)
     const packet: IConnectPacket = {
-      ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: this.version, clientId: this.id },
+      cmd: 'connect',
+      protocolId: 'MQTT',
+      protocolVersion: this.version,
+      clientId: this.id,
       // Before MQTT 5, a session that ends with its connection must be a clean session.
       clean: clean || (this.version === 4 && !this.persistent),
       keepalive: this.keepAliveSeconds,
@@ -398,7 +401,12 @@ export class Device {
     publish.nodes.add(link.machine.name)
     const { topic, qos, retain } = publish
     link.send({
-      ...{ cmd: 'publish', topic, qos, retain, dup: again, payload: payloadOf(publish) },
+      cmd: 'publish',
+      topic,
+      qos,
+      retain,
+      dup: again,
+      payload: payloadOf(publish),
       ...(qos > 0 ? { messageId: id } : {}),
     } as Packet)
   }

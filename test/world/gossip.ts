@@ -73,9 +73,19 @@ export class SimGossip implements UnderlayPort {
     options.keep({ ...kept, incarnation })
     this.#core = new Underlay(
       {
-        ...{ swim: LAN, random: world.random, clusterName: 'sim', hostId, incarnation, address, metadata },
-        ...{ startedMs: this.#clock.now(), seeded: seeds.length > 0, expect: 0 },
-        ...{ cluster: kept.cluster, peers: kept.peers, userData: options.userData() },
+        swim: LAN,
+        random: world.random,
+        clusterName: 'sim',
+        hostId,
+        incarnation,
+        address,
+        metadata,
+        startedMs: this.#clock.now(),
+        seeded: seeds.length > 0,
+        expect: 0,
+        cluster: kept.cluster,
+        peers: kept.peers,
+        userData: options.userData(),
         freshClusterId: () => `cluster-${world.random.below(2 ** 31)}` as ClusterId,
       },
       this.#clock.monotonic(),

@@ -64,8 +64,15 @@ export class PublishHistory {
 
   add(fields: Pick<Publish, 'tenant' | 'publisher' | 'topic' | 'qos' | 'retain' | 'will'>): Publish {
     const publish: Publish = {
-      ...{ ...fields, number: this.publishes.length, sentMs: this.nowMs, attempts: 0, nodes: new Set<string>() },
-      ...{ outcome: 'open', answeredMs: Number.POSITIVE_INFINITY, leftMs: Number.POSITIVE_INFINITY, member: null },
+      ...fields,
+      number: this.publishes.length,
+      sentMs: this.nowMs,
+      attempts: 0,
+      nodes: new Set<string>(),
+      outcome: 'open',
+      answeredMs: Number.POSITIVE_INFINITY,
+      leftMs: Number.POSITIVE_INFINITY,
+      member: null,
     }
     this.publishes.push(publish)
     return publish

@@ -116,7 +116,13 @@ export class Node {
     const identity = { name: machine.name, version: '0', zone: null, roles: SERVICES, rpc: String(RPC_PORT) }
     const fatal = (error: Error) => it.nodeFailed(this, error)
     this.gossip = new SimGossip({
-      ...{ world, machine: process, hostId: node, address, metadata: metadataOf(identity), seeds, kept: machine.kept },
+      world,
+      machine: process,
+      hostId: node,
+      address,
+      metadata: metadataOf(identity),
+      seeds,
+      kept: machine.kept,
       keep: (kept) => {
         machine.kept = kept
       },
@@ -128,12 +134,21 @@ export class Node {
     })
     const { incarnation } = this.gossip.self
     this.peers = new LinkedPeers({
-      ...{ cluster: 'sim', node, incarnation, authenticator: secretOf(world, 'secret'), random, log, defer },
+      cluster: 'sim',
+      node,
+      incarnation,
+      authenticator: secretOf(world, 'secret'),
+      random,
+      log,
+      defer,
       clock: clock.system,
       clusterClock: clock,
       transport: guardedTransport(wires.transport(machine.rpcAddress), process),
       links: LINK_OPTIONS,
-      ...{ pendingMax: 100_000, streamsMax: 64, strangersMax: 256, sessionsMax: 1_024 },
+      pendingMax: 100_000,
+      streamsMax: 64,
+      strangersMax: 256,
+      sessionsMax: 1_024,
     })
     this.#endListening = wires.listen(machine.rpcAddress, (wire) => guarded(this.peers.accept(wire), process))
     this.#endJoining = syncPeersWithMembership(this.gossip, this.peers)
@@ -141,8 +156,17 @@ export class Node {
     this.#overlay = overlay
     this.ranges = new RangeNode({
       cluster: { underlay: this.gossip, overlay, peers: this.peers, incarnation },
-      ...{ clusterName: 'sim', replication: { dist: 3, inbox: 3, retain: 3 }, engine, lossy: false },
-      ...{ hangMs: HANG_MS, clock, random, log, fatal, banned: fatal, defer },
+      clusterName: 'sim',
+      replication: { dist: 3, inbox: 3, retain: 3 },
+      engine,
+      lossy: false,
+      hangMs: HANG_MS,
+      clock,
+      random,
+      log,
+      fatal,
+      banned: fatal,
+      defer,
     })
     const events = new EventBus({ clock: clock.system, logger: silentLogger })
     events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
@@ -152,12 +176,19 @@ export class Node {
     this.quotas = new Quotas({ clock, settings, events })
     const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics() }
     this.services = startServices({
-      ...{ clock, random, log, node, plugins, ranges: this.ranges, defer },
+      clock,
+      random,
+      log,
+      node,
+      plugins,
+      ranges: this.ranges,
+      defer,
       hlc: clock.hlc,
       incarnations: { next: () => ++machine.lives },
       leases: this.ranges.leasePorts('inbox'),
       others: {
-        ...{ peers: this.peers, incarnation },
+        peers: this.peers,
+        incarnation,
         watchAlive: (listener) => watchAlive(this.gossip, this.peers.clocks, 'mqtt', listener),
         led: () => this.ranges.led('inbox'),
         hasClients: true,
@@ -168,7 +199,15 @@ export class Node {
     const auth = new GuardedAuth(new NoAuth(), { clock, logger: log, events, trusted: true })
     this.mqtt = new MqttServer(
       {
-        ...{ ...this.services.parts, auth, balancer: noRedirect, settings, events, clock, log, node, defer },
+        ...this.services.parts,
+        auth,
+        balancer: noRedirect,
+        settings,
+        events,
+        clock,
+        log,
+        node,
+        defer,
         run: `${node}.${incarnation}`,
       },
       MQTT_OPTIONS,

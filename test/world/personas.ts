@@ -90,7 +90,9 @@ export class Persona {
     this.#random = random
     this.#actMs = actMs
     this.device = new Device(it, ledger, {
-      ...{ tenant: role.tenant, id: role.id, persistent: role.persistent },
+      tenant: role.tenant,
+      id: role.id,
+      persistent: role.persistent,
       version: random.below(4) === 0 ? 4 : 5,
       receiveMaximum: oneOf(random, [2, 5, 20]),
       keepAliveSeconds: oneOf(random, [0, 2, 10]),

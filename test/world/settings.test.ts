@@ -50,12 +50,14 @@ test('an inbox range is split once, near the key that a rule names', async () =>
   await it.untilReady()
   const { ranges } = it.machines[0]!.node!
   const steering = new BalancerAdmin({
-    ...{ meta: ranges.metaRanges, replication: ranges.replication, now: () => 0, state: () => ranges.meta.state },
-    ...{
-      rules: () => ranges.rules(),
-      landscape: () => ranges.balanceController.clusterState(null),
-      names: new NodeNames(() => []),
-    },
+    meta: ranges.metaRanges,
+    replication: ranges.replication,
+    now: () => 0,
+    state: () => ranges.meta.state,
+
+    rules: () => ranges.rules(),
+    landscape: () => ranges.balanceController.clusterState(null),
+    names: new NodeNames(() => []),
   })
   const cuts: string[] = []
   it.onLogLine = (line) => void (line.includes('splitting at the preSplit key') && cuts.push(line))

@@ -14,12 +14,14 @@ const LOOK_MS = 250
 /** Returns the node's admin interface to the balancers. */
 export function balancerAdminOf({ ranges }: Node): BalancerAdmin {
   return new BalancerAdmin({
-    ...{ meta: ranges.metaRanges, replication: ranges.replication, now: () => 0, state: () => ranges.meta.state },
-    ...{
-      rules: () => ranges.rules(),
-      landscape: () => ranges.balanceController.clusterState(null),
-      names: new NodeNames(() => []),
-    },
+    meta: ranges.metaRanges,
+    replication: ranges.replication,
+    now: () => 0,
+    state: () => ranges.meta.state,
+
+    rules: () => ranges.rules(),
+    landscape: () => ranges.balanceController.clusterState(null),
+    names: new NodeNames(() => []),
   })
 }
 

@@ -120,8 +120,14 @@ export class BrokerWorld {
     this.#lines.add(line)
     line.onGone = () => this.#lines.delete(line)
     const info: ConnectionInfo = {
-      ...{ listener: 'tcp', type: 'tcp', remoteAddress: '192.0.2.1', remotePort: 1, secure: false },
-      ...{ certificate: null, certificateTenant: null, acceptedAtMs: process.clock().monotonic() },
+      listener: 'tcp',
+      type: 'tcp',
+      remoteAddress: '192.0.2.1',
+      remotePort: 1,
+      secure: false,
+      certificate: null,
+      certificateTenant: null,
+      acceptedAtMs: process.clock().monotonic(),
     }
     process.guard(() => node.mqtt.accept(line.transport, info))()
     return line

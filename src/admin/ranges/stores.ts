@@ -37,8 +37,17 @@ export function storesOf(
   const infos = new Map<string, StoreInfo>()
   for (const { id, zone, alive, full, draining, decommissioning, freeBytes } of stores) {
     infos.set(id, {
-      ...{ node: nameOf(id), id, zone: zone === '' ? null : zone, alive, full, draining, decommissioning },
-      ...{ freeBytes: freeBytes === 0 && !full ? null : freeBytes, sizeBytes: 0, replicas: 0, leaders: 0 },
+      node: nameOf(id),
+      id,
+      zone: zone === '' ? null : zone,
+      alive,
+      full,
+      draining,
+      decommissioning,
+      freeBytes: freeBytes === 0 && !full ? null : freeBytes,
+      sizeBytes: 0,
+      replicas: 0,
+      leaders: 0,
       ...(!alive && isStopped(id) && { stopped: true }),
     })
   }

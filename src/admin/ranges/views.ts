@@ -172,7 +172,12 @@ export function rangeOf(
   replicas.sort((a, b) => compare(a.kind, b.kind) * -1 || compare(a.node, b.node))
   const { service, start, end, epoch, term } = shape
   return {
-    ...{ id, service, start, end, epoch, term },
+    id,
+    service,
+    start,
+    end,
+    epoch,
+    term,
     leader: leader === null ? null : { node: nameOf(leader), id: leader },
     joint: reports.some(([, { joint }]) => joint),
     sizeBytes: heard?.sizeBytes ?? null,
@@ -215,8 +220,22 @@ function toReport(stats: RangeStats): ReplicaReport {
   const { descriptor, role, term, leads, lastIndex, commit, index, logBytes, halted, quiescent, joint, lag } = stats
   const { id, service, epoch, replicas } = descriptor
   return {
-    ...{ id, service, ...boundsOf(descriptor), epoch, replicas: [...replicas], role, term, leads, lastIndex, commit },
-    ...{ applied: index, logBytes, halted, quiescent, joint, lag },
+    id,
+    service,
+    ...boundsOf(descriptor),
+    epoch,
+    replicas: [...replicas],
+    role,
+    term,
+    leads,
+    lastIndex,
+    commit,
+    applied: index,
+    logBytes,
+    halted,
+    quiescent,
+    joint,
+    lag,
   }
 }
 

@@ -197,7 +197,9 @@ export class Rebalance {
     const { connections, health, mover, settings } = this.#options
     const { ready, reasons } = health()
     return {
-      ...{ connections: connections(), reference: settings.reference, moving: mover?.progress ?? NOTHING_MOVES },
+      connections: connections(),
+      reference: settings.reference,
+      moving: mover?.progress ?? NOTHING_MOVES,
       unready: ready ? null : `it is not ready: ${reasons[0]?.message ?? 'it is starting'}`,
     }
   }

@@ -158,12 +158,24 @@ export function sessionOf(
   // connection.
   const queued = persistent ? head : null
   return {
-    ...{ client, state: 'online', node, user, address, protocol: PROTOCOLS[protocol] },
-    ...{ connectedAt: timeOf(clock, open.connectedAtMs), disconnectedAt: null },
-    ...{ persistent, keepAliveSeconds, expirySeconds, subscriptions },
+    client,
+    state: 'online',
+    node,
+    user,
+    address,
+    protocol: PROTOCOLS[protocol],
+    connectedAt: timeOf(clock, open.connectedAtMs),
+    disconnectedAt: null,
+    persistent,
+    keepAliveSeconds,
+    expirySeconds,
+    subscriptions,
     queuedMessages: persistent ? (queued?.queuedMessages ?? null) : open.waitingMessages,
     queuedBytes: persistent ? (queued?.queuedBytes ?? null) : open.waitingBytes,
-    ...{ inFlight, bytesIn: open.bytesIn, bytesOut: open.bytesOut, lost: open.lost },
+    inFlight,
+    bytesIn: open.bytesIn,
+    bytesOut: open.bytesOut,
+    lost: open.lost,
   }
 }
 
@@ -171,11 +183,24 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string, clock: P
   const { inbox: client, user, address, protocol, expirySeconds, subscriptions, queuedMessages, queuedBytes } = head
   const node = head.node === null ? null : nameOf(head.node)
   return {
-    ...{ client, state: node === null ? 'offline' : 'online', node, user, address, protocol: PROTOCOLS[protocol] },
-    ...{ connectedAt: null, disconnectedAt: head.detachedAtMs === null ? null : timeOf(clock, head.detachedAtMs) },
-    ...{ persistent: true, keepAliveSeconds: null, expirySeconds, subscriptions },
-    ...{ queuedMessages, queuedBytes, inFlight: node === null ? 0 : null },
-    ...{ bytesIn: null, bytesOut: null, lost: null },
+    client,
+    state: node === null ? 'offline' : 'online',
+    node,
+    user,
+    address,
+    protocol: PROTOCOLS[protocol],
+    connectedAt: null,
+    disconnectedAt: head.detachedAtMs === null ? null : timeOf(clock, head.detachedAtMs),
+    persistent: true,
+    keepAliveSeconds: null,
+    expirySeconds,
+    subscriptions,
+    queuedMessages,
+    queuedBytes,
+    inFlight: node === null ? 0 : null,
+    bytesIn: null,
+    bytesOut: null,
+    lost: null,
   }
 }
 

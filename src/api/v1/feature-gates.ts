@@ -20,25 +20,24 @@ export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
   const hold = { path: '/gates/hold', role: 'admin', tag: 'cluster', result } as const
   return [
     {
-      ...{ method: 'GET', path: '/gates', role: 'read', tag: 'cluster' },
+      method: 'GET',
+      path: '/gates',
+      role: 'read',
+      tag: 'cluster',
       summary: 'List the feature gates, whether each is open, and the nodes that lack its feature.',
       result: { type: 'object', properties: { held, gates: { type: 'array', items: gate } } },
       answer: () => gates.list(),
     },
     {
-      ...{
-        ...hold,
-        method: 'PUT',
-        summary: 'Hold closed feature gates closed, so that an upgrade can be rolled back.',
-      },
+      ...hold,
+      method: 'PUT',
+      summary: 'Hold closed feature gates closed, so that an upgrade can be rolled back.',
       answer: () => gates.hold(true),
     },
     {
-      ...{
-        ...hold,
-        method: 'DELETE',
-        summary: 'Release the hold. Each gate opens permanently once all nodes support its feature.',
-      },
+      ...hold,
+      method: 'DELETE',
+      summary: 'Release the hold. Each gate opens permanently once all nodes support its feature.',
       answer: () => gates.hold(false),
     },
   ]

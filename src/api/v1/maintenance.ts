@@ -36,11 +36,16 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
   const node = { path: '/drain/:node', tag: 'cluster', result: DRAIN } as const
   return [
     {
-      ...{ ...log, method: 'GET', role: 'read', summary: 'Show the log level of each node.' },
+      ...log,
+      method: 'GET',
+      role: 'read',
+      summary: 'Show the log level of each node.',
       answer: () => levels.list(),
     },
     {
-      ...{ ...log, method: 'PUT', role: 'operate' },
+      ...log,
+      method: 'PUT',
+      role: 'operate',
       summary: 'Set the log level of one node or all nodes, until they restart.',
       body: {
         type: 'object',
@@ -56,16 +61,16 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       },
     },
     {
-      ...{
-        ...node,
-        method: 'GET',
-        role: 'read',
-        summary: 'Show the drain progress of a node: its remaining clients and range leaderships.',
-      },
+      ...node,
+      method: 'GET',
+      role: 'read',
+      summary: 'Show the drain progress of a node: its remaining clients and range leaderships.',
       answer: ({ params }) => drain.info(params.node!),
     },
     {
-      ...{ ...node, method: 'POST', role: 'operate' },
+      ...node,
+      method: 'POST',
+      role: 'operate',
       summary: 'Drain a node for maintenance: transfer its range leaderships and move its clients to other nodes.',
       body: {
         type: 'object',
@@ -76,12 +81,10 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       },
     },
     {
-      ...{
-        ...node,
-        method: 'DELETE',
-        role: 'operate',
-        summary: 'Cancel a drain, so that the node accepts clients again.',
-      },
+      ...node,
+      method: 'DELETE',
+      role: 'operate',
+      summary: 'Cancel a drain, so that the node accepts clients again.',
       answer: ({ params }) => drain.cancel(params.node!),
     },
   ]

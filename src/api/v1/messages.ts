@@ -29,14 +29,20 @@ export function publishRoutes(
   const place = { tag: 'messages', role: 'publish' } as const
   return [
     {
-      ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish', bodyBytesMax },
+      ...place,
+      method: 'POST',
+      path: '/tenants/:tenant/publish',
+      bodyBytesMax,
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
       result: { type: 'object', properties: PUBLISHED },
       answer: (request) => publisher.publish(tenantOf(request), request.body as MessageInput),
     },
     {
-      ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish/batch', bodyBytesMax },
+      ...place,
+      method: 'POST',
+      path: '/tenants/:tenant/publish/batch',
+      bodyBytesMax,
       summary: 'Publish up to 1,000 messages in order and return a result for each.',
       body: {
         type: 'object',
@@ -58,7 +64,9 @@ export function publishRoutes(
       },
     },
     {
-      ...{ ...place, method: 'GET', path: '/tenants/:tenant/messages' },
+      ...place,
+      method: 'GET',
+      path: '/tenants/:tenant/messages',
       summary: 'Stream matching messages from the whole cluster as server-sent events.',
       query: {
         filter: {

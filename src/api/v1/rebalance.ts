@@ -15,19 +15,26 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
   const place = { path: '/rebalance', tag: 'cluster' } as const
   return [
     {
-      ...{ ...place, method: 'GET', role: 'read' },
+      ...place,
+      method: 'GET',
+      role: 'read',
       summary: "Show each node's connection count and how many connections a rebalance would move.",
       query: PARAMETERS,
       answer: ({ query }) => rebalance.info(parseParameters(numbersIn(query))),
     },
     {
-      ...{ ...place, method: 'POST', role: 'operate' },
+      ...place,
+      method: 'POST',
+      role: 'operate',
       summary: 'Start moving clients from nodes with too many connections to the other nodes.',
       body: { type: 'object', properties: PARAMETERS },
       answer: ({ body }) => rebalance.begin(parseParameters(body)),
     },
     {
-      ...{ ...place, method: 'DELETE', role: 'operate', summary: 'Cancel a running rebalance.' },
+      ...place,
+      method: 'DELETE',
+      role: 'operate',
+      summary: 'Cancel a running rebalance.',
       answer: () => rebalance.cancel(),
     },
   ]

@@ -23,19 +23,24 @@ const QUEUED = {
 export const TENANTS = object({
   tenants: list(
     object({
-      ...{ tenant: TEXT, connections: COUNT },
+      tenant: TEXT,
+      connections: COUNT,
       sessions: field('integer', 'Persistent sessions, online or offline.'),
       retained: field('integer', 'Retained messages.'),
       configured: field('boolean', 'The tenant has its own settings, from a configuration file or the API.'),
     }),
   ),
-  ...{ next: NEXT, silent: SILENT },
+  next: NEXT,
+  silent: SILENT,
 })
 
 export const SESSION = object({
-  ...{ client: TEXT, state: { enum: ['online', 'offline'] } },
+  client: TEXT,
+  state: { enum: ['online', 'offline'] },
   node: orNull('string', 'The node that the client is connected to.'),
-  ...{ user: TEXT, address: TEXT, protocol: { enum: ['3.1', '3.1.1', '5.0'] } },
+  user: TEXT,
+  address: TEXT,
+  protocol: { enum: ['3.1', '3.1.1', '5.0'] },
   connectedAt: orNull('string', 'ISO 8601. null if the client is offline or its node does not respond.'),
   disconnectedAt: orNull('string', 'ISO 8601. null while the client is connected.'),
   persistent: field('boolean', 'The subscriptions and queue outlive the connection.'),
@@ -44,7 +49,8 @@ export const SESSION = object({
     'integer',
     '0 means that the session ends with the connection, 4294967295 that it never expires.',
   ),
-  ...{ subscriptions: COUNT, ...QUEUED },
+  subscriptions: COUNT,
+  ...QUEUED,
   inFlight: orNull('integer', 'Messages sent to the client and not fully acknowledged.'),
   bytesIn: orNull('integer', 'Bytes received on the current connection.'),
   bytesOut: orNull('integer', 'Bytes sent on the current connection.'),
@@ -64,11 +70,10 @@ export const EXPIRED = object({ expired: field('integer', 'Number of sessions de
 export const SUBSCRIPTION = object({
   filter: field('string', 'Includes the $share/... prefix of a shared subscription.'),
   qos: field('integer', 'The granted QoS.'),
-  ...{
-    noLocal: field('boolean'),
-    retainAsPublished: field('boolean'),
-    subscriptionId: field('integer', '0 means none.'),
-  },
+
+  noLocal: field('boolean'),
+  retainAsPublished: field('boolean'),
+  subscriptionId: field('integer', '0 means none.'),
 })
 export const SUBSCRIPTIONS = object({ subscriptions: list(SUBSCRIPTION), next: NEXT })
 export const UNSUBSCRIBED = object({ filter: TEXT })

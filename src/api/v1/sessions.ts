@@ -75,7 +75,12 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
   const tag = 'sessions'
   return [
     {
-      ...{ method: 'GET', path, role: 'read', tag, query: LIST_QUERY, result: SESSIONS },
+      method: 'GET',
+      path,
+      role: 'read',
+      tag,
+      query: LIST_QUERY,
+      result: SESSIONS,
       summary: "List a tenant's online and offline sessions, ordered by client id.",
       answer: ({ params, query }) => {
         const { prefix = '', node = null } = query
@@ -86,7 +91,12 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       },
     },
     {
-      ...{ method: 'POST', path: `${path}/expire`, role: 'operate', tag, body: EXPIRE, result: EXPIRED },
+      method: 'POST',
+      path: `${path}/expire`,
+      role: 'operate',
+      tag,
+      body: EXPIRE,
+      result: EXPIRED,
       summary: 'Delete persistent sessions that have been offline for a given time. Repeat until `next` is null.',
       answer: ({ params, body }) => {
         const { idleSeconds, after = '' } = body as { idleSeconds: number; after?: string }
@@ -94,11 +104,21 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       },
     },
     {
-      ...{ method: 'GET', path: one, role: 'read', tag, result: SESSION, summary: 'Show one session.' },
+      method: 'GET',
+      path: one,
+      role: 'read',
+      tag,
+      result: SESSION,
+      summary: 'Show one session.',
       answer: ({ params }) => sessions.one(tenantOf(params), params.client!),
     },
     {
-      ...{ method: 'DELETE', path: one, role: 'operate', tag, query: END_QUERY, result: ENDED },
+      method: 'DELETE',
+      path: one,
+      role: 'operate',
+      tag,
+      query: END_QUERY,
+      result: ENDED,
       summary: 'Disconnect a client. With `remove=true`, also delete its persistent session.',
       answer: ({ params, query }) => {
         const remove = query.remove === 'true'
@@ -106,18 +126,33 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       },
     },
     {
-      ...{ method: 'GET', path: filters, role: 'read', tag, query: PAGE, result: SUBSCRIPTIONS },
+      method: 'GET',
+      path: filters,
+      role: 'read',
+      tag,
+      query: PAGE,
+      result: SUBSCRIPTIONS,
       summary: 'List the subscriptions of a client.',
       answer: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
     },
     {
-      ...{ method: 'POST', path: filters, role: 'operate', tag, body: SUBSCRIBE_BODY, result: SUBSCRIPTION },
+      method: 'POST',
+      path: filters,
+      role: 'operate',
+      tag,
+      body: SUBSCRIBE_BODY,
+      result: SUBSCRIPTION,
       summary: 'Add a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
       answer: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, parseSubscribe(body)),
     },
     {
-      ...{ method: 'DELETE', path: filters, role: 'operate', tag, result: UNSUBSCRIBED },
-      ...{ query: { filter: { type: 'string' } }, needs: ['filter'] },
+      method: 'DELETE',
+      path: filters,
+      role: 'operate',
+      tag,
+      result: UNSUBSCRIBED,
+      query: { filter: { type: 'string' } },
+      needs: ['filter'],
       summary: 'Remove a subscription from a session.',
       answer: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
     },
@@ -126,7 +161,12 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
 
 export function tenantsRoute(tenants: TenantLister): ApiRoute {
   return {
-    ...{ method: 'GET', path: '/tenants', role: 'read', tag: 'sessions', query: PAGE, result: TENANTS },
+    method: 'GET',
+    path: '/tenants',
+    role: 'read',
+    tag: 'sessions',
+    query: PAGE,
+    result: TENANTS,
     summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
     answer: ({ query }) => tenants.list(pageOf(query)),
   }

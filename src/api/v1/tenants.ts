@@ -78,39 +78,39 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
   const change = { ...remove, method: 'PUT', body: CHANGE } as const
   return [
     {
-      ...{
-        ...read,
-        path: OWN,
-        summary: "List a tenant's effective settings, each with its source and allowed values.",
-      },
+      ...read,
+      path: OWN,
+      summary: "List a tenant's effective settings, each with its source and allowed values.",
       answer: ({ params }) => admin.list(tenantIn(params)),
     },
     {
-      ...{ ...change, path: OWN, summary: "Change some of a tenant's settings atomically, for the whole cluster." },
+      ...change,
+      path: OWN,
+      summary: "Change some of a tenant's settings atomically, for the whole cluster.",
       answer: (request) => admin.change(tenantIn(request.params), changeIn(request)),
     },
     {
-      ...{
-        ...remove,
-        path: `${OWN}/:name`,
-        summary: "Unset one of a tenant's settings, so that the inherited value applies.",
-      },
+      ...remove,
+      path: `${OWN}/:name`,
+      summary: "Unset one of a tenant's settings, so that the inherited value applies.",
       answer: (request) => admin.change(tenantIn(request.params), removalIn(request)),
     },
     {
-      ...{ ...read, path: COMMON, summary: 'List the default settings for all tenants.' },
+      ...read,
+      path: COMMON,
+      summary: 'List the default settings for all tenants.',
       answer: () => admin.list(null),
     },
     {
-      ...{ ...change, path: COMMON, summary: 'Change some of the default settings atomically.' },
+      ...change,
+      path: COMMON,
+      summary: 'Change some of the default settings atomically.',
       answer: (request) => admin.change(null, changeIn(request)),
     },
     {
-      ...{
-        ...remove,
-        path: `${COMMON}/:name`,
-        summary: 'Unset one default setting, so that the configured or built-in value applies.',
-      },
+      ...remove,
+      path: `${COMMON}/:name`,
+      summary: 'Unset one default setting, so that the configured or built-in value applies.',
       answer: (request) => admin.change(null, removalIn(request)),
     },
   ]
@@ -118,7 +118,11 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
 
 export function quotaRoute(admin: QuotaAdmin): ApiRoute {
   return {
-    ...{ method: 'GET', path: '/tenants/:tenant/quotas', role: 'read', tag: 'settings', result: QUOTAS },
+    method: 'GET',
+    path: '/tenants/:tenant/quotas',
+    role: 'read',
+    tag: 'settings',
+    result: QUOTAS,
     summary: "Show a tenant's cluster-wide usage and limit for each quota.",
     answer: ({ params }) => admin.list(tenantIn(params)),
   }

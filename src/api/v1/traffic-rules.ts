@@ -16,7 +16,8 @@ const RULE: Schema = {
       type: 'string',
       description: 'Prefix of the tenant names. * matches tenants that no other rule matches.',
     },
-    ...{ tag: TAG, otherwise: OTHERWISE },
+    tag: TAG,
+    otherwise: OTHERWISE,
     nodes: {
       type: 'array',
       description: 'The nodes that have the tag and currently accept clients.',
@@ -39,13 +40,18 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
   const one = { path: '/traffic/:prefix', role: 'admin', tag: 'traffic' } as const
   return [
     {
-      ...{ method: 'GET', path: '/traffic', role: 'read', tag: 'traffic' },
+      method: 'GET',
+      path: '/traffic',
+      role: 'read',
+      tag: 'traffic',
       summary: 'List the traffic rules. A tenant that matches no rule may use any node.',
       result: { type: 'object', properties: { rules: { type: 'array', items: RULE } } },
       answer: () => admin.list(),
     },
     {
-      ...{ ...one, method: 'PUT', result: RULE },
+      ...one,
+      method: 'PUT',
+      result: RULE,
       summary: 'Direct tenants whose name starts with the prefix to the nodes with a given tag.',
       body: { type: 'object', required: ['tag'], properties: { tag: TAG, otherwise: OTHERWISE } },
       answer: ({ params, body, caller }) => {
@@ -54,7 +60,9 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       },
     },
     {
-      ...{ ...one, method: 'DELETE', summary: 'Delete the traffic rule for a prefix.' },
+      ...one,
+      method: 'DELETE',
+      summary: 'Delete the traffic rule for a prefix.',
       answer: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },
   ]

@@ -4,13 +4,17 @@ const URL_PATTERN = { pattern: '^https?://.+$', allowed: 'an http or https URL' 
 
 export const AUTH_HTTP_OPTIONS = {
   url: {
-    ...{ type: 'string', default: null, absent: 'required with plugins.auth: http' },
+    type: 'string',
+    default: null,
+    absent: 'required with plugins.auth: http',
     ...URL_PATTERN,
     sentence:
       'Authentication webhook URL. It gets a JSON POST for each CONNECT, and returns the identity and permissions.',
   },
   checkUrl: {
-    ...{ type: 'string', default: null, absent: 'the CONNECT response must contain the permissions' },
+    type: 'string',
+    default: null,
+    absent: 'the CONNECT response must contain the permissions',
     ...URL_PATTERN,
     sentence:
       'Authorization webhook URL. It is called for each topic and filter if the CONNECT response had no permissions.',

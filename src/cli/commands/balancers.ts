@@ -16,7 +16,9 @@ export async function rules(flags: ShowFlags): Promise<number> {
 
 export async function setRule(name: string, value: string, flags: ShowFlags): Promise<number> {
   const rule = await apiRequest<RuleInfo>(flags, {
-    ...{ to: 'set a rule', method: 'PUT', path: `/balancers/rules/${encodeURIComponent(name)}` },
+    to: 'set a rule',
+    method: 'PUT',
+    path: `/balancers/rules/${encodeURIComponent(name)}`,
     body: { value },
   })
   return show(flags, rule, formatRule)
@@ -24,7 +26,9 @@ export async function setRule(name: string, value: string, flags: ShowFlags): Pr
 
 export async function unsetRule(name: string, flags: ShowFlags): Promise<number> {
   const rule = await apiRequest<RuleInfo>(flags, {
-    ...{ to: 'unset a rule', method: 'DELETE', path: `/balancers/rules/${encodeURIComponent(name)}` },
+    to: 'unset a rule',
+    method: 'DELETE',
+    path: `/balancers/rules/${encodeURIComponent(name)}`,
   })
   return show(flags, rule, formatRule)
 }

@@ -99,10 +99,18 @@ async function readStore(engine: Engine, found: Findings): Promise<void> {
 
 function formatJson({ path, hostId }: DataDirectory, { ranges, tenants, ...rest }: Findings): string {
   const shown = {
-    ...{ path, hostId, format: FORMAT, ok: rest.damaged === 0 },
+    path,
+    hostId,
+    format: FORMAT,
+    ok: rest.damaged === 0,
     ranges: ranges.map(({ descriptor: { service, id, epoch, start, end }, applied }) => ({
-      ...{ service, id, epoch, start: hexOf(start), end: hexOf(end) },
-      ...{ index: applied.index, hash: applied.hash },
+      service,
+      id,
+      epoch,
+      start: hexOf(start),
+      end: hexOf(end),
+      index: applied.index,
+      hash: applied.hash,
     })),
     tenants: Object.fromEntries([...tenants].map(([tenant, counts]) => [tenant, Object.fromEntries(counts)])),
     ...rest,

@@ -61,7 +61,10 @@ async function asClient(payloads: Payloads, options: PublishOptions): Promise<Re
 async function throughApi(place: TenantEndpoint, payloads: Payloads, options: PublishOptions): Promise<Reasons> {
   const { topic, qos, retain = false, expiry, id, properties } = options
   const common = {
-    ...{ topic, qos, retain, ...showProperties(properties) },
+    topic,
+    qos,
+    retain,
+    ...showProperties(properties),
     ...(expiry === undefined ? {} : { expirySeconds: expiry }),
     ...(id === undefined ? {} : { clientId: id }),
   }

@@ -113,7 +113,10 @@ function format(message: Publish, flags: SubFlags): string | Buffer {
   const shown = {
     topic,
     ...showBytes('payload', payload),
-    ...{ bytes: payload.length, qos, retain, time: new Date().toISOString() },
+    bytes: payload.length,
+    qos,
+    retain,
+    time: new Date().toISOString(),
     ...(expirySeconds === undefined ? {} : { expirySeconds }),
     ...showProperties(properties),
   }

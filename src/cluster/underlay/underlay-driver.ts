@@ -246,8 +246,19 @@ export class UnderlayDriver implements UnderlayPort, MetricSource {
     const { incarnation, cluster, peers } = this.#saved!
     return new Underlay(
       {
-        ...{ swim: this.#swim, random, clusterName, hostId, incarnation, startedMs: clock.now(), address, metadata },
-        ...{ seeded: seeds.length > 0, expect, cluster, peers, userData },
+        swim: this.#swim,
+        random,
+        clusterName,
+        hostId,
+        incarnation,
+        startedMs: clock.now(),
+        address,
+        metadata,
+        seeded: seeds.length > 0,
+        expect,
+        cluster,
+        peers,
+        userData,
         freshClusterId: () => randomUUID() as string as ClusterId,
       },
       clock.monotonic(),
@@ -256,7 +267,10 @@ export class UnderlayDriver implements UnderlayPort, MetricSource {
 
   #makeTransport(sockets: Sockets, envelope: Keyring): Transport {
     return new Transport({
-      ...{ clock: this.#options.clock, counters: this.#counters, sockets, envelope },
+      clock: this.#options.clock,
+      counters: this.#counters,
+      sockets,
+      envelope,
       handlers: {
         datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
         request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),

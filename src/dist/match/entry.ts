@@ -124,7 +124,9 @@ class RouteMerger {
           break
         default:
           this.plugins.push({
-            ...{ broker: this.#routes.owner(id), receiver: this.#routes.name(id), filter },
+            broker: this.#routes.owner(id),
+            receiver: this.#routes.name(id),
+            filter,
             incarnation: this.#routes.incarnation(id),
           })
           this.bytes += PLUGIN_BYTES

@@ -128,8 +128,13 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (this.#state === 'closed' || this.#state === 'silent') return
     const { incarnation, attachment = 0 } = this.member
     const command: Command = {
-      ...{ type: 'member-open', ...this.#names(), incarnation, attachment },
-      ...{ node: this.#scheduler.node, nodeIncarnation: this.#scheduler.nodeIncarnation, credit: this.#options.credit },
+      type: 'member-open',
+      ...this.#names(),
+      incarnation,
+      attachment,
+      node: this.#scheduler.node,
+      nodeIncarnation: this.#scheduler.nodeIncarnation,
+      credit: this.#options.credit,
     }
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (this.#state === 'closed') return

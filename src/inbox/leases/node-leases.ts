@@ -30,7 +30,11 @@ export class NodeLeases {
     this.#clock = clock
     this.leaders = new InboxLeaseGrantor({ ...options, fastTakeover: () => ports.fastTakeover() })
     this.front = new InboxLeaseHolder({
-      ...{ node, incarnations, clock, log, ports },
+      node,
+      incarnations,
+      clock,
+      log,
+      ports,
       here: () => this.leaders.localRanges(),
       slept: () => this.leaders.restartTimers(),
       askHere: (range, ask, reply) => this.leaders.handleRequest(range, ask, reply),

@@ -275,9 +275,15 @@ function readCommand(
       return readInsert(reader, key, messages)
     case 'trim':
       return {
-        ...{ type, key, ...readFence(reader) },
-        ...{ number: reader.varint(), ranges: readNumbers(reader), messages: reader.varint() },
-        ...{ bytes: reader.varint(), floor: reader.varint(), window: reader.varint() },
+        type,
+        key,
+        ...readFence(reader),
+        number: reader.varint(),
+        ranges: readNumbers(reader),
+        messages: reader.varint(),
+        bytes: reader.varint(),
+        floor: reader.varint(),
+        window: reader.varint(),
       }
     case 'received':
       return { type, key, ...readFence(reader), sequence: reader.varint() }
@@ -331,8 +337,15 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
   switch (type) {
     case 'member-open':
       return {
-        ...{ type, key, member, connection, incarnation: reader.varint(), attachment: reader.varint() },
-        ...{ node: reader.text(), nodeIncarnation: reader.varint(), credit: reader.varint() },
+        type,
+        key,
+        member,
+        connection,
+        incarnation: reader.varint(),
+        attachment: reader.varint(),
+        node: reader.text(),
+        nodeIncarnation: reader.varint(),
+        credit: reader.varint(),
       }
     case 'member-close':
       return { type, key, member, connection }

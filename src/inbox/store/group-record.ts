@@ -80,7 +80,9 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       node: reader.text(),
       credit: reader.varint(),
       assigned: reader.varint(),
-      ...{ nodeIncarnation: 0, waiting: 0, waitsFrom: 0 },
+      nodeIncarnation: 0,
+      waiting: 0,
+      waitsFrom: 0,
     })
   }
   // Earlier releases did not store these fields. Without them, entries in a backlog count as returned.

@@ -52,7 +52,13 @@ export class Queries<Query, Answer> {
   ask(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const pending: Pending<Query, Answer> = {
-        ...{ key, query, resolve, reject, attempt: 0, sentMs: 0, lastError: null },
+        key,
+        query,
+        resolve,
+        reject,
+        attempt: 0,
+        sentMs: 0,
+        lastError: null,
         bornMs: this.#context.now(),
         here: options?.here ?? false,
         linearizable: options?.linearizable ?? true,

@@ -144,7 +144,8 @@ export class BalanceController {
     const hosts: { record: HostRecord; state: string; ageMs: number }[] = [
       { record: underlay.self, state: 'alive', ageMs: 0 },
       ...underlay.members().map((host) => ({
-        ...{ record: host, state: host.state },
+        record: host,
+        state: host.state,
         ageMs: underlay.stateAgeMs(host.id) ?? 0,
       })),
     ]
@@ -248,8 +249,15 @@ export class BalanceController {
     const { bytes, middle } = this.#options.sizeOf(range)
     const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
     return {
-      ...{ descriptor: range.descriptor, term: range.term, sizeBytes: bytes, middleKey: middle },
-      ...{ writeLoad, queryLoad, splitHint: range.splitHint, busy: range.joint, lag: Object.fromEntries(lag) },
+      descriptor: range.descriptor,
+      term: range.term,
+      sizeBytes: bytes,
+      middleKey: middle,
+      writeLoad,
+      queryLoad,
+      splitHint: range.splitHint,
+      busy: range.joint,
+      lag: Object.fromEntries(lag),
     }
   }
 

@@ -228,7 +228,8 @@ function decodeAdminEntry(
     }
     case 'merge-commit':
       return {
-        ...{ type, ...head },
+        type,
+        ...head,
         right: decodeDescriptor(new Uint8Array(reader.bytes())),
         index: reader.varint(),
         term: reader.varint(),

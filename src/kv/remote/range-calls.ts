@@ -19,13 +19,23 @@ import {
 import { MemoryAcks } from './memory-acks.ts'
 
 const PROPOSE: RequestChannel<Uint8Array, Uint8Array> = {
-  ...{ type: 'request', number: CHANNEL.propose, name: 'propose', kind: 'deliveries', lapses: true },
-  ...{ request: BYTES, answer: BYTES },
+  type: 'request',
+  number: CHANNEL.propose,
+  name: 'propose',
+  kind: 'deliveries',
+  lapses: true,
+  request: BYTES,
+  answer: BYTES,
 }
 
 const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
-  ...{ type: 'request', number: CHANNEL.query, name: 'query', kind: 'deliveries', lapses: true },
-  ...{ request: BYTES, answer: BYTES },
+  type: 'request',
+  number: CHANNEL.query,
+  name: 'query',
+  kind: 'deliveries',
+  lapses: true,
+  request: BYTES,
+  answer: BYTES,
 }
 
 /** RPC deadline. Clients resend after one second of silence, so a much later response is useless. */

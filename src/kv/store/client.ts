@@ -18,7 +18,11 @@ export function makeClient<Command, Response, Query, Answer, Effect>(
 ): RoutedClient<Command, Response, Query, Answer> {
   const grows = (command: Command) => coprocessor.grows?.(command) ?? true
   return new RoutedClient<Command, Response, Query, Answer>({
-    ...{ service: coprocessor.service, transport, clock, random, log },
+    service: coprocessor.service,
+    transport,
+    clock,
+    random,
+    log,
     // Combine several sources, so that neither a clock step nor a repeated random seed can give two clients the same
     // id.
     incarnation: `${storeId}/${engine.durable()}-${clock.now()}-${randomName(random, 10)}`,

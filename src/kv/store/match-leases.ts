@@ -67,7 +67,9 @@ export class MatchLeases implements MetricSource {
     // one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#context = {
-      ...{ name, lease, send },
+      name,
+      lease,
+      send,
       now: () => this.now(),
       changed: () => this.#changed(),
       stepped: (replica, nowMs) => this.#schedule(replica.nextMs(nowMs), nowMs),

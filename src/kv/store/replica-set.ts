@@ -401,7 +401,12 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     const landed = engineReader(engine, service)
     const range = new Range(
       {
-        ...{ coprocessor: this.coprocessor, descriptor, applied, stored: landed, codec, limits: streamLimits },
+        coprocessor: this.coprocessor,
+        descriptor,
+        applied,
+        stored: landed,
+        codec,
+        limits: streamLimits,
         merge: storedMerge(engine, descriptor),
       },
       streams,
@@ -411,8 +416,14 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     assert(own !== undefined, `Range "${id}" is in the data directory, but has no replica on store "${storeId}"`)
     const { config, next } = storedConfig(engine, descriptor)
     const group = new RaftGroup({
-      ...{ replica: own.replica, replicas: descriptor.replicas, log, config, nextReplica: next },
-      ...{ applied: applied.index, random, limits: raftLimits },
+      replica: own.replica,
+      replicas: descriptor.replicas,
+      log,
+      config,
+      nextReplica: next,
+      applied: applied.index,
+      random,
+      limits: raftLimits,
     })
     const localReplica = new Replica(this, range, group, limits)
     this.#initialized.set(id, localReplica)
@@ -435,8 +446,15 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
   ): void {
     const { random, raftLimits } = this.#context
     const group = new RaftGroup({
-      ...{ replica, replicas: descriptor.replicas, log, config: NO_CONFIG, nextReplica: 0, emptiedFor },
-      ...{ applied: 0, random, limits: raftLimits },
+      replica,
+      replicas: descriptor.replicas,
+      log,
+      config: NO_CONFIG,
+      nextReplica: 0,
+      emptiedFor,
+      applied: 0,
+      random,
+      limits: raftLimits,
     })
     const send = (message: Message) => {
       const store = group.storeOf(message.to)

@@ -73,7 +73,8 @@ export class Store implements MetricSource {
     this.#clock = options.clock
     this.#limits = { ...STORE_LIMITS, ...options.limits }
     this.#batches = new BatchScheduler({
-      ...{ engine: options.engine, clock: options.clock },
+      engine: options.engine,
+      clock: options.clock,
       wake: () => this.#schedule(),
       onPersisted: (landings) => this.#onBatchWritten(landings),
       failed: (error) => this.#fail(error),
@@ -109,14 +110,18 @@ export class Store implements MetricSource {
       replace,
     })
     this.#merges = new MergeLoop({
-      ...{ storeId: options.storeId, clock: options.clock, host: (range) => this.#replicaOf(range) },
+      storeId: options.storeId,
+      clock: options.clock,
+      host: (range) => this.#replicaOf(range),
       send: (store, packet) => this.#router.send(store, packet),
       stores: options.stores ?? (() => []),
       isAbsorbed: (range) => (this.#tombstoneOf(range)?.absorption ?? null) !== null,
       schedule: () => this.#schedule(),
     })
     this.#ticker = new RaftTicker({
-      ...{ clock: options.clock, storeId: options.storeId, wake: (host) => this.#wake(host) },
+      clock: options.clock,
+      storeId: options.storeId,
+      wake: (host) => this.#wake(host),
       replicas: () => this.#each((service) => service.replicas()),
       hosts: () => this.#each((service) => service.initializedReplicas),
       send: (store, packet) => this.#router.send(store, packet),
@@ -173,7 +178,9 @@ export class Store implements MetricSource {
       lossy: this.#options.lossy ?? false,
       decodeAlways: this.#options.decodeAlways ?? false,
       now: () => this.#clock.now(),
-      ...{ watch, merging: (host) => this.#merges.watch(host), wake: (host) => this.#wake(host) },
+      watch,
+      merging: (host) => this.#merges.watch(host),
+      wake: (host) => this.#wake(host),
       opened: (host) => this.#router.opened(host),
       schedule: (callback) => this.#call(callback),
       refusal: () => this.#refusal(),

@@ -36,14 +36,14 @@ export interface OpenSession {
 }
 
 export interface OpenPage {
-  /** Sorted by client id, in `compareTexts` order. */
+  /** Sorted by client id, in `compareUtf8` order. */
   sessions: OpenSession[]
   /** Cursor for the next page: the last client id of this one. Null on the last page. */
   until: string | null
 }
 
 export interface TenantPage {
-  /** Sorted by name, in `compareTexts` order. */
+  /** Sorted by name, in `compareUtf8` order. */
   tenants: { tenant: string; connections: number }[]
   /** Cursor for the next page, as in {@link OpenPage}. */
   until: string | null
@@ -186,14 +186,21 @@ export class OpenSessions {
     const { connection, info, persistent } = control
     const { clientId: client, keepAliveSeconds, expirySeconds } = connection.session.agreement!
     return {
-      ...{ client, persistent, keepAliveSeconds, expirySeconds },
-      ...{ user: connection.session.identity!.user, address: info.remoteAddress, listener: info.listener },
+      client,
+      persistent,
+      keepAliveSeconds,
+      expirySeconds,
+      user: connection.session.identity!.user,
+      address: info.remoteAddress,
+      listener: info.listener,
       protocol: connection.version,
       connectedAtMs: clock.now() - (clock.monotonic() - control.openedAtMs),
       subscriptions: control.subscriptions!.size,
       ...waitingOf(connection),
       inFlight: connection.outbound!.inFlight,
-      ...{ bytesIn: connection.readBytes, bytesOut: connection.output.writtenBytes, lost: connection.lostMessages },
+      bytesIn: connection.readBytes,
+      bytesOut: connection.output.writtenBytes,
+      lost: connection.lostMessages,
     }
   }
 }

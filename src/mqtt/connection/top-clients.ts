@@ -80,7 +80,8 @@ export async function findBusy(front: BrokerContext, { tenant, limit, ms }: Busy
         .map(({ name, traffic, messagesIn, messagesOut }) => {
           const now = messagesOf(traffic)
           return {
-            ...{ tenant: name, connections: traffic.connections },
+            tenant: name,
+            connections: traffic.connections,
             messagesIn: (now.messagesIn - messagesIn) / seconds,
             messagesOut: (now.messagesOut - messagesOut) / seconds,
           }
@@ -111,7 +112,9 @@ function isSlow({ lost, waitingBytes }: BusyClient): boolean {
 function compare({ connection, read, written, lost }: Sample, seconds: number): BusyClient {
   const { tenant, clientId: client, readBytes, lostMessages, output } = connection
   return {
-    ...{ tenant, client, waitingBytes: connection.heldBytes },
+    tenant,
+    client,
+    waitingBytes: connection.heldBytes,
     bytesIn: (readBytes - read) / seconds,
     bytesOut: (output.writtenBytes - written) / seconds,
     lost: (lostMessages - lost) / seconds,

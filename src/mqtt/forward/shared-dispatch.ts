@@ -137,7 +137,10 @@ export class SharedDispatcher {
   #next(asked: Offer): void {
     const { what, tried } = asked
     const member = pickMember(what.group.members, {
-      ...{ ordered: false, publisherKey: '', random: this.#random, localNode: '' },
+      ordered: false,
+      publisherKey: '',
+      random: this.#random,
+      localNode: '',
       creditOf: (node) => (tried.includes(node) ? 0 : this.credit(node, what.group)),
     })
     if (member?.kind === 'node') return this.#add(member.node, asked)

@@ -26,11 +26,15 @@ export function clusterRoutes(
   const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
   return [
     {
-      ...{ ...common, path: '/status', summary: 'Show the listeners, cluster and health of the responding node.' },
+      ...common,
+      path: '/status',
+      summary: 'Show the listeners, cluster and health of the responding node.',
       answer: status,
     },
     {
-      ...{ ...common, path: '/members', summary: 'List the cluster members as the responding node sees them.' },
+      ...common,
+      path: '/members',
+      summary: 'List the cluster members as the responding node sees them.',
       result: {
         type: 'object',
         properties: { cluster: { type: 'object' }, members: { type: 'array', items: member } },
@@ -38,7 +42,9 @@ export function clusterRoutes(
       answer: () => roster.list(),
     },
     {
-      ...{ ...common, path: '/members/:id', summary: 'Show one member and the status that it reports.' },
+      ...common,
+      path: '/members/:id',
+      summary: 'Show one member and the status that it reports.',
       answer: async ({ params }) => {
         const found = roster.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
@@ -46,7 +52,9 @@ export function clusterRoutes(
       },
     },
     {
-      ...{ ...common, path: '/services', summary: 'List the instances of each service.' },
+      ...common,
+      path: '/services',
+      summary: 'List the instances of each service.',
       answer: () => {
         const names = servicesOf(ROLES)
         return { services: Object.fromEntries(names.map((name) => [name, registry.instances(name)])) }

@@ -38,14 +38,24 @@ export function maintenanceApiRoutes({
   const everywhere = new ClusterBroadcast(control, members, null)
   const names = new NodeNames(members)
   const levels = new LogLevels({
-    ...{ control, everywhere, names, log, configured: config.log.level },
+    control,
+    everywhere,
+    names,
+    log,
+    configured: config.log.level,
     changed: (level) => plugins.logEvents(eventLevel(level)),
   })
   const drain = new Drain({
-    ...{ control, names, placesFor, log, keeper: ranges.balanceController, mover: mqtt?.redirector ?? null },
+    control,
+    names,
+    placesFor,
+    log,
+    keeper: ranges.balanceController,
+    mover: mqtt?.redirector ?? null,
     quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
-    ...{ connections: () => mqtt?.connections ?? 0, perSecond: config.mqtt.rebalance.perSecond },
+    connections: () => mqtt?.connections ?? 0,
+    perSecond: config.mqtt.rebalance.perSecond,
   })
   return maintenanceRoutes(levels, drain)
 }

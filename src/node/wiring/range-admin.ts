@@ -28,7 +28,10 @@ export function createRangeAdminServices(
   const members = () => cluster.memberList.list().members
   const names = new NodeNames(members)
   const gather = new RangeCollector({
-    ...{ control: cluster.control, members, names, clock },
+    control: cluster.control,
+    members,
+    names,
+    clock,
     ranges: () => ranges.store.ranges(),
     heard: () => ranges.storeReports.ranges(),
     landscape: () => ranges.balanceController.clusterState(null),
@@ -39,14 +42,22 @@ export function createRangeAdminServices(
     return nodes.filter(({ error }) => error !== null).map(({ id }) => id)
   }
   const steering = new BalancerAdmin({
-    ...{ meta: ranges.metaRanges, replication: ranges.replication, names },
+    meta: ranges.metaRanges,
+    replication: ranges.replication,
+    names,
     state: () => ranges.meta.state,
     rules: () => ranges.rules(),
     landscape: () => ranges.balanceController.clusterState(null),
     now: () => clock.now(),
   })
   const byHand = new RangeAdmin({
-    ...{ control: cluster.control, gather, names, store: ranges.store, self: cluster.underlay.self.id, clock, log },
+    control: cluster.control,
+    gather,
+    names,
+    store: ranges.store,
+    self: cluster.underlay.self.id,
+    clock,
+    log,
     cutNear: ({ service }, key) => ranges.splitKeyNear(service, key),
     middleOf: (range) => ranges.middleOf(range),
     needsCopy: ({ id }, store) =>
@@ -56,7 +67,12 @@ export function createRangeAdminServices(
     hold: (range) => ranges.balanceController.hold(range),
   })
   const departure = new Decommissioner({
-    ...{ meta: ranges.metaRanges, self: cluster.underlay.self.id, names, clock, log, depart },
+    meta: ranges.metaRanges,
+    self: cluster.underlay.self.id,
+    names,
+    clock,
+    log,
+    depart,
     state: () => ranges.meta.state,
     landscape: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),

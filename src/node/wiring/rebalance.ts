@@ -23,7 +23,12 @@ export function startRebalance(
 ): Pick<Rebalance, 'placesFor'> & { routes: ApiRoute[]; stop(): void } {
   const { cluster, mqtt, health, settings, clock, log } = parts
   const rebalance = new Rebalance({
-    ...{ control: cluster.control, mover: mqtt?.redirector ?? null, health, settings, clock, log },
+    control: cluster.control,
+    mover: mqtt?.redirector ?? null,
+    health,
+    settings,
+    clock,
+    log,
     members: () => cluster.memberList.list().members,
     connections: () => mqtt?.connections ?? 0,
   })

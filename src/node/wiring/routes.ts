@@ -34,7 +34,11 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
     ...rangeRoutes(desk),
     ...messageRoutes({
       services: services.parts,
-      ...{ settings, events, clock, packetBytesMax, roles: config.node.roles },
+      settings,
+      events,
+      clock,
+      packetBytesMax,
+      roles: config.node.roles,
       cluster: { control: cluster.control, members: () => cluster.memberList.list().members },
     }),
     ...tenantRoutes({
@@ -47,7 +51,13 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
       log,
     }),
     ...sessionRoutes({
-      ...{ cluster, mqtt, services, settings, events, clock, roles: config.node.roles },
+      cluster,
+      mqtt,
+      services,
+      settings,
+      events,
+      clock,
+      roles: config.node.roles,
       heard: () => ranges.storeReports.ranges(),
     }),
   ]

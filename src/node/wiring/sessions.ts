@@ -50,7 +50,11 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const stored = offlineSubscriptions(here, control, everywhere)
   const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
   const explain = new Explain({
-    ...{ control, everywhere, names, inbox, dist: hasMatchingRole(roles) ? dist : null },
+    control,
+    everywhere,
+    names,
+    inbox,
+    dist: hasMatchingRole(roles) ? dist : null,
     heard: () => heard().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
   const all = new ClusterBroadcast(control, members, null)

@@ -38,7 +38,14 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
     )
   }
   const sys = new SysPublisher({
-    ...{ options: config.mqtt.sys, version, figures, control: cluster.control, router, hlc, clock, log },
+    options: config.mqtt.sys,
+    version,
+    figures,
+    control: cluster.control,
+    router,
+    hlc,
+    clock,
+    log,
     members: () => cluster.memberList.list().members,
   })
   sys.start()

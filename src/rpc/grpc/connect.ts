@@ -16,8 +16,12 @@ export type BytesMethod = MethodDefinition<Buffer, Buffer>
 /** Defines a gRPC method whose messages are passed as raw bytes. Its implementation does the protobuf encoding. */
 export function bytesMethod(path: string, streams: { requestStream: boolean; responseStream: boolean }): BytesMethod {
   return {
-    ...{ path, ...streams, requestSerialize: bytes, requestDeserialize: bytes },
-    ...{ responseSerialize: bytes, responseDeserialize: bytes },
+    path,
+    ...streams,
+    requestSerialize: bytes,
+    requestDeserialize: bytes,
+    responseSerialize: bytes,
+    responseDeserialize: bytes,
   }
 }
 

@@ -19,7 +19,8 @@ const LIST_SERVICES = 7
 /** The service defined in proto/grpc/reflection/v1/reflection.proto. */
 export const REFLECTION: ServiceDefinition = {
   ServerReflectionInfo: bytesMethod('/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', {
-    ...{ requestStream: true, responseStream: true },
+    requestStream: true,
+    responseStream: true,
   }),
 }
 

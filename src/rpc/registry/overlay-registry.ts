@@ -83,7 +83,10 @@ export function instanceOf(service: string, node: HostId, address: string, metad
   const id = metadata.get('id')
   if (id === undefined) return null
   return {
-    ...{ service, id, node, address },
+    service,
+    id,
+    node,
+    address,
     version: metadata.get('version') ?? '',
     tags: (metadata.get('tags') ?? '').split('\n').filter((tag) => tag !== ''),
     reference: metadata.get('reference') || null,

@@ -17,7 +17,7 @@ interface Waiter {
 /**
  * A token bucket for this node's share of one of a tenant's rate quotas.
  *
- * Hot path: {@link take} and {@link TenantUse.charge} run for every socket read and every batch of messages. They do not
+ * Hot path: {@link take} and {@link TenantQuotaUsage.charge} run for every socket read and every batch of messages. They do not
  * read the clock, because the ticks of {@link Ledger} refill the bucket.
  */
 export class RateQuota {

@@ -35,13 +35,20 @@ function flock() {
       changed: (level) => done.push(level),
     })
     const keeper = {
-      ...{ draining: false, leadersToTransfer: 2 },
+      draining: false,
+      leadersToTransfer: 2,
       drain: async () => void (keeper.draining = true),
       endDrain: () => void (keeper.draining = false),
     }
     const mover = { empty: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
     const drain = new Drain({
-      ...{ control, names, keeper, log, mover: mover as never, connections: () => 5, perSecond: 50 },
+      control,
+      names,
+      keeper,
+      log,
+      mover: mover as never,
+      connections: () => 5,
+      perSecond: 50,
       announce: (draining) => void done.push(draining ? 'away' : 'back'),
       placesFor: async (node) => (node === 'id-n1' ? null : [{ reference: 'n1:1883', count: 5 }]),
     })
@@ -53,7 +60,8 @@ test('the log level can be set on one node or all, and reset to the configured o
   const [one, two] = flock()
   const silent = [{ node: 'n3', error: 'it is dead' }]
   expect(await one!.levels.set({ level: 'debug', node: 'n2' })).toEqual({
-    ...{ nodes: [{ node: 'n2', level: 'debug', configured: 'info' }], silent: [] },
+    nodes: [{ node: 'n2', level: 'debug', configured: 'info' }],
+    silent: [],
   })
   expect([one!.log.level, two!.log.level]).toEqual(['info', 'debug'])
   expect([one!.done, two!.done]).toEqual([[], ['debug']])

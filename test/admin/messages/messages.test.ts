@@ -26,7 +26,10 @@ class TestNode {
     const { router, table, traffic, clock } = this.harness
     this.routes = messageRoutes({
       services: { router, table, traffic, retain: this.ranges.client, hlc: new HybridClock() },
-      ...{ settings: this.harness.settings, events: this.harness.bus, clock, packetBytesMax: 1 << 20 },
+      settings: this.harness.settings,
+      events: this.harness.bus,
+      clock,
+      packetBytesMax: 1 << 20,
       roles: through === null ? ['mqtt'] : ['api'],
       cluster: {
         members: () => [{ name: 'n1', state: 'alive', roles: ['mqtt'] } as unknown as Member],
@@ -109,7 +112,10 @@ test('a published message reaches clients with all its properties, and streams w
   const client = await node.harness.subscriber('a/#', 1)
   const reader = await node.watch({ filter: 'a/#' })
   const properties = {
-    ...{ payloadFormatIndicator: 1, contentType: 'text/plain', responseTopic: 'r/1', correlationDataBase64: '/w==' },
+    payloadFormatIndicator: 1,
+    contentType: 'text/plain',
+    responseTopic: 'r/1',
+    correlationDataBase64: '/w==',
     userProperties: { source: 'erp', tag: ['x', 'y'] },
   } as const
   const body = { topic: 'a/b', payload: 'grün', qos: 1, expirySeconds: 60, clientId: 'shop', ...properties }
@@ -118,7 +124,10 @@ test('a published message reaches clients with all its properties, and streams w
   const got = await client.expect('publish')
   expect(got).toMatchObject({ topic: 'a/b', payload: Buffer.from('grün'), qos: 1, retain: false })
   expect(got.properties).toEqual({
-    ...{ payloadFormatIndicator: 1, contentType: 'text/plain', responseTopic: 'r/1', messageExpiryInterval: 60 },
+    payloadFormatIndicator: 1,
+    contentType: 'text/plain',
+    responseTopic: 'r/1',
+    messageExpiryInterval: 60,
     correlationData: Buffer.from([0xff]),
     userProperties: [
       ['source', 'erp'],
@@ -131,7 +140,10 @@ test('a published message reaches clients with all its properties, and streams w
 
 test('a message that no client could publish is rejected with the same reason', async () => {
   const node = await new TestNode({
-    ...{ maximumQos: 1, retainEnabled: false, packetBytesMax: 1024, topicLevelsMax: 3 },
+    maximumQos: 1,
+    retainEnabled: false,
+    packetBytesMax: 1024,
+    topicLevelsMax: 3,
     rejectControlCharacters: true,
   }).start()
   const refusals: [object, RegExp][] = [

@@ -69,7 +69,9 @@ test('pub reaches MQTT clients and HTTP streams', async () => {
   expect(await run(['pub', '--url', url, '-t', 'pub/1', '-m', 'hi', '-q', '2', ...properties])).toBe(0)
   expect(out()).toBe('published 1 message to pub/1\n')
   expect(await arrived).toMatchObject({
-    ...{ topic: 'pub/1', payload: Buffer.from('hi'), qos: 2 },
+    topic: 'pub/1',
+    payload: Buffer.from('hi'),
+    qos: 2,
     properties: { contentType: 'text/plain', messageExpiryInterval: 60, userProperties: { a: ['1', '2'] } },
   })
   const reader = stream.body!.pipeThrough(new TextDecoderStream()).getReader()

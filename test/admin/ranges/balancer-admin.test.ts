@@ -36,7 +36,10 @@ function world({ late = false } = {}) {
   }
   const known = late ? new MetaObserver().state : state
   const steering = new BalancerAdmin({
-    ...{ meta: { mutate, query } as unknown as MetaRanges, replication: REPLICATION, now: () => 0, state: () => known },
+    meta: { mutate, query } as unknown as MetaRanges,
+    replication: REPLICATION,
+    now: () => 0,
+    state: () => known,
     rules: () => rulesOf(REPLICATION, state),
     landscape: () => ({ self: null, stores: [], ranges: [] }),
     names: new NodeNames(() => []),
@@ -52,7 +55,10 @@ test('every rule is listed with its source, and its text parses back to the effe
   const rules = steering.rules()
   const find = (name: string) => rules.find((rule) => rule.name === name)
   expect(find('services.inbox.voters')).toEqual({
-    ...{ name: 'services.inbox.voters', value: '5', source: 'configuration', otherwise: '5' },
+    name: 'services.inbox.voters',
+    value: '5',
+    source: 'configuration',
+    otherwise: '5',
   })
   expect(find('services.dist.learnersOn')).toMatchObject({ value: 'mqtt,inbox', source: 'default' })
   expect(find('services.cluster.learnersOn')).toMatchObject({ value: 'mqtt,dist,inbox,retain,api', source: 'default' })
@@ -107,7 +113,8 @@ test('a concurrent change is reported as a conflict', async () => {
   const { steering, race } = world()
   race()
   await expect(steering.set('enabled.merge', 'true')).rejects.toMatchObject({
-    ...{ code: 'CONFLICT', message: 'Cannot change rule "enabled.merge": it has another version' },
+    code: 'CONFLICT',
+    message: 'Cannot change rule "enabled.merge": it has another version',
   })
 })
 

@@ -38,51 +38,56 @@ function world(leadsMeta = false) {
   const landscape = (): ClusterState => ({
     self: null,
     stores: view.hosts.map((id) => ({
-      ...{ id, zone: '', alive: !view.dead.includes(id), deadForMs: view.deadForMs, draining: false, full: false },
-      ...{
-        decommissioning: state.members.get(id)?.leaving ?? false,
-        roles: ['inbox'],
-        freeBytes: 2 ** 40,
-        diskBytes: 0,
-      },
+      id,
+      zone: '',
+      alive: !view.dead.includes(id),
+      deadForMs: view.deadForMs,
+      draining: false,
+      full: false,
+
+      decommissioning: state.members.get(id)?.leaving ?? false,
+      roles: ['inbox'],
+      freeBytes: 2 ** 40,
+      diskBytes: 0,
     })),
     ranges: !view.heard
       ? []
       : [
           {
             descriptor: {
-              ...{
-                id: 'inbox-1',
-                service: 'inbox',
-                epoch: { version: 1, confVersion: 1 },
-                start: undefined,
-                end: undefined,
-              },
+              id: 'inbox-1',
+              service: 'inbox',
+              epoch: { version: 1, confVersion: 1 },
+              start: undefined,
+              end: undefined,
               replicas: view.on.map((store, at) => ({ store, replica: at + 1, role: 'voter' as const })),
             },
-            ...{
-              leaderStore: view.led ? view.on[0]! : null,
-              sizeBytes: 0,
-              writeLoad: 0,
-              queryLoad: 0,
-              splitHint: null,
-              middleKey: null,
-            },
-            ...{ lag: Object.fromEntries(view.on.map((id) => [id, 0])), busy: false, changedForMs: 1e9, ledForMs: 1e9 },
+
+            leaderStore: view.led ? view.on[0]! : null,
+            sizeBytes: 0,
+            writeLoad: 0,
+            queryLoad: 0,
+            splitHint: null,
+            middleKey: null,
+            lag: Object.fromEntries(view.on.map((id) => [id, 0])),
+            busy: false,
+            changedForMs: 1e9,
+            ledForMs: 1e9,
           },
         ],
   })
   let departed = false
   const members = HOSTS.map((id) => ({ name: `n${id}`, id, state: 'alive' }) as unknown as Member)
   const departure = new Decommissioner({
-    ...{
-      meta: { mutate } as unknown as MetaRanges,
-      state: () => state,
-      self: HOSTS[0]!,
-      log: silentLogger,
-      clock: time.clock,
-    },
-    ...{ landscape, rules: () => rulesFromTexts(null, []), leadsMeta: () => leadsMeta, held: () => view.held },
+    meta: { mutate } as unknown as MetaRanges,
+    state: () => state,
+    self: HOSTS[0]!,
+    log: silentLogger,
+    clock: time.clock,
+    landscape,
+    rules: () => rulesFromTexts(null, []),
+    leadsMeta: () => leadsMeta,
+    held: () => view.held,
     names: new NodeNames(() => members),
     depart: () => {
       departed = true

@@ -18,16 +18,16 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
       void did.push([name, ...args])
   const stats = {
     descriptor: {
-      ...{
-        id: 'dist-1',
-        service: 'dist',
-        epoch: { version: 1, confVersion: 1 },
-        start: Uint8Array.of(5),
-        end: undefined,
-      },
+      id: 'dist-1',
+      service: 'dist',
+      epoch: { version: 1, confVersion: 1 },
+      start: Uint8Array.of(5),
+      end: undefined,
       replicas: [A, B].map((store, at) => ({ store, replica: at + 1, role: 'voter' })),
     },
-    ...{ leads: leader === A, lag: { B: 0, C: 1 }, lastIndex: 9 },
+    leads: leader === A,
+    lag: { B: 0, C: 1 },
+    lastIndex: 9,
   } as unknown as RangeStats
   let answerer: AdminHandler | null = null
   const control = {
@@ -41,7 +41,10 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
   } as unknown as AdminRpc
   const range = { leader: leader === null ? null : { node: `n${leader}`, id: leader } }
   const byHand = new RangeAdmin({
-    ...{ control, self: A, log: silentLogger, names: new NodeNames(() => []) },
+    control,
+    self: A,
+    log: silentLogger,
+    names: new NodeNames(() => []),
     gather: {
       range: async () => ({ range, nodes: [] }),
       list: async () => ({ ranges: [], next: null, nodes: [] }),

@@ -10,8 +10,18 @@ import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admi
 
 function member(name: string, given: Partial<Member> = {}): Member {
   return {
-    ...{ name, id: `id-${name}` as HostId, address: '', rpc: null, state: 'alive', since: '', version: '', zone: null },
-    ...{ roles: [], incarnation: 1, self: name === 'n1', ...given },
+    name,
+    id: `id-${name}` as HostId,
+    address: '',
+    rpc: null,
+    state: 'alive',
+    since: '',
+    version: '',
+    zone: null,
+    roles: [],
+    incarnation: 1,
+    self: name === 'n1',
+    ...given,
   }
 }
 
@@ -24,7 +34,11 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
     ask: (to: HostId) => answer(to),
   } as unknown as AdminRpc
   const gather = new RangeCollector({
-    ...{ control, members: () => members, names: new NodeNames(() => members), ranges: () => [], heard: () => [] },
+    control,
+    members: () => members,
+    names: new NodeNames(() => members),
+    ranges: () => [],
+    heard: () => [],
     landscape: () => ({ self: null, stores: [], ranges: [] }),
     rules: () => RULES,
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },

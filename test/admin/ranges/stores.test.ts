@@ -5,8 +5,17 @@ import type { ClusterState, RangeView, StoreView } from '../../../src/kv/balance
 
 function store(id: string, given: Partial<StoreView> = {}): StoreView {
   return {
-    ...{ id, zone: '', alive: true, deadForMs: 0, decommissioning: false, draining: false, roles: ['dist'] },
-    ...{ freeBytes: 3 * 2 ** 30, diskBytes: 0, full: false, ...given },
+    id,
+    zone: '',
+    alive: true,
+    deadForMs: 0,
+    decommissioning: false,
+    draining: false,
+    roles: ['dist'],
+    freeBytes: 3 * 2 ** 30,
+    diskBytes: 0,
+    full: false,
+    ...given,
   }
 }
 
@@ -14,8 +23,17 @@ function range(id: string, leaderStore: string | null, ...holders: string[]): Ra
   const replicas = holders.map((holder, at) => ({ store: holder, replica: at + 1, role: 'voter' as const }))
   const descriptor = { id, service: 'dist' as const, epoch: { version: 1, confVersion: 1 }, start: undefined }
   return {
-    ...{ descriptor: { ...descriptor, end: undefined, replicas }, leaderStore, sizeBytes: 2_048, writeLoad: 0 },
-    ...{ queryLoad: 0, splitHint: null, middleKey: null, lag: {}, busy: false, changedForMs: 0, ledForMs: 0 },
+    descriptor: { ...descriptor, end: undefined, replicas },
+    leaderStore,
+    sizeBytes: 2_048,
+    writeLoad: 0,
+    queryLoad: 0,
+    splitHint: null,
+    middleKey: null,
+    lag: {},
+    busy: false,
+    changedForMs: 0,
+    ledForMs: 0,
   }
 }
 
@@ -32,8 +50,17 @@ test('stores are listed by name with their state, replicas and leaders', () => {
   }
   const stores = storesOf(landscape, (id) => `n-${id}`)
   expect(stores[0]).toEqual({
-    ...{ node: 'n-A', id: 'A', zone: 'eu', alive: true, full: false, draining: true, decommissioning: true },
-    ...{ freeBytes: 3 * 2 ** 30, sizeBytes: 4_096, replicas: 2, leaders: 1 },
+    node: 'n-A',
+    id: 'A',
+    zone: 'eu',
+    alive: true,
+    full: false,
+    draining: true,
+    decommissioning: true,
+    freeBytes: 3 * 2 ** 30,
+    sizeBytes: 4_096,
+    replicas: 2,
+    leaders: 1,
   })
   expect(formatStores({ stores })).toBe(
     `NODE  ZONE  STATE                         FREE     SIZE  REPLICAS  LEADS

@@ -17,17 +17,28 @@ function descriptor(id: string, confVersion = 4): RangeDescriptor {
 
 function stats(id: string, given: Partial<RangeStats> = {}): RangeStats {
   return {
-    ...{ descriptor: descriptor(id), role: 'follower', replica: 1, leads: false, term: 3, leaderStore: 'A' },
-    ...{ lastIndex: 20, commit: 19, index: 18, hash: 0, joint: false, quiescent: false, commands: 0, bytes: 0 },
-    ...{
-      streams: 0,
-      halted: null,
-      logBytes: 3_000,
-      taken: { commands: 0, queries: 0 },
-      splitHint: null,
-      lag: {},
-      refused: 0,
-    },
+    descriptor: descriptor(id),
+    role: 'follower',
+    replica: 1,
+    leads: false,
+    term: 3,
+    leaderStore: 'A',
+    lastIndex: 20,
+    commit: 19,
+    index: 18,
+    hash: 0,
+    joint: false,
+    quiescent: false,
+    commands: 0,
+    bytes: 0,
+
+    streams: 0,
+    halted: null,
+    logBytes: 3_000,
+    taken: { commands: 0, queries: 0 },
+    splitHint: null,
+    lag: {},
+    refused: 0,
     ...given,
   }
 }
@@ -36,8 +47,18 @@ const leading = (id: string) => stats(id, { role: 'leader', leads: true, lag: { 
 
 function heard(id: string): ReportedRange {
   return {
-    ...{ descriptor: descriptor(id), term: 3, sizeBytes: 2_048, writeLoad: 12, queryLoad: 3, splitHint: null },
-    ...{ middleKey: null, lag: {}, busy: false, leader: 'A' as HostId, changedForMs: 0, ledForMs: 0 },
+    descriptor: descriptor(id),
+    term: 3,
+    sizeBytes: 2_048,
+    writeLoad: 12,
+    queryLoad: 3,
+    splitHint: null,
+    middleKey: null,
+    lag: {},
+    busy: false,
+    leader: 'A' as HostId,
+    changedForMs: 0,
+    ledForMs: 0,
   }
 }
 

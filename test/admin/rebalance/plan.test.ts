@@ -37,7 +37,9 @@ test("clients are redirected in proportion to each node's shortfall", () => {
   const nodes = [load('a', 120, 'a:1'), load('b', 0, 'b:1'), load('c', 30, 'c:1'), load('d', 50, 'd:1')]
   expect(planMoves(nodes, 20)).toEqual([
     {
-      ...{ from: 'a', count: 70, keep: 50 },
+      from: 'a',
+      count: 70,
+      keep: 50,
       to: [
         { reference: 'b:1', count: 50 },
         { reference: 'c:1', count: 20 },

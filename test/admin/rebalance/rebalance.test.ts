@@ -36,10 +36,14 @@ function flock(
     } as unknown as AdminRpc
     const orders: Node['orders'] = []
     const node: Node = {
-      ...{ connections, ready: true, orders },
+      connections,
+      ready: true,
+      orders,
       answer: (question) => answerers.get(question.ask)!(question),
       rebalance: new Rebalance({
-        ...{ control, clock: world.clock, log: silentLogger },
+        control,
+        clock: world.clock,
+        log: silentLogger,
         members: () => counts.map((_, j) => memberOf(`n${j}`, states[j] ?? 'alive', i === j, serves(j))),
         connections: () => node.connections,
         health: () => ({ ready: node.ready, reasons: [] }),

@@ -197,7 +197,8 @@ test('tenants: includes those with only stored data or settings', async () => {
         { ...none, tenant: 'x-away', sessions: 1 },
         { ...none, tenant: 'x-kept', retained: 1 },
       ],
-      ...{ next: 'x-kept', silent: [] },
+      next: 'x-kept',
+      silent: [],
     })
   const rest = await json('tenants', '--after', 'x-kept')
   expect(rest).toEqual({ tenants: [{ ...none, tenant: 'x-set', configured: true }], next: null, silent: [] })

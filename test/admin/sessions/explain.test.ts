@@ -57,7 +57,9 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
       inboxes: [stored('here', 'a/b'), stored('zoe', 'a/#', 'a/b'), stored('x1', 'a/b')],
       groups: [
         {
-          ...{ group: 'g', filter: 'a/b', ordered: false },
+          group: 'g',
+          filter: 'a/b',
+          ordered: false,
           members: [
             { kind: 'node', node: 'id-n1', count: 2 },
             { kind: 'inbox', inbox: 's' as InboxId, incarnation: 1 },

@@ -21,7 +21,9 @@ function front(...clients: [tenant: string, clientId: string][]) {
   })
   const traffic = new Map(clients.map(([tenant]) => [tenant, new TrafficCounters()]))
   const parts = {
-    ...{ clock: sim.clock, defer: sim.defer, traffic: { tenants: () => traffic } },
+    clock: sim.clock,
+    defer: sim.defer,
+    traffic: { tenants: () => traffic },
     registry: { all: () => connections.map((connection) => ({ connection })) },
   } as unknown as BrokerContext
   const look = async (query: Partial<BusyQuery>, meanwhile: () => void) => {

@@ -15,7 +15,12 @@ const acme = 'acme' as TenantId
 const noFilter: TraceFilter = { client: null, topic: null, address: null }
 
 const event = (clientId: string, detail: BrokerEvent['detail'] = {}): BrokerEvent => ({
-  ...{ type: 'publish.acknowledged', tenant: acme, clientId, timeMs: 0, reasonCode: 0, detail },
+  type: 'publish.acknowledged',
+  tenant: acme,
+  clientId,
+  timeMs: 0,
+  reasonCode: 0,
+  detail,
 })
 
 /** Returns the client ids of the events that a trace records. */

@@ -6,9 +6,22 @@ import type { InboxHead } from '../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../src/mqtt/index.ts'
 
 const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession => ({
-  ...{ client, user: 'u', address: '192.0.2.1', listener: 'tcp', protocol: 5, persistent: false, connectedAtMs: 1_000 },
-  ...{ keepAliveSeconds: 60, expirySeconds: 0, subscriptions: 2, waitingMessages: 3, waitingBytes: 4, inFlight: 5 },
-  ...{ bytesIn: 6, bytesOut: 7, lost: 0 },
+  client,
+  user: 'u',
+  address: '192.0.2.1',
+  listener: 'tcp',
+  protocol: 5,
+  persistent: false,
+  connectedAtMs: 1_000,
+  keepAliveSeconds: 60,
+  expirySeconds: 0,
+  subscriptions: 2,
+  waitingMessages: 3,
+  waitingBytes: 4,
+  inFlight: 5,
+  bytesIn: 6,
+  bytesOut: 7,
+  lost: 0,
   ...fields,
 })
 const head = (client: string, fields: Partial<InboxHead> = {}): InboxHead => {

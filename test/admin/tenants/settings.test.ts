@@ -60,7 +60,12 @@ describe('settings over HTTP', () => {
     const list = await ask('GET', '/tenants/acme/settings')
     expect(list).toMatchObject({ tenant: 'acme', version: 0 })
     expect(find(list, 'receiveMaximum')).toMatchObject({
-      ...{ value: 20, source: 'configured', default: 128, min: 1, max: 65_535, unit: 'count' },
+      value: 20,
+      source: 'configured',
+      default: 128,
+      min: 1,
+      max: 65_535,
+      unit: 'count',
       sentence: expect.stringContaining('unacknowledged'),
     })
     expect(find(list, 'topicAliasMax')).toMatchObject({ value: 5, source: 'configured-for-all' })

@@ -13,8 +13,16 @@ import { recordingLogger } from '../../plugin/helpers.ts'
 
 function instance(node: string, tags: string[], reference: string | null = `${node}:1883`): ServiceInstance {
   return {
-    ...{ service: 'mqtt', id: `${node}.1`, node: node as HostId, address: '', version: '', tags, reference },
-    ...{ weight: 1, draining: false, load: 0 },
+    service: 'mqtt',
+    id: `${node}.1`,
+    node: node as HostId,
+    address: '',
+    version: '',
+    tags,
+    reference,
+    weight: 1,
+    draining: false,
+    load: 0,
   }
 }
 

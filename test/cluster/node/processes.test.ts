@@ -30,7 +30,10 @@ test('three nodes with one seed form a cluster and report the same members', asy
     expect(first!.cluster).toEqual({ name: 'flockmq', id: expect.any(String) })
     expect(first!.members.map(({ name }) => name)).toEqual(['n1', 'n2', 'n3'])
     expect(first!.members[1]).toMatchObject({
-      ...{ address: nodes[1]!.address, state: 'alive', zone: 'here', self: false },
+      address: nodes[1]!.address,
+      state: 'alive',
+      zone: 'here',
+      self: false,
       roles: ['mqtt', 'dist', 'inbox', 'retain', 'api'],
     })
     expect(first!.members[0]!.self).toBe(true)

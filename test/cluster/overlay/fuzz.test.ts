@@ -79,7 +79,12 @@ function anything(random: Random): Message {
   const from = random.below(4) === 0 ? version : 0
   const value = random.below(3) === 0 ? null : bytes('lie')
   return {
-    ...{ type: 'delta', host, life: 1, from, to: from + version, last: from + version + random.below(3) },
+    type: 'delta',
+    host,
+    life: 1,
+    from,
+    to: from + version,
+    last: from + version + random.below(3),
     forgotten: random.below(3) === 0 ? random.below(version) : 0,
     entries: [{ key: `k${random.below(50)}`, value, version: from + version }],
   }

@@ -74,7 +74,13 @@ export function measureCost(seed: number, hosts: number, lossPercent: number, ch
   const rounded = (value: number) => Math.round(value * 10) / 10
   return {
     hosts,
-    ...{ idlePayloads: rounded(idlePayloads), idleBytes: rounded(idleBytes), changeBytes, changeMs, hintBytes, hintMs },
-    ...{ joinMs, joinBytes: sent() - before },
+    idlePayloads: rounded(idlePayloads),
+    idleBytes: rounded(idleBytes),
+    changeBytes,
+    changeMs,
+    hintBytes,
+    hintMs,
+    joinMs,
+    joinBytes: sent() - before,
   }
 }

@@ -149,7 +149,13 @@ describe('hosts', () => {
     wires.run(5_000)
     expect(keys(c!)).toEqual(['k h1 '])
     const late: Delta = {
-      ...{ type: 'delta', host: b!.id, life: 1, from: 0, to: 1, last: 1, forgotten: 0 },
+      type: 'delta',
+      host: b!.id,
+      life: 1,
+      from: 0,
+      to: 1,
+      last: 1,
+      forgotten: 0,
       entries: [{ key: 'kx', value: bytes('1'), version: 1 }],
     }
     a!.step({ type: 'payload', from: c!.id, payload: encodePayload([late]) })
@@ -162,7 +168,13 @@ describe('hosts', () => {
     const wires = new Wires(2)
     const [a] = wires.nodes
     const delta: Delta = {
-      ...{ type: 'delta', host: 'h9' as HostId, life: 1, from: 0, to: 1, last: 1, forgotten: 0 },
+      type: 'delta',
+      host: 'h9' as HostId,
+      life: 1,
+      from: 0,
+      to: 1,
+      last: 1,
+      forgotten: 0,
       entries: [{ key: 'kx', value: bytes('1'), version: 1 }],
     }
     a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([delta]) })
@@ -207,8 +219,15 @@ describe('hosts', () => {
 
 describe('lies', () => {
   const lie = (fields: Partial<Delta>): Message => ({
-    ...{ type: 'delta', host: 'h0' as HostId, life: 1, from: 0, to: 50, last: 50, forgotten: 0 },
-    ...{ entries: [{ key: 'kx', value: bytes('lie'), version: 50 }], ...fields },
+    type: 'delta',
+    host: 'h0' as HostId,
+    life: 1,
+    from: 0,
+    to: 50,
+    last: 50,
+    forgotten: 0,
+    entries: [{ key: 'kx', value: bytes('lie'), version: 50 }],
+    ...fields,
   })
 
   test('an owner corrects forged entries about itself', () => {
@@ -262,7 +281,9 @@ describe('lies', () => {
     wires.passes = () => false
     wires.sent.length = 0
     const digest: Message = {
-      ...{ type: 'digest', asks: true, hints: [1, 1] },
+      type: 'digest',
+      asks: true,
+      hints: [1, 1],
       positions: Array.from({ length: 500 }, () => ({ mark: markOf(a!.id, 1), version: 0, resetTo: 0 })),
     }
     const sums: Message = { type: 'hint-sums', sums: new Uint32Array(256) }

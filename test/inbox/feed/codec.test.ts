@@ -13,8 +13,16 @@ import { message } from '../harness.ts'
 const NAME = Buffer.from('acme\0böse\0').toString('latin1')
 
 const entry = (sequence: number, of = message('x'), fields: Partial<FeedEntry> = {}): FeedEntry => ({
-  ...{ sequence, packetId: 1 + (sequence % 32_767), qos: 1, dup: false, released: false, message: of, retain: false },
-  ...{ standing: false, subscriptionIds: [], ...fields },
+  sequence,
+  packetId: 1 + (sequence % 32_767),
+  qos: 1,
+  dup: false,
+  released: false,
+  message: of,
+  retain: false,
+  standing: false,
+  subscriptionIds: [],
+  ...fields,
 })
 
 test('watch requests round-trip', () => {
@@ -24,7 +32,12 @@ test('watch requests round-trip', () => {
     { type: 'limit', name: NAME, upTo: 2 ** 40 },
     { type: 'unwatch', name: NAME, connection: '' },
     {
-      ...{ type: 'pass', name: NAME, incarnation: 2 ** 45, hops: 1, retain: true, subscriptionIds: [1, 300] },
+      type: 'pass',
+      name: NAME,
+      incarnation: 2 ** 45,
+      hops: 1,
+      retain: true,
+      subscriptionIds: [1, 300],
       message: message('payload', { qos: 0, properties: Buffer.from([1, 2]) }),
     },
   ]
@@ -70,7 +83,10 @@ test('updates round-trip, and a shared payload is encoded once', () => {
     { type: 'grown', incarnation: 12, name: NAME, entry: entry(40_000, big), bytes: expect.any(Number) },
     { type: 'grown', incarnation: 12, name: `${NAME}2`, entry: entry(3, big), bytes: expect.any(Number) },
     {
-      ...{ type: 'grown', incarnation: 12, name: NAME, bytes: expect.any(Number) },
+      type: 'grown',
+      incarnation: 12,
+      name: NAME,
+      bytes: expect.any(Number),
       entry: entry(40_001, big, { qos: 2, subscriptionIds: [5] }),
     },
     { type: 'assigned', name: NAME, member: 'm', connection: 'n1/7', entry: entry(4, big, { packetId: 0 }) },
@@ -91,7 +107,12 @@ test('corrupt bytes only cause an exception', () => {
   const letters = new WatchRequestWriter()
   letters.write(1, { type: 'watch', name: NAME, connection: 'c' })
   letters.write(1, {
-    ...{ type: 'pass', name: NAME, incarnation: 1, hops: 0, retain: false, subscriptionIds: [9] },
+    type: 'pass',
+    name: NAME,
+    incarnation: 1,
+    hops: 0,
+    retain: false,
+    subscriptionIds: [9],
     message: message('p'),
   })
   const random = seededRandom(7)

@@ -49,7 +49,10 @@ class Apart {
         this.observer = observer as RangeObserver<never> as InboxObserver
         return counted
       },
-      ...{ clock: this.store.clock, defer: (callback) => void setImmediate(callback), log: silentLogger, node: 'n2' },
+      clock: this.store.clock,
+      defer: (callback) => void setImmediate(callback),
+      log: silentLogger,
+      node: 'n2',
       incarnations: { next: () => 1 },
       others: { peers: this.links.node('n2').peers, led: () => [] },
     })
@@ -57,8 +60,14 @@ class Apart {
 
   async attach(inbox: string, cleanStart = false): Promise<SessionHandle> {
     const attached = await this.front.attach({
-      ...{ tenant: TENANT, inbox: inbox as InboxId, connection: `n2/${++this.#connections}`, node: 'n2' },
-      ...{ cleanStart, expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 } },
+      tenant: TENANT,
+      inbox: inbox as InboxId,
+      connection: `n2/${++this.#connections}`,
+      node: 'n2',
+      cleanStart,
+      expirySeconds: 3_600,
+      will: null,
+      client: { user: '', address: '', protocol: 5 },
       limits: { messagesMax: 10_000, bytesMax: 10_000_000, dropPolicy: 'oldest', filtersMax: 10 },
     })
     return attached.owner

@@ -4,7 +4,11 @@ import { LeaderCache } from '../../../src/kv/client/leader-cache.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 
 const range = (...stores: string[]): RangeDescriptor => ({
-  ...{ id: 'r1', service: 'inbox', epoch: { version: 1, confVersion: 1 }, start: undefined, end: undefined },
+  id: 'r1',
+  service: 'inbox',
+  epoch: { version: 1, confVersion: 1 },
+  start: undefined,
+  end: undefined,
   replicas: stores.map((store, at) => ({ store, replica: at + 1, role: 'voter' })),
 })
 const silent = new BrokerError('TIMEOUT', 'No answer')

@@ -43,7 +43,10 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
     incarnation: 'c',
     grows: (word) => word.endsWith('+'),
     commandBytes,
-    ...{ clock: world.clock, random: world.random, log: silentLogger, limits },
+    clock: world.clock,
+    random: world.random,
+    log: silentLogger,
+    limits,
   })
   const done: string[] = []
   const call = (word: string, deadlineMs?: number) =>

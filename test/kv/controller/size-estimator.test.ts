@@ -17,7 +17,12 @@ async function setup(valueBytes: number, cutNear = (_service: string, at: Uint8A
   }))
   await engine.write({ writes, sync: false })
   const descriptor = (start?: Uint8Array, end?: Uint8Array, version = 1): RangeDescriptor => ({
-    ...{ id: 'r1', service: 'inbox', epoch: { version, confVersion: 1 }, start, end, replicas: [] },
+    id: 'r1',
+    service: 'inbox',
+    epoch: { version, confVersion: 1 },
+    start,
+    end,
+    replicas: [],
   })
   return { world, engine, sizes: new SizeEstimator(engine, world.clock, cutNear), descriptor }
 }

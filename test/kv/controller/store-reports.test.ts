@@ -14,7 +14,11 @@ import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
 
 const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({
-  ...{ id, service: 'inbox', epoch: { version: 2, confVersion }, start: Uint8Array.of(97), end: undefined },
+  id,
+  service: 'inbox',
+  epoch: { version: 2, confVersion },
+  start: Uint8Array.of(97),
+  end: undefined,
   replicas: [
     { store: 'h1', replica: 1, role: 'voter' },
     { store: 'h2', replica: 4, role: 'learner' },
@@ -22,8 +26,15 @@ const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({
 })
 
 const tiding = (id: string, rest: Partial<RangeLeaderReport> = {}): RangeLeaderReport => ({
-  ...{ descriptor: descriptor(id), term: 3, sizeBytes: 10_000_000_000, writeLoad: 12, queryLoad: 0 },
-  ...{ splitHint: null, middleKey: Uint8Array.of(109), lag: { h2: 7 }, busy: true },
+  descriptor: descriptor(id),
+  term: 3,
+  sizeBytes: 10_000_000_000,
+  writeLoad: 12,
+  queryLoad: 0,
+  splitHint: null,
+  middleKey: Uint8Array.of(109),
+  lag: { h2: 7 },
+  busy: true,
   ...rest,
 })
 

@@ -52,7 +52,10 @@ export class SlowDisks {
   start(id: ReplicaId): void {
     const { world } = this
     const host = new RaftDriver({
-      ...{ id, disk: this.#disks.get(id)!, random: world.random, limits: { quiesceTicks: 0 } },
+      id,
+      disk: this.#disks.get(id)!,
+      random: world.random,
+      limits: { quiesceTicks: 0 },
       send: (message) => world.network.send(`n${id}`, `n${message.to}`, message),
       observe: () => {},
       wrote: () => this.#write(host),

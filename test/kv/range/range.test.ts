@@ -37,7 +37,11 @@ function setup(limits: Partial<StreamLimits> = {}, descriptor = DESCRIPTOR) {
   const engine = new MemoryEngine()
   const toy = new Toy()
   const range = new Range({
-    ...{ coprocessor: toy, descriptor, applied: { index: 0, nowMs: 0, hash: 0 }, codec, limits },
+    coprocessor: toy,
+    descriptor,
+    applied: { index: 0, nowMs: 0, hash: 0 },
+    codec,
+    limits,
     stored: engineReader(engine, 'inbox'),
   })
   const append = (key: string, word: string): ToyCommand => ({ type: 'append', key, word })
@@ -47,7 +51,11 @@ function setup(limits: Partial<StreamLimits> = {}, descriptor = DESCRIPTOR) {
   return { engine, toy, range, append, apply, applyAhead }
 }
 const run = (previous: number, first: number, count: number, answered = 0, stream = 'c.1'): Run => ({
-  ...{ stream, previous, first, count, answered },
+  stream,
+  previous,
+  first,
+  count,
+  answered,
 })
 
 describe('range', () => {

@@ -5,7 +5,11 @@ import { decodeMark, encodeMark } from '../../../src/kv/range/schema.ts'
 
 const streams = (range: string) => new ClientSessions({ service: 'inbox', range }, null, STREAM_LIMITS)
 const run = (previous: number, first: number, count = 1, apart?: Run['apart']): Run => ({
-  ...{ stream: 's', previous, first, count, answered: 0 },
+  stream: 's',
+  previous,
+  first,
+  count,
+  answered: 0,
   ...(apart === undefined ? {} : { apart }),
 })
 

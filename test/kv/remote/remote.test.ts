@@ -46,12 +46,21 @@ async function stop({ store, rpc, client }: Node): Promise<void> {
 async function start(name: string, founders: readonly string[], electionTicks = 4): Promise<Node> {
   const common = { clock: systemClock, random: systemRandom, log: silentLogger }
   const rpc = await startRpc({
-    ...{ cluster: 'test', node: name as HostId, incarnation: 1, host: '127.0.0.1', port: 0 },
-    ...{ secrets: ['secret'], tls: null, ...common },
+    cluster: 'test',
+    node: name as HostId,
+    incarnation: 1,
+    host: '127.0.0.1',
+    port: 0,
+    secrets: ['secret'],
+    tls: null,
+    ...common,
   })
   const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
   const store = new Store({
-    ...{ engine: new MemoryEngine(), storeId: name, send: links.send, ...common },
+    engine: new MemoryEngine(),
+    storeId: name,
+    send: links.send,
+    ...common,
     raftLimits: { electionTicks, heartbeatTicks: 1 },
   })
   links.attach(store)
@@ -278,7 +287,11 @@ describe('stores on real links', () => {
 
 describe('the wire format between stores', () => {
   const descriptor: RangeDescriptor = {
-    ...{ id: 'inbox-1', service: 'inbox', epoch: { version: 3, confVersion: 2 }, start: bytes('a'), end: undefined },
+    id: 'inbox-1',
+    service: 'inbox',
+    epoch: { version: 3, confVersion: 2 },
+    start: bytes('a'),
+    end: undefined,
     replicas: [{ store: 's1', replica: 4, role: 'learner' }],
   }
   const heartbeat: Message = { type: 'heartbeat', from: 1, to: 2, term: 3, commit: 4, round: 5, quiesce: true }

@@ -118,7 +118,13 @@ export const BUGS: Record<string, Bug> = {
     },
     where: {
       // A long election timeout keeps the isolated leader in office long after the others have replaced it.
-      ...{ stores: 3, voters: 3, electionTicks: 40, splits: [], clients: 4, delayMsMax: 20, durationMs: 15_000 },
+      stores: 3,
+      voters: 3,
+      electionTicks: 40,
+      splits: [],
+      clients: 4,
+      delayMsMax: 20,
+      durationMs: 15_000,
       meanMs: { 'deserted leader': 2_000 },
     },
   },

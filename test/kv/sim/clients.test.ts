@@ -14,7 +14,10 @@ test('a run waits for unacknowledged alarms, which could otherwise fire after th
   const client = { mutateWith, query: () => new Promise<never>(() => {}), close: async () => {} }
   const clients = new Clients(
     {
-      ...{ random: seededRandom(1), after: (_ms, work) => void later.push(work), nowMs: () => 0, staleReads: false },
+      random: seededRandom(1),
+      after: (_ms, work) => void later.push(work),
+      nowMs: () => 0,
+      staleReads: false,
       connect: () => client as unknown as Client,
     },
     1,

@@ -143,7 +143,13 @@ export class Clients {
     const value = kind === 'add' ? String(1 + random.below(9)) : `${++this.#names}`
     const expect = kind === 'cas' ? (operations.findLast(({ result }) => result !== null)?.result ?? '') : ''
     const operation: Operation = {
-      ...{ kind, value, expect, start: ++this.#now, end: Number.POSITIVE_INFINITY, result: null, done: true },
+      kind,
+      value,
+      expect,
+      start: ++this.#now,
+      end: Number.POSITIVE_INFINITY,
+      result: null,
+      done: true,
     }
     operations.push(operation)
     const deadlineMs = random.below(8) === 0 ? 1_500 : 20_000

@@ -37,8 +37,15 @@ export interface DiskRange {
 }
 
 const EMPTY: Omit<DiskRange, 'terms'> = {
-  ...{ hardState: null, compacted: { index: 0, term: 0 }, last: 0, descriptor: null, applied: null, newcomer: null },
-  ...{ installing: false, gone: 0, absorbed: false },
+  hardState: null,
+  compacted: { index: 0, term: 0 },
+  last: 0,
+  descriptor: null,
+  applied: null,
+  newcomer: null,
+  installing: false,
+  gone: 0,
+  absorbed: false,
 }
 
 /** An independent view of a disk's ranges, built by decoding its writes. */

@@ -14,11 +14,21 @@ const put = (value: string, start: number, end = NEVER): Operation => ({
 })
 const read = (result: string, start: number, end: number): Operation => ({ ...blank, kind: 'read', start, end, result })
 const cas = (expect: string, value: string, found: string | null, start: number, end = NEVER): Operation => ({
-  ...{ kind: 'cas', expect, value, start, end, result: found },
+  kind: 'cas',
+  expect,
+  value,
+  start,
+  end,
+  result: found,
   done: found === value,
 })
 const add = (value: string, result: string | null, start: number, end = NEVER): Operation => ({
-  ...{ ...blank, kind: 'add', value, start, end, result },
+  ...blank,
+  kind: 'add',
+  value,
+  start,
+  end,
+  result,
 })
 
 const verdict = (...operations: Operation[]) => checkLinearizable(operations, '').verdict
@@ -58,11 +68,20 @@ describe('the register checker', () => {
 })
 
 const append = (word: string, start: number, end = NEVER, length: number | null = null): ListCall => ({
-  ...{ kind: 'append', word, start, end, length },
+  kind: 'append',
+  word,
+  start,
+  end,
+  length,
   words: [],
 })
 const look = (words: string[], start: number, end: number): ListCall => ({
-  ...{ kind: 'read', word: '', words, start, end, length: words.length },
+  kind: 'read',
+  word: '',
+  words,
+  start,
+  end,
+  length: words.length,
 })
 
 describe('the list checker', () => {

@@ -104,7 +104,9 @@ export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
   const calmsDown = chance(0.3)
   if (calmsDown) for (const fault of MOVING) delete meanMs[fault]
   return {
-    ...{ seed, stores, voters: Math.min(voters, stores) },
+    seed,
+    stores,
+    voters: Math.min(voters, stores),
     splits: [...LETTERS].slice(1).filter(() => chance(0.35)),
     clients: 2 + random.below(2),
     durationMs: 4_000 + random.below(6_000),

@@ -81,7 +81,10 @@ export class StoreWorld {
     })
     for (let i = 1; i <= plan.stores; i++) this.stores.push(`s${i}`)
     this.cluster = new SimulatedCluster({
-      ...{ world: this.world, stores: [...this.stores], voters: plan.voters, splits: plan.splits.map(bytes) },
+      world: this.world,
+      stores: [...this.stores],
+      voters: plan.voters,
+      splits: plan.splits.map(bytes),
       coprocessor: () => new Logic(),
       makeObserver: (store) => this.#makeObserver(store),
       store: {

@@ -17,7 +17,8 @@ function setup() {
   }
   let wakes = 0
   const batches = new BatchScheduler({
-    ...{ engine, clock: world.clock },
+    engine,
+    clock: world.clock,
     wake: () => wakes++,
     onPersisted: () => batches.follow(),
     failed: () => {},

@@ -11,7 +11,10 @@ const STORES = ['s1', 's2', 's3'] as const
 function setup(options: { lossy?: boolean } = {}) {
   const world = new World({ seed: 3, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const cluster = new SimulatedCluster({
-    ...{ world, stores: STORES, voters: 3, codec: true },
+    world,
+    stores: STORES,
+    voters: 3,
+    codec: true,
     coprocessor: () => new Toy(),
     makeObserver: () => new ToyObserver(),
     store: options,

@@ -49,7 +49,10 @@ export class MatchRig {
     this.stores = stores
     this.world = new World({ seed, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax } })
     this.cluster = new SimulatedCluster({
-      ...{ world: this.world, stores, voters: voters ?? stores.length, splits: splits.map((each) => bytes(each)) },
+      world: this.world,
+      stores,
+      voters: voters ?? stores.length,
+      splits: splits.map((each) => bytes(each)),
       coprocessor: () => new Toy() as never,
       makeObserver: () => (keeps ? new KeepingObserver() : new ToyObserver()) as never,
       leases: {
@@ -141,7 +144,11 @@ export async function matchChaos(seed: number, forMs = 20_000): Promise<MatchRig
   const moves = seed % 3 === 0
   const stores = moves ? ALL : ALL.slice(0, 3)
   const rig = new MatchRig({
-    ...{ seed, stores, voters: 3, keeps: seed % 5 !== 0, delayMsMax: seed % 2 === 0 ? 2 : 40 },
+    seed,
+    stores,
+    voters: 3,
+    keeps: seed % 5 !== 0,
+    delayMsMax: seed % 2 === 0 ? 2 : 40,
     splits: ['kd', 'kh', 'kp'],
   })
   const { world, cluster } = rig

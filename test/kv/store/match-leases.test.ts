@@ -151,8 +151,15 @@ function fake(id: string, [start, end]: (string | undefined)[]) {
     applied: { index: 1 },
   }
   const group = {
-    ...{ leads: true, established: true, term: 1, alone: true, nextReplica: 2, replica: 1, leaderStore: 'n1' },
-    ...{ status: () => ({ commit: range.applied.index }), keepAwake: () => {} },
+    leads: true,
+    established: true,
+    term: 1,
+    alone: true,
+    nextReplica: 2,
+    replica: 1,
+    leaderStore: 'n1',
+    status: () => ({ commit: range.applied.index }),
+    keepAwake: () => {},
   }
   const confirm = (done: (leads: boolean) => void) => done(true)
   return { id, range, group, confirm }
@@ -197,7 +204,11 @@ test('a suspend of the machine invalidates the leases, and a step of the wall cl
   let suspendedMs = 0
   const clock = { ...world.clock, suspendedMs: () => suspendedMs }
   const leases = new MatchLeases({
-    ...{ name: 'n1', clock, random: seededRandom(1), log: silentLogger, send: () => {} },
+    name: 'n1',
+    clock,
+    random: seededRandom(1),
+    log: silentLogger,
+    send: () => {},
   })
   const replica = fake('all', [])
   leases.watch(replica as unknown as WatchedReplica).ledBy()

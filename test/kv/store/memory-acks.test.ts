@@ -12,7 +12,11 @@ async function setup(stores = STORES) {
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   let early = 0
   const cluster = new SimulatedCluster({
-    ...{ world, stores, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver(), codec: true },
+    world,
+    stores,
+    coprocessor: () => new Toy(),
+    makeObserver: () => new ToyObserver(),
+    codec: true,
     sending: (_from, _to, packets) => {
       for (const packet of packets) if (packet.type === 'raft' && packet.message.type === 'received') early++
     },

@@ -30,7 +30,11 @@ export function setup({ seed = 1, splits = ['km'], stores = STORES, voters, logB
   const watchers: ((from: string, to: string, packets: readonly Packet[]) => void)[] = []
   const limits = logBytes === undefined ? {} : { logBytesGroup: logBytes, logBytesMax: 4 * logBytes }
   const cluster = new SimulatedCluster({
-    ...{ world, stores, voters: voters ?? stores.length, splits: splits.map(bytes), codec: true },
+    world,
+    stores,
+    voters: voters ?? stores.length,
+    splits: splits.map(bytes),
+    codec: true,
     coprocessor: () => new Toy(),
     makeObserver: () => (keeps ? new KeepingObserver() : new ToyObserver()),
     sending: (...what) => {

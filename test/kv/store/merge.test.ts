@@ -14,7 +14,9 @@ describe('a merge', () => {
       const made: (() => unknown)[] = []
       const latest = () => ({ id: RIGHT, epoch: { version, confVersion: 1 }, replicas: [{ store: 's1' }] })
       const right = new Merger({
-        ...{ id: RIGHT, unsettled: () => null, group: { leads: true, established: true, peers: () => [] } },
+        id: RIGHT,
+        unsettled: () => null,
+        group: { leads: true, established: true, peers: () => [] },
         range: {
           get latest() {
             return latest()
@@ -38,13 +40,17 @@ describe('a merge', () => {
     const world = new World({ seed: 1 })
     const taking = { right: RIGHT, version: 1, stores: ['s1', 's2'], cancelled: true }
     const left = {
-      ...{ id: LEFT, range: { merge: { taking, frozen: null } } },
+      id: LEFT,
+      range: { merge: { taking, frozen: null } },
       group: { leads: true, established: true },
     } as unknown as MergingReplica
     Object.assign(left, { merger: new Merger(left) })
     const asked = new Map<string, number>()
     const loop = new MergeLoop({
-      ...{ storeId: 's1', clock: world.clock, schedule: () => {}, isAbsorbed: () => false },
+      storeId: 's1',
+      clock: world.clock,
+      schedule: () => {},
+      isAbsorbed: () => false,
       host: (range) => (range === LEFT ? left : undefined),
       stores: () => ['s1', 's2', 's3'],
       send: (store) => void asked.set(store, (asked.get(store) ?? 0) + 1),

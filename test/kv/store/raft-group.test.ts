@@ -12,7 +12,10 @@ function setup(seed = 1, splits: string[] = [], stores: readonly string[] = STOR
   /** The coprocessors, in store order. */
   const toys: Toy[] = []
   const cluster = new SimulatedCluster({
-    ...{ world, stores, voters, splits: splits.map(bytes) },
+    world,
+    stores,
+    voters,
+    splits: splits.map(bytes),
     coprocessor: () => {
       toys.push(new Toy())
       return toys.at(-1)!
@@ -361,7 +364,11 @@ describe('adding and removing replicas', () => {
     const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 1, delayMsMax: 1 } })
     const sent: string[] = []
     const cluster = new SimulatedCluster({
-      ...{ world, stores: FOUR, voters: 3, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+      world,
+      stores: FOUR,
+      voters: 3,
+      coprocessor: () => new Toy(),
+      makeObserver: () => new ToyObserver(),
       store: { snapshotBytesPerSecond: 1_000_000, limits: { logBytesGroup: 100_000 } },
       sending: (_from, _to, packets) => {
         for (const each of packets) if (each.type === 'snapshot') sent.push(each.message.type)
@@ -385,7 +392,11 @@ describe('adding and removing replicas', () => {
     const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
     const sent: string[] = []
     const cluster = new SimulatedCluster({
-      ...{ world, stores: FOUR, voters: 3, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+      world,
+      stores: FOUR,
+      voters: 3,
+      coprocessor: () => new Toy(),
+      makeObserver: () => new ToyObserver(),
       store: { snapshotBytesPerSecond: 500_000, limits: { logBytesGroup: 50_000, logBytesMax: 150_000 } },
       sending: (_from, _to, packets) => {
         for (const each of packets) if (each.type === 'snapshot') sent.push(each.message.type)
@@ -408,7 +419,10 @@ describe('adding and removing replicas', () => {
   test('a replica that is needed for the quorum receives its snapshot, however long that takes', async () => {
     const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
     const cluster = new SimulatedCluster({
-      ...{ world, stores: STORES, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+      world,
+      stores: STORES,
+      coprocessor: () => new Toy(),
+      makeObserver: () => new ToyObserver(),
       // The snapshot takes 5 s, more than twice as long as a leader lasts without a quorum.
       store: { snapshotBytesPerSecond: 600_000, limits: { logBytesGroup: 100_000, logBytesMax: 200_000 } },
     })

@@ -17,7 +17,11 @@ import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 import { bytes } from '../toy.ts'
 
 const entry = (index: number, term: number, data = `${index}`): Entry => ({
-  ...{ index, term, type: 'command', data: bytes(data), change: null },
+  index,
+  term,
+  type: 'command',
+  data: bytes(data),
+  change: null,
 })
 const shown = (entries: readonly Entry[]) =>
   entries.map(({ index, term, data }) => `${index}/${term} ${Buffer.from(data)}`)

@@ -10,7 +10,10 @@ const REPLICAS = [
 /** Promotes a learner with the given progress, on a leader whose log ends at 30,000. */
 function changes(peer: { match: number; active?: boolean; state?: string }, leads = true) {
   const group = {
-    ...{ replica: 1, nextReplica: 3, leads, storeOf: (id: number) => `s${id}` },
+    replica: 1,
+    nextReplica: 3,
+    leads,
+    storeOf: (id: number) => `s${id}`,
     status: () => ({ lastIndex: 30_000, config: { voters: [1] } }),
     peers: () => [{ id: 2, active: true, state: 'replicate', ...peer }],
   } as unknown as RaftGroup
@@ -34,7 +37,10 @@ test('a change that would leave the group without a reachable quorum is rejected
   const replicas = [1, 2, 3, 4, 5].map((replica) => ({ store: `s${replica}`, replica, role: 'voter' as const }))
   const dead = [4, 5]
   const group = {
-    ...{ replica: 1, nextReplica: 6, leads: true, storeOf: (id: number) => `s${id}` },
+    replica: 1,
+    nextReplica: 6,
+    leads: true,
+    storeOf: (id: number) => `s${id}`,
     status: () => ({ lastIndex: 9, config: { voters: [1, 2, 3, 4, 5] } }),
     peers: () => [2, 3, 4, 5].map((id) => ({ id, match: 9, active: !dead.includes(id), state: 'replicate' })),
   } as unknown as RaftGroup

@@ -19,13 +19,18 @@ function setup(holds = false) {
     const machine = world.process(name)
     machine.restart()
     const store = new Store({
-      ...{ engine: machine.disk('db'), clock: machine.clock(), defer: machine.defer(), random: world.random },
-      ...{ storeId: name, log: silentLogger },
+      engine: machine.disk('db'),
+      clock: machine.clock(),
+      defer: machine.defer(),
+      random: world.random,
+      storeId: name,
+      log: silentLogger,
       send: (to, packets) => world.network.send(name, to, packets),
     })
     const hear = (line: string) => log.get(name)!.push(line)
     const transport = store.open(new Toy(), new ToyObserver(), {
-      ...{ splits: [], stores: names },
+      splits: [],
+      stores: names,
       watch: (replica) => {
         replicas.set(`${name} ${replica.id}`, replica)
         hear(`${replica.id} opened at ${replica.range.applied.index}`)
@@ -62,8 +67,13 @@ function setup(holds = false) {
     transports.get(name)!.propose(
       name,
       {
-        ...{ range: descriptor.id, epochVersion: descriptor.epoch.version, run: run as never },
-        ...{ commands, keys: [bytes(`k${key}`)], bytes: 64, early: false },
+        range: descriptor.id,
+        epochVersion: descriptor.epoch.version,
+        run: run as never,
+        commands,
+        keys: [bytes(`k${key}`)],
+        bytes: 64,
+        early: false,
       },
       (error, responses) => outcome.push({ error, responses }),
     )

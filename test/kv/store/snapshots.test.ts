@@ -11,7 +11,10 @@ test('a sender with slow reads leaves half of the time for writes, whatever its 
   let nowMs = 0
   const chunksAtMs: number[] = []
   const snapshots = new Snapshots({
-    ...{ engine, log: silentLogger, limits: LIMITS, bytesPerSecond: undefined },
+    engine,
+    log: silentLogger,
+    limits: LIMITS,
+    bytesPerSecond: undefined,
     now: () => nowMs,
     send: (_store, _service, _toSender, { type }) => {
       if (type !== 'chunk') return

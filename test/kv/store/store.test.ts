@@ -25,7 +25,12 @@ function setup({
   const simulated = process.disk('db')
   const engine = options.engine ?? (disk === 'memory' ? new MemoryEngine() : simulated)
   const store = new Store({
-    ...{ engine, clock: world.clock, random: world.random, storeId: 's1', log: silentLogger, defer: world.defer },
+    engine,
+    clock: world.clock,
+    random: world.random,
+    storeId: 's1',
+    log: silentLogger,
+    defer: world.defer,
     ...options,
   })
   const observer = new ToyObserver()
@@ -251,8 +256,13 @@ describe('store', () => {
     const world = new World({ seed: 1 })
     const disk = world.process('s1').disk('db')
     const store = new Store({
-      ...{ engine: disk, clock: world.clock, random: world.random, storeId: 's1' },
-      ...{ log: silentLogger, defer: world.defer, limits },
+      engine: disk,
+      clock: world.clock,
+      random: world.random,
+      storeId: 's1',
+      log: silentLogger,
+      defer: world.defer,
+      limits,
     })
     const transport = store.open(new Toy(), new ToyObserver())
     const results: string[] = []
@@ -261,7 +271,11 @@ describe('store', () => {
       transport.propose(
         's1',
         {
-          ...{ range: 'inbox-1', epochVersion: 1, bytes: bytesOfBatch, keys: [], early: false },
+          range: 'inbox-1',
+          epochVersion: 1,
+          bytes: bytesOfBatch,
+          keys: [],
+          early: false,
           run: { stream: 'c', previous: first - 1, first, count, answered: 0 },
           commands: Array.from({ length: count }, () => ({ type: 'append' as const, key: 'a', word: 'x' })),
         },

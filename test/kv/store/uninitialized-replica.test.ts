@@ -14,8 +14,12 @@ test('a partial snapshot is cleared at startup, except for keys that another ran
   await world.resolve(append('z', 'x'))
   const engine = cluster.engine('s1')
   const descriptor: RangeDescriptor = {
-    ...{ id: 'inbox-9', service: 'inbox', epoch: { version: 2, confVersion: 2 } },
-    ...{ start: undefined, end: undefined, replicas: [{ store: 's1', replica: 2, role: 'learner' }] },
+    id: 'inbox-9',
+    service: 'inbox',
+    epoch: { version: 2, confVersion: 2 },
+    start: undefined,
+    end: undefined,
+    replicas: [{ store: 's1', replica: 2, role: 'learner' }],
   }
   const snapshot = { index: 5, term: 1 }
   const writes = [
@@ -35,8 +39,11 @@ test('a delayed snapshot from before a split does not create an uninitialized re
   const late: Packet[] = []
   let delays = true
   const cluster = new SimulatedCluster({
-    ...{ world, stores: ['s1', 's2', 's3', 's4'], voters: 3 },
-    ...{ coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+    world,
+    stores: ['s1', 's2', 's3', 's4'],
+    voters: 3,
+    coprocessor: () => new Toy(),
+    makeObserver: () => new ToyObserver(),
     altering: (packets) =>
       packets.filter((each) => {
         const isLate = delays && each.type === 'snapshot' && !each.toSender
@@ -70,7 +77,10 @@ test('a replica that is installing a snapshot votes when the sender dies', async
   const stores = ['s1', 's2', 's3']
   let chunks = 0
   const cluster = new SimulatedCluster({
-    ...{ world, stores, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+    world,
+    stores,
+    coprocessor: () => new Toy(),
+    makeObserver: () => new ToyObserver(),
     store: { snapshotBytesPerSecond: 600_000, limits: { logBytesGroup: 100_000, logBytesMax: 200_000 } },
     sending: (_from, _to, packets) => {
       for (const each of packets) if (each.type === 'snapshot' && each.message.type === 'chunk') chunks++

@@ -10,7 +10,9 @@ function setup(voters = 3, splits: string[] = []) {
   const stores = Array.from({ length: voters }, (_, i) => `s${i + 1}`)
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const cluster = new SimulatedCluster({
-    ...{ world, stores, splits: splits.map(bytes) },
+    world,
+    stores,
+    splits: splits.map(bytes),
     coprocessor: () => new Toy(),
     makeObserver: () => new ToyObserver(),
   })

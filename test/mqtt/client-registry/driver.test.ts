@@ -72,13 +72,20 @@ function cluster(seed = 1) {
     const process = world.process(name)
     const clock = process.clock()
     const peers = new LinkedPeers({
-      ...{ cluster: 'sim', node: name as HostId, incarnation: 1, authenticator: secretOf(world, 'secret'), clock },
+      cluster: 'sim',
+      node: name as HostId,
+      incarnation: 1,
+      authenticator: secretOf(world, 'secret'),
+      clock,
       transport: wires.transport(name),
       random: world.random,
       log: silentLogger,
       defer: process.defer(),
       links: { raft: LINK, deliveries: LINK, bulk: LINK },
-      ...{ pendingMax: 1_000, streamsMax: 16, strangersMax: 64, sessionsMax: 64 },
+      pendingMax: 1_000,
+      streamsMax: 16,
+      strangersMax: 64,
+      sessionsMax: 64,
     })
     wires.listen(name, (wire) => peers.accept(wire))
     return {

@@ -45,7 +45,13 @@ describe('encodeWithin', () => {
     const userProperties: [string, string][] = [['k', 'v']]
     const whole: Packet[] = [
       {
-        ...{ type: 'publish', topic: 't', payload: Buffer.alloc(9), qos: 0, retain: false, dup: false, packetId: 0 },
+        type: 'publish',
+        topic: 't',
+        payload: Buffer.alloc(9),
+        qos: 0,
+        retain: false,
+        dup: false,
+        packetId: 0,
         properties: { userProperties },
       },
       { type: 'subscribe', packetId: 1, subscriptions: [], properties: { userProperties } },
@@ -92,7 +98,14 @@ describe('encodePacket', () => {
     for (const size of [127, 128, 16_383, 16_384, 2_097_151, 2_097_152]) {
       const payload = Buffer.alloc(size - 3)
       const packet: Packet = {
-        ...{ type: 'publish', topic: 't', payload, qos: 0, retain: false, dup: false, packetId: 0, properties: {} },
+        type: 'publish',
+        topic: 't',
+        payload,
+        qos: 0,
+        retain: false,
+        dup: false,
+        packetId: 0,
+        properties: {},
       }
       const frame = encodePacket(packet, 4)
       const header = size < 128 ? 2 : size < 16_384 ? 3 : size < 2_097_152 ? 4 : 5

@@ -13,7 +13,11 @@ function rules(allowed: Record<string, readonly string[] | null>, atHand = true)
   const identityOf = (user: string) => {
     const subscribe = (filter: string) => allowed[user]?.includes(filter) === true
     const permissions: Permissions = {
-      ...{ all: user === 'root', atHand, publish: subscribe, subscribe, receive: subscribe },
+      all: user === 'root',
+      atHand,
+      publish: subscribe,
+      subscribe,
+      receive: subscribe,
       get revoked() {
         return allowed[user] === null
       },

@@ -263,7 +263,9 @@ describe('count', () => {
   test('filters over the limit are not sent to the authorizer', async () => {
     const asked: string[] = []
     const permissions = {
-      ...{ all: false, publish: () => true, receive: () => true },
+      all: false,
+      publish: () => true,
+      receive: () => true,
       subscribe: (filter: string) => asked.push(filter) > 0,
     }
     const identity = { ...identityOf(), permissions }

@@ -266,9 +266,22 @@ export class FakeInbox implements Inbox {
 
   stats() {
     return {
-      ...{ sessions: 0, attached: 0, queuedMessages: 0, queuedBytes: 0, inserts: 0, drops: 0, willsFired: 0 },
-      ...{ watching: 0, watched: 0, pushed: 0, malformed: 0 },
-      ...{ leasesHeld: 0, leaseClosed: 0, selfFenced: 0, fences: 0, fencedSessions: 0 },
+      sessions: 0,
+      attached: 0,
+      queuedMessages: 0,
+      queuedBytes: 0,
+      inserts: 0,
+      drops: 0,
+      willsFired: 0,
+      watching: 0,
+      watched: 0,
+      pushed: 0,
+      malformed: 0,
+      leasesHeld: 0,
+      leaseClosed: 0,
+      selfFenced: 0,
+      fences: 0,
+      fencedSessions: 0,
     }
   }
 

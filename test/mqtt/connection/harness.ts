@@ -106,7 +106,13 @@ export class Harness {
     this.table = new LocalTable(this.dist, node, 1, { events: bus, quotas: this.quotas })
     const { dist, inbox, retain, table, traffic } = this
     this.router = new Router({
-      ...{ dist, inbox, retain, table, node, log, traffic },
+      dist,
+      inbox,
+      retain,
+      table,
+      node,
+      log,
+      traffic,
       settings: this.settings,
       brokers: new Map(),
       reservedTopics: new ReservedTopics(),
@@ -124,7 +130,15 @@ export class Harness {
     inbox.ended = (...session) => void routes.removeEnded(...session)
     this.server = new MqttServer(
       {
-        ...{ dist, inbox, retain, table, node, log, clock, routes, traffic },
+        dist,
+        inbox,
+        retain,
+        table,
+        node,
+        log,
+        clock,
+        routes,
+        traffic,
         router: this.router,
         auth: new GuardedAuth(plugin, { clock, logger: log, events: bus, trusted: false }),
         balancer,

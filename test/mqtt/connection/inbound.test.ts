@@ -42,7 +42,13 @@ describe('payload format', () => {
     const packets = [Buffer.from([0xff]), Buffer.from('fine'), Buffer.from([0xff])].map((payload, i) =>
       encodePacket(
         {
-          ...{ type: 'publish', topic: 't', payload, qos: 1, retain: false, dup: false, packetId: i + 1 },
+          type: 'publish',
+          topic: 't',
+          payload,
+          qos: 1,
+          retain: false,
+          dup: false,
+          packetId: i + 1,
           properties: i === 1 ? UTF8 : {},
         },
         5,

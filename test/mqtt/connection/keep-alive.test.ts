@@ -11,13 +11,11 @@ function sweep(count: number, turnMs: number, between = (_add: () => void, _remo
   const roster = new SlotList<Connection>()
   const perTurn = [0]
   const connection = {
-    ...{
-      output: { unsentBytes: 0 },
-      heldBytes: 1,
-      traffic: new TrafficCounters(),
-      outbound: null,
-      deadlineMs: Infinity,
-    },
+    output: { unsentBytes: 0 },
+    heldBytes: 1,
+    traffic: new TrafficCounters(),
+    outbound: null,
+    deadlineMs: Infinity,
     use: { addMemory: () => {} },
     noteUnsent: () => perTurn[perTurn.length - 1]!++,
   } as unknown as Connection

@@ -54,15 +54,13 @@ async function setup(clients?: ClusterClients) {
 const packetOf = (payload: string, fields: Partial<Publish> = {}) =>
   encodePacket(
     {
-      ...{
-        type: 'publish',
-        topic: 't/1',
-        payload: Buffer.from(payload),
-        qos: 0,
-        retain: false,
-        dup: false,
-        packetId: 0,
-      },
+      type: 'publish',
+      topic: 't/1',
+      payload: Buffer.from(payload),
+      qos: 0,
+      retain: false,
+      dup: false,
+      packetId: 0,
       properties: {},
       ...fields,
     },

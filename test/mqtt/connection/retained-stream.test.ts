@@ -21,8 +21,15 @@ async function subscribe(client: Client, filter: string, qos: 0 | 1 | 2 = 0, fie
 /** Converts inserts to the entries that the queue would deliver. */
 function queued(inserts: readonly Insert[], sequence: number): FeedEntry[] {
   return inserts.map(({ message, targets }, i) => ({
-    ...{ sequence: sequence + i, packetId: 1 + sequence + i, dup: false, released: false, message },
-    ...{ qos: targets[0]!.qos, retain: true, standing: true, subscriptionIds: [] },
+    sequence: sequence + i,
+    packetId: 1 + sequence + i,
+    dup: false,
+    released: false,
+    message,
+    qos: targets[0]!.qos,
+    retain: true,
+    standing: true,
+    subscriptionIds: [],
   }))
 }
 
@@ -380,7 +387,11 @@ describe('retained messages of a persistent session', () => {
     harness.retain.topics.set('r/1', message)
     const client = await harness.connect({ ...session, cleanStart: false })
     const live = {
-      ...{ sequence: 1, packetId: 1, dup: false, released: false, message },
+      sequence: 1,
+      packetId: 1,
+      dup: false,
+      released: false,
+      message,
       qos: 2,
       subscriptionIds: [],
     } as const

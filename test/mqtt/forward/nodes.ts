@@ -100,7 +100,12 @@ class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'addCach
       groups.set(key, matched)
     }
     const entry: TopicEntry = {
-      ...{ tenant, topic, alive: true, derived: null, inboxes: [], plugins: [] },
+      tenant,
+      topic,
+      alive: true,
+      derived: null,
+      inboxes: [],
+      plugins: [],
       nodes: [...nodes].map(([node, filters]) => ({ node, filters })),
       groups: [...groups.values()],
     }
@@ -129,20 +134,31 @@ export class DeliveryNode {
     this.name = process.name as HostId
     const node = this.name
     this.peers = new LinkedPeers({
-      ...{ cluster: 'sim', node, incarnation: run, authenticator: secretOf(world, 'secret'), clock },
+      cluster: 'sim',
+      node,
+      incarnation: run,
+      authenticator: secretOf(world, 'secret'),
+      clock,
       transport: wires.transport(node),
       random: world.random,
       log: silentLogger,
       defer: process.defer(),
       links: { raft: LINK, deliveries: { ...LINK, ...nodes.link }, bulk: LINK },
-      ...{ pendingMax: 10_000, streamsMax: 16, strangersMax: 64, sessionsMax: 64 },
+      pendingMax: 10_000,
+      streamsMax: 16,
+      strangersMax: 64,
+      sessionsMax: 64,
     })
     this.#end = wires.listen(node, (wire) => this.peers.accept(wire))
     this.dist = new FakeDist(shared)
     const dist = this.dist as unknown as Dist
     this.table = new LocalTable(dist, node, run * 1_000_000)
     this.deliveries = new Forwarder({
-      ...{ peers: this.peers, run, table: this.table, clock, random: world.random },
+      peers: this.peers,
+      run,
+      table: this.table,
+      clock,
+      random: world.random,
       lifeOf: (tenant, topic) => this.dist.match(tenant, topic),
       passOn: (...unfinished) => this.router.redeliver(...unfinished),
       events: {
@@ -154,8 +170,15 @@ export class DeliveryNode {
     const whenThere = (done: () => void) => this.deliveries.whenFlushed(done)
     this.clients = new ClientRegistryDriver({ peers: this.peers, run, clock, whenThere })
     this.router = new Router({
-      ...{ dist, inbox: this.inbox, retain: new FakeRetain(), table: this.table, node, log: silentLogger },
-      ...{ others: this.deliveries, random: world.random, brokers: new Map() },
+      dist,
+      inbox: this.inbox,
+      retain: new FakeRetain(),
+      table: this.table,
+      node,
+      log: silentLogger,
+      others: this.deliveries,
+      random: world.random,
+      brokers: new Map(),
       events: { drop: () => {}, enabled: () => false, report: () => {} },
       traffic: new TenantTraffic(),
       reservedTopics: new ReservedTopics(),

@@ -46,7 +46,12 @@ function setup(settings: Partial<TenantSettings> = {}) {
     },
   }
   const router = new Router({
-    ...{ dist: dist as unknown as Dist, inbox, retain, table, node: 'n1', log: silentLogger },
+    dist: dist as unknown as Dist,
+    inbox,
+    retain,
+    table,
+    node: 'n1',
+    log: silentLogger,
     settings: new SettingsSource({ configured: { default: settings }, plugin: null, logger: silentLogger }),
     traffic: new TenantTraffic(),
     reservedTopics: new ReservedTopics(),

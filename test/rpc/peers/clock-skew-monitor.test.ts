@@ -24,10 +24,20 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
     const clock = new ClusterClock(process.clock())
     const peers = new LinkedPeers({
       clusterClock: upgraded.includes(name) ? clock : undefined,
-      ...{ cluster: 'sim', node: name as HostId, incarnation: 1, authenticator: secretOf(world, 'secret') },
-      ...{ transport: wires.transport(name), clock: process.clock(), random: world.random, log: logger },
-      ...{ defer: process.defer(), links: LINK_OPTIONS },
-      ...{ pendingMax: 10, streamsMax: 10, strangersMax: 10, sessionsMax: 10 },
+      cluster: 'sim',
+      node: name as HostId,
+      incarnation: 1,
+      authenticator: secretOf(world, 'secret'),
+      transport: wires.transport(name),
+      clock: process.clock(),
+      random: world.random,
+      log: logger,
+      defer: process.defer(),
+      links: LINK_OPTIONS,
+      pendingMax: 10,
+      streamsMax: 10,
+      strangersMax: 10,
+      sessionsMax: 10,
     })
     wires.listen(name, (wire) => peers.accept(wire))
     const heard = new Map<string, number>()

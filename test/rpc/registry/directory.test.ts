@@ -5,8 +5,17 @@ import { EVERY_TENANT, ServiceDirectory } from '../../../src/rpc/registry/direct
 import { rendezvous } from '../../../src/rpc/registry/rendezvous.ts'
 
 const instance = (id: string, more: Partial<ServiceInstance> = {}): ServiceInstance => ({
-  ...{ service: 'mqtt', id, node: `node-${id}` as HostId, address: '127.0.0.1:7947', version: '1.0.0', tags: [] },
-  ...{ reference: `${id}:1883`, weight: 1, draining: false, load: 0, ...more },
+  service: 'mqtt',
+  id,
+  node: `node-${id}` as HostId,
+  address: '127.0.0.1:7947',
+  version: '1.0.0',
+  tags: [],
+  reference: `${id}:1883`,
+  weight: 1,
+  draining: false,
+  load: 0,
+  ...more,
 })
 
 const count = <T>(values: T[]) => {

@@ -38,7 +38,10 @@ class Cluster {
     const names = Array.from({ length: nodes }, (_, i) => `n${i}`)
     this.#nodes = names.map((name) => {
       const ledger = new QuotaAllocator({
-        ...{ limitsOf: () => SETTINGS, allows: null, exceeded: () => {}, reportNow: () => {} },
+        limitsOf: () => SETTINGS,
+        allows: null,
+        exceeded: () => {},
+        reportNow: () => {},
       })
       ledger.setOthers(names.filter((other) => other !== name))
       return { name, ledger, demand: 0, owed: 0, up: true }

@@ -16,8 +16,12 @@ const REQUEST: Codec<FeedRequest> = {
 
 /** The stream of feed updates. A node with sessions opens one to each node that leads any of their ranges. */
 export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
-  ...{ type: 'stream', number: CHANNEL.inboxFeed, name: 'inbox-feed', kind: 'deliveries' },
-  ...{ request: REQUEST, chunk: bytesCodec },
+  type: 'stream',
+  number: CHANNEL.inboxFeed,
+  name: 'inbox-feed',
+  kind: 'deliveries',
+  request: REQUEST,
+  chunk: bytesCodec,
 }
 
 /**
@@ -25,6 +29,9 @@ export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
  * before its stream.
  */
 export const WATCH: MessageChannel<Uint8Array> = {
-  ...{ type: 'message', number: CHANNEL.inboxWatch, name: 'inbox-watch', kind: 'deliveries' },
+  type: 'message',
+  number: CHANNEL.inboxWatch,
+  name: 'inbox-watch',
+  kind: 'deliveries',
   message: bytesCodec,
 }

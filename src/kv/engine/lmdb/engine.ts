@@ -75,7 +75,11 @@ export class LmdbEngine implements Engine {
     this.#watch = watch
     const { hangMs, fatal, clock = systemClock } = options
     this.#commit = new GroupCommit({
-      ...{ writer, clock, number: opened.number, hangMs, fatal },
+      writer,
+      clock,
+      number: opened.number,
+      hangMs,
+      fatal,
       onWritten: () => environment.resetReadTxn(),
     })
     this.lost = opened.lost
@@ -94,7 +98,9 @@ export class LmdbEngine implements Engine {
       try {
         let engine: LmdbEngine | null = null
         const setup = {
-          ...{ worker: new URL('./worker.js', import.meta.url), sidePath: join(options.path, 'durable'), acceptLoss },
+          worker: new URL('./worker.js', import.meta.url),
+          sidePath: join(options.path, 'durable'),
+          acceptLoss,
           data: { path, mapBytes },
         }
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {

@@ -18,8 +18,14 @@ const READERS_MAX = 4_096
 export function openEnvironment(path, { mapBytes, families }) {
   const binary = /** @type {const} */ ({ keyEncoding: 'binary', encoding: 'binary', cache: false })
   const environment = open({
-    ...{ path, noSubdir: false, mapSize: mapBytes, maxDbs: families.length + 2, maxReaders: READERS_MAX },
-    ...{ overlappingSync: false, eventTurnBatching: false, ...binary },
+    path,
+    noSubdir: false,
+    mapSize: mapBytes,
+    maxDbs: families.length + 2,
+    maxReaders: READERS_MAX,
+    overlappingSync: false,
+    eventTurnBatching: false,
+    ...binary,
   })
   const database = (/** @type {string} */ name) =>
     /** @type {import('lmdb').Database<Buffer, Buffer>} */ (environment.openDB({ name, ...binary }))

@@ -256,7 +256,9 @@ export class Walk {
     const { end } = this.#bounds
     const isCut = node !== ROOT || end === undefined || end.length >= CHUNK_BYTES
     const range = {
-      ...{ start: placeOf(node, from), end: isCut ? endOf(node) : placeOf(ROOT, end), exclusiveStart },
+      start: placeOf(node, from),
+      end: isCut ? endOf(node) : placeOf(ROOT, end),
+      exclusiveStart,
       ...optionsOf(this.#state),
     }
     const rows = this.#values ? this.#database.getRange(range) : this.#database.getKeys(range)

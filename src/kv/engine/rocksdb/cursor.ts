@@ -157,7 +157,10 @@ export class RocksCursor implements Cursor {
 
 function optionsOf({ column }: { column: Column }, { start, end }: Bounds): IteratorOptions {
   const options: IteratorOptions = {
-    ...{ column, keyEncoding: 'buffer', valueEncoding: 'buffer', fillCache: true },
+    column,
+    keyEncoding: 'buffer',
+    valueEncoding: 'buffer',
+    fillCache: true,
     highWaterMarkBytes: READ_BYTES_MAX,
   }
   if (start !== undefined) options.gte = start

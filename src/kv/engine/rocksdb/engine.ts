@@ -101,13 +101,11 @@ export class RocksEngine implements Engine {
     this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
     this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
     this.#commit = new GroupCommit({
-      ...{
-        writer: parts.writer,
-        clock: parts.options.clock ?? systemClock,
-        number: parts.opened.number,
-        hangMs,
-        fatal,
-      },
+      writer: parts.writer,
+      clock: parts.options.clock ?? systemClock,
+      number: parts.opened.number,
+      hangMs,
+      fatal,
       share: (place, bytes) => this.#sweep.add(place, bytes),
       begin: (batches) => this.#cache.begin(batches),
       onWritten: (group) => {
@@ -119,7 +117,10 @@ export class RocksEngine implements Engine {
     })
     this.#sweep = new ValueGc(
       {
-        ...{ binding, database, own: this.#columns[OWN_FAMILY]!, clock: parts.options.clock ?? systemClock },
+        binding,
+        database,
+        own: this.#columns[OWN_FAMILY]!,
+        clock: parts.options.clock ?? systemClock,
         column: (place) => this.#column(FAMILIES[place]!),
         remove: (keys) => this.#commit.removeOwn(keys),
         openCursors: () => this.#openCursors(),
@@ -138,7 +139,9 @@ export class RocksEngine implements Engine {
       const { database, columns } = await openDatabase(binding, join(path, 'rocksdb'), openOptions(tuning))
       const shared = new Int32Array(new SharedArrayBuffer(4))
       const setup = {
-        ...{ worker: new URL('./worker.js', import.meta.url), sidePath: join(path, 'durable'), acceptLoss },
+        worker: new URL('./worker.js', import.meta.url),
+        sidePath: join(path, 'durable'),
+        acceptLoss,
         data: { handle: binding.db_get_handle(database), state: shared },
       }
       try {

@@ -18,8 +18,12 @@ const columns = /** @type {import('rocksdb/binding.js').Columns} */ (binding.db_
 function walk({ family, start, end, keysMax, bytesMax }) {
   const iterator = binding.iterator_init(database, {
     column: /** @type {import('rocksdb/binding.js').Column} */ (columns[family]),
-    ...{ keyEncoding: 'buffer', valueEncoding: 'buffer', fillCache: true, highWaterMarkBytes: STEP_BYTES },
-    ...{ gte: start, lt: end },
+    keyEncoding: 'buffer',
+    valueEncoding: 'buffer',
+    fillCache: true,
+    highWaterMarkBytes: STEP_BYTES,
+    gte: start,
+    lt: end,
   })
   try {
     for (let keys = 0, bytes = 0; ; ) {

@@ -188,7 +188,12 @@ export class ValueGc {
     const { binding, database, clock } = this.#source
     const until = clock.monotonic() + SLICE_MS
     const iterator = binding.iterator_init(database, {
-      ...{ column, keyEncoding: 'buffer', valueEncoding: 'buffer', values, fillCache: false, gte: this.#from },
+      column,
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+      values,
+      fillCache: false,
+      gte: this.#from,
       ...(end === undefined ? {} : { lt: end }),
       highWaterMarkBytes: READ_BYTES_MAX,
     })
@@ -222,8 +227,13 @@ export class ValueGc {
   #findLastId(): number {
     const { binding, database, own } = this.#source
     const iterator = binding.iterator_init(database, {
-      ...{ column: own, keyEncoding: 'buffer', valueEncoding: 'buffer', values: false, reverse: true },
-      ...{ gte: SHARED_PREFIX, lt: prefixEnd() },
+      column: own,
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+      values: false,
+      reverse: true,
+      gte: SHARED_PREFIX,
+      lt: prefixEnd(),
     })
     try {
       const [key] = binding.iterator_nextv_sync(iterator, 1).rows

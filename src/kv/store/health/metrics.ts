@@ -55,8 +55,21 @@ export function statsOf({ range, descriptor, halted, load, group, traffic }: Ser
   const learner = config.learners.includes(replica) || config.learnersNext.includes(replica)
   const { commands, queries, refused } = traffic
   return {
-    ...{ descriptor, index, hash, ...load, streams: range.streams.size, halted, leads, term, logBytes: log.bytes },
-    ...{ replica, leaderStore, commit, lastIndex, quiescent, joint: config.outgoing.length > 0 },
+    descriptor,
+    index,
+    hash,
+    ...load,
+    streams: range.streams.size,
+    halted,
+    leads,
+    term,
+    logBytes: log.bytes,
+    replica,
+    leaderStore,
+    commit,
+    lastIndex,
+    quiescent,
+    joint: config.outgoing.length > 0,
     role: role === 'leader' ? 'leader' : learner ? 'learner' : role === 'follower' ? 'follower' : 'candidate',
     taken: { commands, queries },
     refused,

@@ -118,8 +118,13 @@ export class Merger {
     const { latest, merge } = range
     const answer = { range: left, right: latest.id, version }
     const refused = (reason: string): MergeResponse => ({
-      ...{ type: 'merge-answer', ...answer, state: 'refused', reason },
-      ...{ descriptor: null, index: 0, term: 0 },
+      type: 'merge-answer',
+      ...answer,
+      state: 'refused',
+      reason,
+      descriptor: null,
+      index: 0,
+      term: 0,
     })
     if (thaw && range.descriptor.epoch.version > version) return { ...refused(''), state: 'thawed' }
     if (latest.epoch.version !== version) return refused('its boundary has changed')

@@ -25,7 +25,11 @@ export function receiverOf(
   const first = log.restart(0, 0, hardState)
   const state = { hardState: { ...hardState, commit: snapshot.index }, compacted: snapshot }
   return new SnapshotReceiver({
-    ...{ offer, limits: SNAPSHOT_LIMITS, checksum: crc32, nowMs, boundaries },
+    offer,
+    limits: SNAPSHOT_LIMITS,
+    checksum: crc32,
+    nowMs,
+    boundaries,
     firstWrites: [
       ...first.map((write): FamilyWrite => ({ family: 'raft', write })),
       uninitializedRecord(descriptor, to, snapshot),

@@ -126,7 +126,15 @@ function planOf(engine: Engine, store: string, service: ServiceName, range: stri
     // The commit index is persisted only with other log writes, so the applied index can be ahead of it.
     const commit = Math.max(applied, log.hardState.commit)
     return {
-      ...{ range, service, role: own.role, others, applied, commit, last, lastTerm: log.term(last)!, changes },
+      range,
+      service,
+      role: own.role,
+      others,
+      applied,
+      commit,
+      last,
+      lastTerm: log.term(last)!,
+      changes,
       refused: merging ? 'a merge is in progress, and completing it needs both ranges' : null,
       alone: alone && !merging,
     }

@@ -89,8 +89,14 @@ export class RaftGroup {
     this.learnPlaces(replicas)
     const { hardState } = log
     this.#raft = new RaftNode({
-      ...{ id: replica, storage: log, random, hardState, applied, config },
-      ...{ limits: limits ?? {}, emptiedFor: emptiedFor ?? null },
+      id: replica,
+      storage: log,
+      random,
+      hardState,
+      applied,
+      config,
+      limits: limits ?? {},
+      emptiedFor: emptiedFor ?? null,
     })
     log.cached = !this.singleReplica
   }

@@ -42,7 +42,9 @@ function serve({ id, listener, acceptedAt }: Extract<TlsProcessCommand, { type: 
     acceptedAtMs: clock.monotonic() - Math.max(0, machineMs() - acceptedAt),
     remoteAddress: plainAddress(socket.remoteAddress),
     remotePort: socket.remotePort ?? 0,
-    ...{ certificate: null, socket, transport: null },
+    certificate: null,
+    socket,
+    transport: null,
   }
   stagesByListener.get(listener)!.begin(accepted, {
     opened(transport, { remoteAddress, remotePort, certificate }) {

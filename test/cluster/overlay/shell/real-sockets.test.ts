@@ -27,11 +27,25 @@ class Node {
   constructor(index: number, ports: readonly number[]) {
     this.id = `h${index}` as HostId
     this.underlay = new UnderlayDriver({
-      ...{ clusterName: 'test', host: '127.0.0.1', port: ports[index]!, advertise: null, expect: 0 },
-      ...{ seeds: index === 0 ? [] : [at(ports[0]!)], secrets: ['secret'], insecure: false, mutualTls: false },
-      ...{ hostId: this.id, statePath: join(folder, `${index}.json`), metadata: new Map(), userData: false },
-      ...{ dissolve: async () => true, fatal: (error: Error) => expect(error).toBeNull() },
-      ...{ log: silentLogger, clock: systemClock, random: systemRandom, swim: { leaveMs: 100 } },
+      clusterName: 'test',
+      host: '127.0.0.1',
+      port: ports[index]!,
+      advertise: null,
+      expect: 0,
+      seeds: index === 0 ? [] : [at(ports[0]!)],
+      secrets: ['secret'],
+      insecure: false,
+      mutualTls: false,
+      hostId: this.id,
+      statePath: join(folder, `${index}.json`),
+      metadata: new Map(),
+      userData: false,
+      dissolve: async () => true,
+      fatal: (error: Error) => expect(error).toBeNull(),
+      log: silentLogger,
+      clock: systemClock,
+      random: systemRandom,
+      swim: { leaveMs: 100 },
     })
   }
 

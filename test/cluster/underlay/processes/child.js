@@ -11,9 +11,22 @@ const [{ UnderlayHost }, { systemClock, systemRandom }, { silentLogger }] = awai
 ])
 
 const host = new UnderlayHost({
-  ...{ clusterName: 'test', host: '127.0.0.1', port: 0, advertise: null, seeds: [], expect: 0, secrets: [] },
-  ...{ insecure: false, mutualTls: false, metadata: new Map(), userData: false, dissolve: async () => true },
-  ...{ fatal: (error) => fail(error), log: silentLogger, clock: systemClock, random: systemRandom },
+  clusterName: 'test',
+  host: '127.0.0.1',
+  port: 0,
+  advertise: null,
+  seeds: [],
+  expect: 0,
+  secrets: [],
+  insecure: false,
+  mutualTls: false,
+  metadata: new Map(),
+  userData: false,
+  dissolve: async () => true,
+  fatal: (error) => fail(error),
+  log: silentLogger,
+  clock: systemClock,
+  random: systemRandom,
   ...JSON.parse(options),
 })
 const keepAlive = setInterval(() => {}, 60_000)

@@ -9,8 +9,14 @@ import { LagMeter } from '../../../../src/cluster/underlay/shell/lag-meter.ts'
 import { World } from '../../../sim/world.ts'
 
 const view = (change: Partial<HostView> = {}): HostView => ({
-  ...{ id: 'h2' as HostId, incarnation: 3, life: 5, address: '10.0.0.2:7946' as Address, metadata: new Map() },
-  ...{ state: 'alive', stateIncarnation: 3, ...change },
+  id: 'h2' as HostId,
+  incarnation: 3,
+  life: 5,
+  address: '10.0.0.2:7946' as Address,
+  metadata: new Map(),
+  state: 'alive',
+  stateIncarnation: 3,
+  ...change,
 })
 
 function narrator(clock: Clock = new World({ seed: 1 }).clock): { lines: string[]; narrator: MembershipLog } {

@@ -31,7 +31,9 @@ async function serve(answer: (bytes: Buffer) => Uint8Array | null | 'later', fra
   await new Promise<void>((resolve) => tcp.listen(0, () => resolve()))
   const port = (tcp.address() as { port: number }).port
   const server: ExchangeServer = new ExchangeServer(tcp, {
-    ...{ clock, counters, frameBytesMax },
+    clock,
+    counters,
+    frameBytesMax,
     onFrame: (request, bytes) => {
       const reply = answer(bytes)
       if (reply !== 'later') server.answer(request, reply)

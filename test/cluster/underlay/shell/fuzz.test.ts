@@ -49,7 +49,10 @@ test.each([
 function packets(victim: RealHost, member: RealHost): () => Uint8Array {
   const random = seededRandom(11)
   const header = encodeHeader({
-    ...{ clusterName: 'test', clusterId: victim.node.cluster!.id, sender: member.id, life: member.node.self.life },
+    clusterName: 'test',
+    clusterId: victim.node.cluster!.id,
+    sender: member.id,
+    life: member.node.self.life,
   })
   const messages = MESSAGES.map(([message]) => encodeMessage(message))
   return () => {
@@ -85,7 +88,10 @@ async function flood(victim: RealHost, packet: () => Uint8Array): Promise<void> 
 async function answers(port: number, victim: RealHost, member: RealHost): Promise<void> {
   const socket = createSocket('udp4')
   const header = encodeHeader({
-    ...{ clusterName: 'test', clusterId: victim.node.cluster!.id, sender: member.id, life: member.node.self.life },
+    clusterName: 'test',
+    clusterId: victim.node.cluster!.id,
+    sender: member.id,
+    life: member.node.self.life,
   })
   let answered = false
   socket.on('message', (bytes) => {

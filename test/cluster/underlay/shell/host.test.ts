@@ -407,8 +407,18 @@ async function listen() {
 function helloOf(address: Address): Uint8Array {
   const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'stranger' as HostId, life: 5 })
   const hello: Hello = {
-    ...{ type: 'hello', address, seq: 1, echo: 0, supports: '', expect: 0, sees: 1, digest: 0, formedAtMs: 0 },
-    ...{ fresh: false, asks: true, known: [] },
+    type: 'hello',
+    address,
+    seq: 1,
+    echo: 0,
+    supports: '',
+    expect: 0,
+    sees: 1,
+    digest: 0,
+    formedAtMs: 0,
+    fresh: false,
+    asks: true,
+    known: [],
   }
   return joinPacket(header, [encodeMessage(hello)])
 }

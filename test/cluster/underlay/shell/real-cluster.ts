@@ -70,10 +70,25 @@ export class RealHost {
 
   async start(): Promise<void> {
     this.node = new UnderlayDriver({
-      ...{ clusterName: 'test', host: '127.0.0.1', port: 0, advertise: null, seeds: [], expect: 0, secrets: [] },
-      ...{ insecure: false, mutualTls: false, hostId: this.id, statePath: this.statePath, metadata: new Map() },
-      ...{ userData: false, dissolve: async () => true, fatal: (error: Error) => this.fatal.push(error) },
-      ...{ log: this.#log(), clock: systemClock, random: systemRandom, swim: { leaveMs: 100 } },
+      clusterName: 'test',
+      host: '127.0.0.1',
+      port: 0,
+      advertise: null,
+      seeds: [],
+      expect: 0,
+      secrets: [],
+      insecure: false,
+      mutualTls: false,
+      hostId: this.id,
+      statePath: this.statePath,
+      metadata: new Map(),
+      userData: false,
+      dissolve: async () => true,
+      fatal: (error: Error) => this.fatal.push(error),
+      log: this.#log(),
+      clock: systemClock,
+      random: systemRandom,
+      swim: { leaveMs: 100 },
       ...this.options,
     })
     this.before(this.node)

@@ -30,7 +30,10 @@ async function side(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
   const heard: string[] = []
   const text = (bytes: Uint8Array | null) => (bytes === null ? 'nothing' : Buffer.from(bytes).toString())
   const transport: Transport = new Transport({
-    ...{ clock: systemClock, counters, sockets, envelope: await Keyring.derive(secrets) },
+    clock: systemClock,
+    counters,
+    sockets,
+    envelope: await Keyring.derive(secrets),
     handlers: {
       datagram: (from, bytes) => heard.push(`datagram ${text(bytes)} from ${from}`),
       request: (request, bytes, from) => {

@@ -45,7 +45,9 @@ async function start({ listener: options, program = built, handshakeTimeoutMs = 
   const opened = await open(given, { offload, handshakeTimeoutMs, logger }, onOpen)
   const { listener, seen } = opened
   return {
-    ...{ ...opened, offload, manual },
+    ...opened,
+    offload,
+    manual,
     warnings: () => logger.lines.filter(({ level }) => level === 'warn').map(({ fields }) => fields),
     errors: () => logger.lines.filter(({ level }) => level === 'error').map(({ fields }) => fields.error),
     /** Advances the clock, no faster than the processes can answer pings. */
