@@ -62,8 +62,8 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
     return [...this.#ranges].filter(([range]) => led?.has(range) ?? true).map(([, held]) => held)
   }
 
-  #note(range: string, { total, tenants: changed, wasReset: anew }: UsageUpdate): void {
-    const tenants = (anew ? undefined : this.#ranges.get(range)?.tenants) ?? new Map<TenantId, Usage>()
+  #note(range: string, { total, tenants: changed, wasReset }: UsageUpdate): void {
+    const tenants = (wasReset ? undefined : this.#ranges.get(range)?.tenants) ?? new Map<TenantId, Usage>()
     for (const { tenant, topics, bytes } of changed) {
       if (topics === 0) tenants.delete(tenantOfStart(tenant))
       else tenants.set(tenantOfStart(tenant), { topics, bytes })

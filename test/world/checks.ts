@@ -84,14 +84,14 @@ export class Checks {
    * that node dies before forwarding it, and it is not sent if that node considers the subscriber's node dead.
    */
   #mayMiss({ nodes, sentMs, answeredMs }: Publish, { current }: Device): boolean {
-    const { machines, nodeLosses: partings } = this.#it
+    const { machines, nodeLosses } = this.#it
     const to = current!.machine
     const others = machines.filter((from) => from !== to && nodes.has(from.name))
     return others.some((from) => {
       const arrivedMs = this.#faults.reachedMs(from, to, answeredMs) + SPREAD_MS
-      if (partings.diedBetween(from, sentMs, arrivedMs)) return true
+      if (nodeLosses.diedBetween(from, sentMs, arrivedMs)) return true
       return (
-        partings.consideredDead(from, to, { fromMs: sentMs, untilMs: answeredMs }) &&
+        nodeLosses.consideredDead(from, to, { fromMs: sentMs, untilMs: answeredMs }) &&
         this.#faults.broken(sentMs, answeredMs)
       )
     })

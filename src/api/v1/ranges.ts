@@ -51,10 +51,10 @@ const storeSchema: Schema = {
 
 /** Routes for ranges, stores, decommissioning, balancers and feature gates. */
 export function rangeRoutes({
-  collector: gather,
-  balancerAdmin: steering,
-  rangeAdmin: byHand,
-  decommissioner: departure,
+  collector,
+  balancerAdmin,
+  rangeAdmin,
+  decommissioner,
   gates,
   names,
   stores,
@@ -73,7 +73,7 @@ export function rangeRoutes({
         after: { type: 'string' },
         limit: limitSchema,
       },
-      answer: ({ query }) => gather.list(pageQuery(query)),
+      answer: ({ query }) => collector.list(pageQuery(query)),
     },
     {
       ...ranges,
@@ -81,7 +81,7 @@ export function rangeRoutes({
       method: 'GET',
       path: '/ranges/:id',
       summary: "Show a range's leader, the lag of its replicas, and what the balancers will do next.",
-      answer: ({ params }) => gather.explain(params.id!),
+      answer: ({ params }) => collector.explain(params.id!),
     },
     {
       method: 'POST',
@@ -90,7 +90,7 @@ export function rangeRoutes({
       tag: 'ranges',
       summary: 'Run a manual operation on a range: `act` is split, transfer, move or merge.',
       body: operationSchema,
-      answer: ({ params, body }) => byHand.act(params.id!, parseOperation(params.act!, body, names)),
+      answer: ({ params, body }) => rangeAdmin.act(params.id!, parseOperation(params.act!, body, names)),
     },
     {
       ...ranges,
@@ -105,7 +105,7 @@ export function rangeRoutes({
       method: 'GET',
       role: 'read',
       summary: "Show the progress of a node's decommission, or what starting one would involve.",
-      answer: ({ params }) => departure.info(params.node!),
+      answer: ({ params }) => decommissioner.info(params.node!),
     },
     {
       ...nodes,
@@ -113,14 +113,15 @@ export function rangeRoutes({
       role: 'admin',
       summary: 'Move all replicas off a node and remove it from the cluster permanently.',
       body: { type: 'object', properties: { yes: { type: 'boolean' } } },
-      answer: ({ params, body }) => departure.begin(params.node!, (body as { yes?: unknown } | null)?.yes === true),
+      answer: ({ params, body }) =>
+        decommissioner.begin(params.node!, (body as { yes?: unknown } | null)?.yes === true),
     },
     {
       ...nodes,
       method: 'DELETE',
       role: 'admin',
       summary: 'Cancel a decommission that has not finished.',
-      answer: ({ params }) => departure.cancel(params.node!),
+      answer: ({ params }) => decommissioner.cancel(params.node!),
     },
     {
       method: 'GET',
@@ -128,7 +129,7 @@ export function rangeRoutes({
       role: 'read',
       tag: 'balancers',
       summary: 'List the balancers, their planned actions and the effective rules.',
-      answer: () => steering.list(),
+      answer: () => balancerAdmin.list(),
     },
     {
       ...balancers,
@@ -136,14 +137,14 @@ export function rangeRoutes({
       path: '/balancers/rules/:name',
       summary: 'Set a balancer rule for the whole cluster.',
       body: { type: 'object', required: ['value'], properties: { value: { type: ['string', 'number', 'boolean'] } } },
-      answer: (request) => setRule(steering, request),
+      answer: (request) => setRule(balancerAdmin, request),
     },
     {
       ...balancers,
       method: 'DELETE',
       path: '/balancers/rules/:name',
       summary: 'Reset a balancer rule to its configured or default value.',
-      answer: ({ params }) => steering.unset(params.name!),
+      answer: ({ params }) => balancerAdmin.unset(params.name!),
     },
     ...gateRoutes(gates),
   ]

@@ -149,7 +149,7 @@ export class HttpClient {
   }
 
   async #read(response: IncomingMessage): Promise<HttpClientResponse> {
-    const { clock, responseBytesMax: answerBytesMax, truncatesResponses: cutsAnswers } = this.#options
+    const { clock, responseBytesMax, truncatesResponses } = this.#options
     const status = response.statusCode!
     if (status === 407) throw this.#error('UNAVAILABLE', 'the proxy refused with status 407')
     const outcome = outcomeOf(status)
@@ -158,11 +158,13 @@ export class HttpClient {
     for await (const chunk of response as AsyncIterable<Buffer>) {
       chunks.push(chunk)
       bytes += chunk.length
-      if (bytes <= answerBytesMax) continue
-      if (cutsAnswers || outcome !== 'ok') break
-      throw new InvalidPluginResponse(`Cannot call ${this.#name}: the response is longer than ${answerBytesMax} bytes`)
+      if (bytes <= responseBytesMax) continue
+      if (truncatesResponses || outcome !== 'ok') break
+      throw new InvalidPluginResponse(
+        `Cannot call ${this.#name}: the response is longer than ${responseBytesMax} bytes`,
+      )
     }
-    const body = isRedirect(status) ? '' : Buffer.concat(chunks, Math.min(bytes, answerBytesMax)).toString()
+    const body = isRedirect(status) ? '' : Buffer.concat(chunks, Math.min(bytes, responseBytesMax)).toString()
     return {
       status,
       outcome,

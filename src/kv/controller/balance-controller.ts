@@ -140,7 +140,7 @@ export class BalanceController {
    * @param self this store, or null for a dry run of the whole plan
    */
   clusterState(self: string | null): ClusterState {
-    const { underlay, storeReports: tidings, clock } = this.#options
+    const { underlay, storeReports, clock } = this.#options
     const hosts: { record: HostRecord; state: string; ageMs: number }[] = [
       { record: underlay.self, state: 'alive', ageMs: 0 },
       ...underlay.members().map((host) => ({
@@ -152,7 +152,7 @@ export class BalanceController {
     const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
     const known = new Set<string>(hosts.map(({ record }) => record.id))
     const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
-    const ranges: RangeView[] = tidings.ranges().map((reported) => ({
+    const ranges: RangeView[] = storeReports.ranges().map((reported) => ({
       ...reported,
       leaderStore: live.has(reported.leader) ? reported.leader : null,
       busy: reported.busy || this.#acting.has(reported.descriptor.id),
@@ -184,9 +184,9 @@ export class BalanceController {
   }
 
   #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
-    const { storeReports: tidings, underlay, zoneOf, rolesOf, storeReport: storeTiding, meta, isApart } = this.#options
+    const { storeReports, underlay, zoneOf, rolesOf, storeReport, meta, isApart } = this.#options
     const alive = state === 'alive' || state === 'suspect'
-    const report = record.id === underlay.self.id ? storeTiding() : tidings.store(record.id)
+    const report = record.id === underlay.self.id ? storeReport() : storeReports.store(record.id)
     return {
       id: record.id,
       zone: zoneOf(record),
@@ -236,12 +236,12 @@ export class BalanceController {
   }
 
   #publishReports(): void {
-    const { storeReports: tidings, storeReport: storeTiding } = this.#options
-    tidings.publishStore({ ...storeTiding(), draining: this.#draining })
+    const { storeReports, storeReport } = this.#options
+    storeReports.publishStore({ ...storeReport(), draining: this.#draining })
     const led = this.#led()
     const ids = new Set(led.map(({ descriptor }) => descriptor.id))
     for (const id of this.#loads.keys()) if (!ids.has(id)) this.#loads.delete(id)
-    tidings.publishRanges(led.map((range) => this.#reportOf(range)))
+    storeReports.publishRanges(led.map((range) => this.#reportOf(range)))
   }
 
   #reportOf(range: RangeStats): RangeLeaderReport {

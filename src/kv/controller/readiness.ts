@@ -135,13 +135,13 @@ export class Readiness implements MetricSource {
   }
 
   #availability(): Availability {
-    const { underlay, storeReports: tidings, catalog, meta } = this.#options
+    const { underlay, storeReports, catalog, meta } = this.#options
     const { members, gone } = meta()
     const others = underlay.members().filter(({ id, state }) => state !== 'left' && !gone.has(id))
     const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
     const { ranges: leaderless, gaps } = catalog.leaderless()
     const ranges: RangeState[] = [
-      ...tidings.ranges().map(({ descriptor, leader }) => ({ descriptor, leader, stuck: false })),
+      ...storeReports.ranges().map(({ descriptor, leader }) => ({ descriptor, leader, stuck: false })),
       ...leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) })),
     ]
     return new Availability({

@@ -58,19 +58,19 @@ export class BatchScheduler {
 
   /** Writes the collected batch, unless one is already in flight. */
   write(): void {
-    const { writeBatch: gathered } = this
-    if (this.writing || !hasWrites(gathered)) return
-    const { engine, clock, onPersisted: landed, failed } = this.#options
+    const { writeBatch } = this
+    if (this.writing || !hasWrites(writeBatch)) return
+    const { engine, clock, onPersisted, failed } = this.#options
     this.writeBatch = emptyWriteBatch()
     this.#due = false
     this.#lazyMs = 0
     this.writing = true
     this.stop()
-    engine.write(this.#meter.begun(gathered, clock.monotonic())).then(
+    engine.write(this.#meter.begun(writeBatch, clock.monotonic())).then(
       () => {
         this.writing = false
         this.#meter.persisted(clock.monotonic())
-        landed(gathered.onPersisted)
+        onPersisted(writeBatch.onPersisted)
       },
       (error: Error) => {
         this.writing = false

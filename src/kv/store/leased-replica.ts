@@ -227,6 +227,6 @@ export class LeasedReplica implements ReplicaWatcher {
 }
 
 /** Whether this is the only replica that the range has ever had, so that no other node can hold a lease. */
-function isOnlyReplicaEver({ singleReplica: alone, nextReplica, replica }: RaftGroup): boolean {
-  return alone && replica === 1 && nextReplica === 2
+function isOnlyReplicaEver({ singleReplica, nextReplica, replica }: RaftGroup): boolean {
+  return singleReplica && replica === 1 && nextReplica === 2
 }

@@ -379,25 +379,25 @@ export class Store implements MetricSource {
       if (proposes && this.#batches.writing && host.group.singleReplica && !host.batchFull) this.#ready.add(host)
       else this.#advanceRange(host, nowMs, proposes)
     }
-    const { writeBatch: gathered } = this.#batches
-    const { completions: shows } = gathered
-    if (shows.length > 0) {
-      gathered.completions = []
-      for (const show of shows) show.observe()
-      for (const show of shows) show.answer()
+    const { writeBatch } = this.#batches
+    const { completions } = writeBatch
+    if (completions.length > 0) {
+      writeBatch.completions = []
+      for (const show of completions) show.observe()
+      for (const show of completions) show.answer()
     }
     this.#router.flush()
   }
 
   #advanceRange(host: ReplicaHandle, nowMs: number, proposes: boolean): void {
     const wasHalted = host.halted !== null
-    const { writeBatch: gathered, writing } = this.#batches
-    const { data } = gathered
+    const { writeBatch, writing } = this.#batches
+    const { data } = writeBatch
     const from = data.length
-    if (writing && host.batchFull) gathered.batchFull = true
-    host.advance(nowMs, gathered, proposes)
+    if (writing && host.batchFull) writeBatch.batchFull = true
+    host.advance(nowMs, writeBatch, proposes)
     this.#options.observeTime?.(host.appliedMs)
-    if (data.length > from) gathered.families.push({ family: host.service, until: data.length, from })
+    if (data.length > from) writeBatch.families.push({ family: host.service, until: data.length, from })
     if (host.waits) this.#ready.add(host)
     if (host.halted !== null && !wasHalted) {
       this.#options.log.error({ range: host.id, reason: host.halted }, 'Range halted')

@@ -45,8 +45,8 @@ export function emptyWriteBatch(): WriteBatch {
   }
 }
 
-export function hasWrites({ raft, meta, data, last, onPersisted: landings }: WriteBatch): boolean {
-  return raft.length > 0 || meta.length > 0 || data.length > 0 || last.length > 0 || landings.length > 0
+export function hasWrites({ raft, meta, data, last, onPersisted }: WriteBatch): boolean {
+  return raft.length > 0 || meta.length > 0 || data.length > 0 || last.length > 0 || onPersisted.length > 0
 }
 
 /**

@@ -527,8 +527,8 @@ export class SessionDriver implements LocalClient, ClaimedConnection {
   }
 
   #publish(message: Message, packetId: number, done: Published): void {
-    const { inbound: intake, tenant } = this.#connection
-    const error = message.qos > 0 ? intake.refusalFor(packetId, message.topic, intake.nextPosition) : null
+    const { inbound, tenant } = this.#connection
+    const error = message.qos > 0 ? inbound.refusalFor(packetId, message.topic, inbound.nextPosition) : null
     if (error !== null) return done(error, 0)
     this.#connection.hasForwarded = true
     this.#front.router.publishKept(tenant, message, null, done, this.#connection)

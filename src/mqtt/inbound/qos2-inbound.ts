@@ -44,9 +44,9 @@ export class Qos2Inbound {
   }
 
   receive(owner: SessionHandle, packetId: number, message: Message, dup: boolean): void {
-    const { front, inbound: intake, tenant } = this.#connection
-    const publish: PendingPublish = { at: intake.nextPosition, packetId, message }
-    const settle = intake.expectAck(PACKET.PUBREC, packetId, message.topic, message.payload.length)
+    const { front, inbound, tenant } = this.#connection
+    const publish: PendingPublish = { at: inbound.nextPosition, packetId, message }
+    const settle = inbound.expectAck(PACKET.PUBREC, packetId, message.topic, message.payload.length)
     const fail = (error: Error, keepsNumber: boolean) => {
       this.#fail({ ...publish, error, keepsNumber })
       settle(error, 0)

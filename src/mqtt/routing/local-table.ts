@@ -303,8 +303,8 @@ export class LocalTable {
 /**
  * Number of members that are not suspended. At 0, other nodes send to this one only if no node has an active member.
  */
-export function activeMemberCount({ members, suspended: resting }: LocalGroup): number {
-  return members.length - resting.size
+export function activeMemberCount({ members, suspended }: LocalGroup): number {
+  return members.length - suspended.size
 }
 
 export interface GroupName {

@@ -218,7 +218,7 @@ export class Router {
    * it.
    */
   redeliver(
-    { group: key, message, redirected: astray = false }: UnackedSharedMessage,
+    { group: key, message, redirected = false }: UnackedSharedMessage,
     expirySeconds: number,
     done: (error: Error | null) => void,
   ): void {
@@ -229,7 +229,7 @@ export class Router {
       const left = entry.groups.find((it) => it.group === group && it.filter === filter && it.ordered === ordered)
       if (left === undefined) return done(null)
       this.#stored.fromMessage(message, expirySeconds)
-      this.#stored.redirected = astray
+      this.#stored.redirected = redirected
       const waiter = new PublishCompletion('quorum-sync', done)
       const outcome = this.#groups.deliver(tenant, this.#stored, left, false, () => waiter.expect())
       if (outcome === 'inbox')

@@ -30,10 +30,10 @@ export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapa
 function rendezvous(group: LocalGroup, publisher: string): number {
   let best = -1
   let bestWeight = -1
-  const { members, suspended: resting } = group
-  const skipsSuspended = resting.size > 0 && resting.size < members.length
+  const { members, suspended } = group
+  const skipsSuspended = suspended.size > 0 && suspended.size < members.length
   for (let i = 0; i < members.length; i++) {
-    if (skipsSuspended && resting.has(members[i]!.subscriber)) continue
+    if (skipsSuspended && suspended.has(members[i]!.subscriber)) continue
     const weight = hashText(members[i]!.subscriber.clientId, hashText(publisher, 0x811c9dc5))
     if (weight > bestWeight) {
       bestWeight = weight

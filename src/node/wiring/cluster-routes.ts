@@ -19,10 +19,7 @@ const member: Schema = {
 }
 
 /** API routes for members and services. `status` returns the status of this node. */
-export function clusterRoutes(
-  { memberList: roster, registry, control }: ClusterNode,
-  status: () => object,
-): ApiRoute[] {
+export function clusterRoutes({ memberList, registry, control }: ClusterNode, status: () => object): ApiRoute[] {
   const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
   return [
     {
@@ -39,14 +36,14 @@ export function clusterRoutes(
         type: 'object',
         properties: { cluster: { type: 'object' }, members: { type: 'array', items: member } },
       },
-      answer: () => roster.list(),
+      answer: () => memberList.list(),
     },
     {
       ...common,
       path: '/members/:id',
       summary: 'Show one member and the status that it reports.',
       answer: async ({ params }) => {
-        const found = roster.list().members.find(({ id }) => id === params.id)
+        const found = memberList.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
         return { ...found, status: await control.statusOf(found.id) }
       },

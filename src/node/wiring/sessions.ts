@@ -38,10 +38,10 @@ export interface SessionParts {
 /** Wires the admin services for sessions, subscriptions and traces, and returns their API routes. */
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const { cluster, mqtt, services, heard, roles, settings, events, clock } = parts
-  const { control, memberList: roster } = cluster
+  const { control, memberList } = cluster
   const { dist, inbox, routes, table } = services.parts
   const open = mqtt?.sessions ?? null
-  const members = () => roster.list().members
+  const members = () => memberList.list().members
   const names = new NodeNames(members)
   const everywhere = new ClusterBroadcast(control, members, 'mqtt')
   handleSessionRequests(control, open)

@@ -25,9 +25,9 @@ export interface TenantParts {
 /** Wires the admin services for tenant settings and quotas, and returns their API routes. */
 export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits, log }: TenantParts): ApiRoute[] {
   const { metaRanges: meta, meta: observer } = ranges
-  const { control, memberList: roster } = cluster
+  const { control, memberList } = cluster
   handleQuotaRequests(control, quotas)
-  const everywhere = new ClusterBroadcast(control, () => roster.list().members, null)
+  const everywhere = new ClusterBroadcast(control, () => memberList.list().members, null)
   return [
     ...settingsRoutes(new SettingsAdmin({ meta, state: () => observer.state, settings, limits, log })),
     quotaRoute(new QuotaAdmin({ everywhere, settings, retain })),

@@ -108,7 +108,7 @@ test('with almost full disks, a reader with a will resubscribes and drains its q
     const filler = join(disk, 'filler')
     writeFileSync(filler, new Uint8Array(bavail * bsize - 30 * MIB))
     await eventually(
-      async () => fleet.nodes.every(({ allOutput: said }) => /MiB are free/.test(said)),
+      async () => fleet.nodes.every(({ allOutput }) => /MiB are free/.test(allOutput)),
       'all disks are almost full',
     )
     const reader = await connected(c, 'reader', options)

@@ -24,10 +24,10 @@ function setup() {
     failed: () => {},
   })
   const turn = (sync: boolean, ends = false) => {
-    const { writeBatch: gathered } = batches
-    gathered.meta.push(WRITE)
-    gathered.onPersisted.push(() => {})
-    if (sync) gathered.sync = true
+    const { writeBatch } = batches
+    writeBatch.meta.push(WRITE)
+    writeBatch.onPersisted.push(() => {})
+    if (sync) writeBatch.sync = true
     batches.endIteration(ends)
     batches.plan(false)
   }

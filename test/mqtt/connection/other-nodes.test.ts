@@ -110,7 +110,7 @@ test('a connection records whether it has forwarded anything to other nodes', as
     publisher.transport.send(packetOf('x', fields))
     await harness.settle()
   }
-  expect(claimed.map(({ hasForwarded: publishedFar }) => publishedFar)).toEqual([true, true, true, false])
+  expect(claimed.map(({ hasForwarded }) => hasForwarded)).toEqual([true, true, true, false])
 })
 
 test('PUBACK waits for buffer space on the link, and reports a failure if there is none', async () => {

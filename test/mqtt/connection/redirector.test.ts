@@ -125,12 +125,12 @@ test('a new request replaces the current one, and stop cancels it', async () => 
 
 test('a draining node redirects all clients and refuses new ones until it is reopened', async () => {
   const harness = await new Harness().start()
-  const { redirector: mover } = harness.server
+  const { redirector } = harness.server
   const clients = await connected(harness, {}, {}, {})
-  mover.drain({ perSecond: 10, to: [{ reference: 'n2:1883', count: 1 }] })
+  redirector.drain({ perSecond: 10, to: [{ reference: 'n2:1883', count: 1 }] })
   // Other requests are ignored while draining.
-  mover.stop()
-  mover.begin({ ...order, count: 0 })
+  redirector.stop()
+  redirector.begin({ ...order, count: 0 })
   await harness.run(150)
   expect(closed(clients).filter(Boolean)).toHaveLength(2)
   await harness.run(100)
@@ -141,7 +141,7 @@ test('a draining node redirects all clients and refuses new ones until it is reo
   const old = harness.begin({ version: 4 })
   await old.expectClose()
   expect(old.lines()).toEqual([])
-  mover.reopen()
+  redirector.reopen()
   await connected(harness, { clientId: 'newer' })
   await harness.run(5_000)
   expect(harness.server.connections).toBe(1)

@@ -248,10 +248,10 @@ export class Replica<Command, Response, Query, Answer, Effect> implements Replic
   }
 
   get #inFlightMax(): number {
-    const { batchFull: ample, wantsEarlyAck: hurried } = this.#proposals
-    if (!this.group.singleVoter) return ample || hurried ? ENTRIES_IN_FLIGHT_MAX : 1
+    const { batchFull, wantsEarlyAck } = this.#proposals
+    if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
     // Apply one entry while the previous one is written. Two in the same iteration would only share a batch.
-    return this.#submitted === 0 && ample ? 2 : 1
+    return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
   /** Returns the error for requests to this replica, or null if it is the leader or the only voter. */
