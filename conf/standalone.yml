@@ -32,8 +32,8 @@ store:
   # Memory for memtables (RocksDB only). The write-ahead log grows to four times this size. With gigabytes of
   # queued messages, 256MiB halves disk I/O. (bytes from 4MiB to 1GiB)
   #memtableBytes: 52MiB
-  # Disk stall threshold. While a write takes longer, the node reports not ready and rejects writes that need
-  # space. (an integer from 100 to 600000 ms)
+  # Disk stall threshold. While a disk write takes longer, the node reports the stall in /readyz and refuses
+  # to store new messages. (an integer from 100 to 600000 ms)
   #hangMs: 5000
   # Starts the node even though its disk has lost acknowledged writes. Set it for one start only, once you
   # know what was lost.

@@ -183,7 +183,7 @@ describe('a batch in the log', () => {
     for (let length = 0; length < whole.length; length++) {
       expect(() => decodeCommands(whole.subarray(0, length))).toThrowError(/Cannot read/)
     }
-    expect(() => decodeCommands(Buffer.concat([whole, Buffer.of(0)]))).toThrowError(/follow its end/)
+    expect(() => decodeCommands(Buffer.concat([whole, Buffer.of(0)]))).toThrowError(/trailing bytes/)
     for (let at = 0; at < whole.length; at++) {
       const changed = Buffer.from(whole)
       changed[at]! ^= 0xff

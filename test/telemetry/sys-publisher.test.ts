@@ -17,7 +17,7 @@ function clusterOf(names: string, enabled: string) {
   for (const id of names) {
     const control = {
       handle: (_ask: string, answerer: AdminHandler) => void answerers.set(id, answerer),
-      ask: async (node: string, question: AdminRequest) => {
+      request: async (node: string, question: AdminRequest) => {
         if (dead.has(node)) throw new Error('It is gone')
         return answerers.get(node)!(question)
       },

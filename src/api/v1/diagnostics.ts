@@ -115,7 +115,8 @@ export function diagnosticRoutes(parts: {
       role: 'read',
       tag: 'sessions',
       query: TOP,
-      summary: 'Sample all clients for one second and list the busiest, the slowest, and the busiest tenants.',
+      summary:
+        'Sample traffic for one second, and list the busiest clients, the slowest clients and the busiest tenants.',
       answer: ({ query }) => top.sample(null, limitOf(query)),
     },
   ]

@@ -139,7 +139,10 @@ function changeIn(request: ApiRequest) {
     throw new BrokerError('INVALID_ARGUMENT', `The body must be JSON with "settings" by name, such as ${example}`)
   }
   if (version !== null && !Number.isSafeInteger(version)) {
-    throw new BrokerError('INVALID_ARGUMENT', '"version" must be an integer, as the list of settings shows it')
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      '"version" must be an integer, the version that GET on the settings returned',
+    )
   }
   return { settings: settings as Record<string, unknown>, version: version as number | null, by: request.caller.name }
 }

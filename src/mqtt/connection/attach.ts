@@ -91,7 +91,7 @@ export async function attach(
     if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
     front.log.warn(
       { err: error, tenant: connection.tenant, clientId: agreement.clientId },
-      'Could not attach a session',
+      'Client refused: its session could not be opened',
     )
     return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'The session store is temporarily unavailable' }
   }

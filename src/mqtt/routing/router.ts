@@ -54,7 +54,7 @@ export interface RouterParts {
   others?: OtherNodes
   /** If absent, an acknowledgement does not wait until other nodes have received the message. */
   receipts?: DeliveryReceipts
-  /** Chooses among a group's members on several nodes. */
+  /** Picks the member of a shared subscription that gets a message, when its members are on several nodes. */
   random?: Random
   /** Cluster time. May be omitted if it never jumps. */
   clock?: Clock

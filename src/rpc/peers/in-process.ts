@@ -110,7 +110,7 @@ export class InProcessCalls {
 }
 
 function timeout(name: string): BrokerError {
-  return new BrokerError('TIMEOUT', `No response to "${name}" from this node in time`)
+  return new BrokerError('TIMEOUT', `The local "${name}" request timed out`)
 }
 
 function cancelledBy(name: string): BrokerError {

@@ -189,7 +189,12 @@ export class ServerCalls {
     const result = this.#context.sender.write(type, this.#head, codec, value)
     if (result === 'accepted') return
     if (result === 'too-large') {
-      this.#write(TYPE.fail, id, errorCodec, new BrokerError('QUOTA_EXCEEDED', 'The response is too large for a link'))
+      this.#write(
+        TYPE.fail,
+        id,
+        errorCodec,
+        new BrokerError('QUOTA_EXCEEDED', 'The response exceeds the maximum message size between nodes'),
+      )
     } else this.#context.unanswered()
   }
 }

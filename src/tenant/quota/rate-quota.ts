@@ -124,8 +124,8 @@ export class RateQuota {
   }
 
   /**
-   * Estimates demand from the usage since the last reallocation. A rate that was starved throughout requests four times
-   * its usage, and at least an even share. One that was starved only occasionally requests slightly more than it used.
+   * Estimates how much of the tenant's rate limit this node needs. If it was throttled all the time, it requests four times its
+   * usage, and at least an equal share of the limit. If it was throttled only at times, it requests slightly more than it used.
    */
   estimateDemand(elapsedMs: number, evenShare: number): void {
     const used = ((this.used - this.#usedAtReallocation) * 1000) / elapsedMs

@@ -21,7 +21,7 @@ function flock() {
     answerers.set(id, own)
     const control = {
       handle: (ask: string, answerer: AdminHandler) => void own.set(ask, answerer),
-      ask: async (to: HostId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
+      request: async (to: HostId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
     } as unknown as AdminRpc
     const log = { ...recordingLogger(), level: 'info' }
     const everywhere = new ClusterBroadcast(control, () => MEMBERS, null)
@@ -40,7 +40,7 @@ function flock() {
       drain: async () => void (keeper.draining = true),
       endDrain: () => void (keeper.draining = false),
     }
-    const mover = { empty: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
+    const mover = { drain: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
     const drain = new Drain({
       control,
       names,

@@ -35,7 +35,7 @@ class TestNode {
         members: () => [{ name: 'n1', state: 'alive', roles: ['mqtt'] } as unknown as Member],
         control: {
           handle: (_ask: string, answerer: AdminHandler) => void (this.asked = answerer),
-          ask: async (_node: string, question: AdminRequest) => {
+          request: async (_node: string, question: AdminRequest) => {
             return JSON.parse(JSON.stringify(await through!.asked(JSON.parse(JSON.stringify(question)))))
           },
         } as unknown as AdminRpc,

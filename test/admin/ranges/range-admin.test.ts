@@ -34,7 +34,7 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
     handle: (_ask: string, given: AdminHandler) => {
       answerer = given
     },
-    ask: async (to: HostId, question: AdminRequest) => {
+    request: async (to: HostId, question: AdminRequest) => {
       did.push(['ask', to, question.act])
       return { done: true, message: 'told' }
     },

@@ -31,7 +31,7 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
   const answerers = new Map<string, AdminHandler>()
   const control = {
     handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
-    ask: (to: HostId) => answer(to),
+    request: (to: HostId) => answer(to),
   } as unknown as AdminRpc
   const gather = new RangeCollector({
     control,

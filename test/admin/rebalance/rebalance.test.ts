@@ -32,7 +32,7 @@ function flock(
     const answerers = new Map<string, AdminHandler>()
     const control = {
       handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
-      ask: async (to: HostId, question: AdminRequest) => nodes.get(to)!.answer(question),
+      request: async (to: HostId, question: AdminRequest) => nodes.get(to)!.answer(question),
     } as unknown as AdminRpc
     const orders: Node['orders'] = []
     const node: Node = {

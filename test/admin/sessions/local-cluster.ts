@@ -30,7 +30,7 @@ export function localAdminCluster(...names: string[]): LocalAdminNode[] {
     const known = members as unknown as () => Member[]
     const answerers = new Map<string, AdminHandler>()
     const handle = (question: string, answerer: AdminHandler) => void answerers.set(question, answerer)
-    const control = { handle, ask } as unknown as AdminRpc
+    const control = { handle, request: ask } as unknown as AdminRpc
     const everywhere = new ClusterBroadcast(control, known, 'mqtt')
     const node: LocalAdminNode = { control, everywhere, names: new NodeNames(known), up: true, takesMs: {} }
     nodes.set(`id-${own}`, { node, answerers })

@@ -32,7 +32,7 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
     }),
   )
   const control = {
-    ask: async (node: string, question: AdminRequest) => nodes.get(node)!(question),
+    request: async (node: string, question: AdminRequest) => nodes.get(node)!(question),
   } as unknown as AdminRpc
   const member = (id: string, state: string) => ({ id, name: id, state, roles: [] }) as unknown as Member
   const members = [member('n1', 'alive'), member('n2', 'alive'), member('n3', 'dead')]

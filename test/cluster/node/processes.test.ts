@@ -168,6 +168,7 @@ test('a clean stop is announced immediately and logs no warning on the peer', as
     const [first, paused] = (await fleet.star(2)) as [NodeProcess, NodeProcess]
     await fleet.waitUntilFormed()
     const { address } = (await first.sees(paused))!
+    await eventually(async () => first.output.includes('Connected to node n2'), 'the link is open')
     expect(await paused.kill('SIGTERM')).toMatchObject({ code: 0, stderr: '' })
     await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it is known to have stopped', 5_000)
     expect(first.output).toContain(`Node n2 at ${address} stopped cleanly and is expected to restart`)

@@ -426,5 +426,5 @@ test('invalid writes are refused', () => {
   for (let i = 0; i < 63; i++) wires.nodes[0]!.set(`k${i}`, 'x'.repeat(VALUE_BYTES_MAX))
   expect(core.refuses({ type: 'set', key: 'z', value: new Uint8Array(VALUE_BYTES_MAX) })).toBe('full')
   expect(core.refuses({ type: 'delete', key: 'k0' })).toBeNull()
-  expect(() => wires.nodes[0]!.set('')).toThrow('refused')
+  expect(() => wires.nodes[0]!.set('')).toThrow('A write must be validated')
 })

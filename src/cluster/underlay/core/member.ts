@@ -19,7 +19,7 @@ export const INCARNATION_MAX = 2 ** 47
 
 export type HostState = 'alive' | 'suspect' | 'dead' | 'left'
 
-/** The state for operators. The protocol treats a cleanly stopped node as dead, but it has not failed. */
+/** The member state that operators see. It adds `stopped` for a clean stop, which SWIM itself treats as dead. */
 export function shownState({ state, stopped }: { state: HostState; stopped?: boolean }): HostState | 'stopped' {
   return state === 'dead' && stopped === true ? 'stopped' : state
 }

@@ -12,7 +12,7 @@ import { type Carrier, KIND, PAYLOAD_BYTES_MAX, Stream } from './stream.ts'
 
 const HEADER_BYTES = 8
 const SLAB_BYTES = 4 * PAYLOAD_BYTES_MAX
-/** Maximum bytes buffered for the pipe. Above it, output stays in its stream, where it counts as unsent. */
+/** Maximum bytes buffered between the node and a TLS process. Above it, output waits in each connection's buffer. */
 const UNSENT_BYTES_MAX = 4 * 1024 * 1024
 const EMPTY: Buffer = Buffer.alloc(0)
 

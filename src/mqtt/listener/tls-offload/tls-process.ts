@@ -57,7 +57,7 @@ export class TlsProcess {
   /** The listener configurations that were last sent to the process. */
   readonly #ports = new Map<string, Port>()
   #lastId = 0
-  /** Connections up to this id have been sent to the process or have failed. */
+  /** Sockets up to this id have been handed over to the TLS child process, or their handover has failed. */
   #sentId = 0
   #sends = false
   #missedPings = 0
