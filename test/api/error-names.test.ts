@@ -23,7 +23,7 @@ test('error messages show node names instead of ids', async () => {
   const problem = { code: 'TIMEOUT', message: 'No answer from node "n3" in time' }
   await expect(first.answer({} as ApiRequest)).rejects.toMatchObject(problem)
   await expect(second.stream({} as ApiRequest, {} as EventSink)).rejects.toMatchObject(problem)
-  const { silent } = await new ClusterBroadcast({ ask: fail } as unknown as AdminRpc, () => members, null).request({
+  const { silent } = await new ClusterBroadcast({ request: fail } as unknown as AdminRpc, () => members, null).request({
     ask: 'x',
   })
   expect(silent).toEqual([{ node: 'n3', error: problem.message }])

@@ -5,7 +5,7 @@ import { PROBLEMS } from '../../src/api/problems.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 
 const PAGE = 'docs/http-api.md'
-const MARKER = '<!-- The rest of this page is generated: npx vitest run -u test/api/reference.test.ts -->'
+const MARKER = '<!-- The rest of this page is generated: npx vitest run test/api/reference.test.ts -u -->'
 
 interface Operation {
   tags: [string]

@@ -26,7 +26,8 @@ export class Program {
     for (const stream of [this.child.stdout!, this.child.stderr!]) {
       stream.setEncoding('utf8').on('data', (text: string) => this.#take(text))
     }
-    this.child.stdin!.end(input)
+    // A program that exits without reading its input closes the pipe.
+    this.child.stdin!.on('error', () => {}).end(input)
   }
 
   /** Waits until a line matches. */

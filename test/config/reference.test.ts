@@ -11,7 +11,7 @@ import { markdownTable, markdownText } from './markdown.ts'
 
 const INTRODUCTION = `# Configuration reference
 
-<!-- This page is generated. Update it with: npx vitest run -u test/config/reference.test.ts -->
+<!-- This page is generated. Update it with: npx vitest run test/config/reference.test.ts -u -->
 
 Every configuration key, by section. [Configuration](configuration.md) explains the sources of a value, units, variables and secrets.
 The key \`port\` in the section \`api\` is \`api: { port: 9000 }\` in YAML, \`--set api.port=9000\` on the command line, and

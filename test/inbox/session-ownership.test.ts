@@ -23,7 +23,7 @@ test('a detach that could not be stored is proposed before the next attach, so t
     incarnation: 1,
     holds: () => holds,
     ready: async () => {},
-    look: () => {},
+    check: () => {},
     addOwner: () => {},
   } as unknown as InboxLeaseHolder
   const attaching = new SessionOwnership({ ranges, clock: new TestClock(), leases })

@@ -36,7 +36,7 @@ test('matching is suspended while a node recreates its routes', async () => {
   const world = new World({ seed: 1 })
   const calls: string[] = []
   const dist = {
-    doubt: () => {
+    suspend: () => {
       calls.push('suspends')
       return () => calls.push('resumes')
     },

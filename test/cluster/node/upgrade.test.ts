@@ -30,7 +30,7 @@ async function buildOfNextVersion(): Promise<string> {
   const [version, id] = NEXT.split('+')
   writeFileSync(join(folder, 'package.json'), JSON.stringify({ ...about, version }))
   writeFileSync(join(folder, 'build/build-id'), id!)
-  const file = join(folder, 'build/node/assembly.js')
+  const file = join(folder, 'build/node/node.js')
   const code = readFileSync(file, 'utf8')
   const changed = code.replace(/^const FEATURES = \[/m, `const FEATURES = ['${FEATURE}', `)
   expect(changed).not.toBe(code)

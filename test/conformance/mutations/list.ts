@@ -422,8 +422,10 @@ const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   },
   {
     file: 'inbox/store/queue.ts',
-    before: 'if (tally.limits.dropNewest) return (opened !== null && cutLine(txn, opened, publisher)) || null',
-    after: 'if (tally.limits.dropNewest && opened !== null) return cutLine(txn, opened, publisher) || null',
+    before:
+      'if (tally.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null',
+    after:
+      'if (tally.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, publisher) || null',
     caughtBy: 'a full queue drops the oldest or the newest message, as the tenant has configured',
   },
   {

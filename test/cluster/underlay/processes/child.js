@@ -4,13 +4,13 @@ import { pathToFileURL } from 'node:url'
 
 const [build, options] = process.argv.slice(2)
 const load = (path) => import(pathToFileURL(`${build}/${path}`).href)
-const [{ UnderlayHost }, { systemClock, systemRandom }, { silentLogger }] = await Promise.all([
+const [{ UnderlayDriver }, { systemClock, systemRandom }, { silentLogger }] = await Promise.all([
   load('cluster/underlay/index.js'),
   load('base/clock.js'),
   load('base/logging.js'),
 ])
 
-const host = new UnderlayHost({
+const host = new UnderlayDriver({
   clusterName: 'test',
   host: '127.0.0.1',
   port: 0,
