@@ -64,7 +64,7 @@ export function formatRanges({ nodes, ranges: found }: Omit<RangeList, 'next'>):
   const leaderless = found.filter(({ leader }) => leader === null).length
   const lacking = leaderless === 0 ? '' : `, ${leaderless} without a leader`
   const silent = formatUnreachable(nodes)
-  const title = `${found.length} ranges on ${nodes.length} nodes${lacking}, * marks the leader\n`
+  const title = `${found.length} ranges on ${nodes.length} nodes${lacking}, * marks the leading node\n`
   const rows = found.flatMap((range) => range.replicas.map((replica) => row(range, replica)))
   return `${title}${silent}${formatTable([[...HEADER, ...HEADER_END], ...rows], NUMERIC_COLUMNS)}`
 }

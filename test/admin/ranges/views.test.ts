@@ -151,7 +151,7 @@ test('formats the range table and the explanation of one range', () => {
   }
   const nodes = [node('A', null), node('B', null), node('C', 'too late')]
   expect(formatRanges({ nodes, ranges: [range] })).toBe(
-    `1 ranges on 3 nodes, * marks the leader
+    `1 ranges on 3 nodes, * marks the leading node
 node nC did not respond: too late
 RANGE   NODE  KIND     ROLE      TERM  EPOCH  COMMIT  APPLIED  LAG      LOG     SIZE  WRITES/S  QUERIES/S  NOTE
 dist-1  nA*   voter    leader       3  1/4        19       18    0  2.9 KiB  2.0 KiB        12          3  ok
