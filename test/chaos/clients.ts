@@ -140,7 +140,9 @@ export class WillClient extends Peer {
   protected override disconnected(): void {
     if (this.#withdrawing !== null) {
       const endedByBroker = this.version === 5 ? this.disconnectedByBroker === this.connection : null
-      this.withdrawals.push({ ...this.#withdrawing, closedMs: this.around.now(), endedByBroker })
+      // If the client closed the connection itself, the broker has confirmed nothing.
+      const closedMs = this.timedOut === this.connection ? Number.POSITIVE_INFINITY : this.around.now()
+      this.withdrawals.push({ ...this.#withdrawing, closedMs, endedByBroker })
     }
     this.#withdrawing = null
     if (this.#polite) return

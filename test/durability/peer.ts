@@ -69,6 +69,8 @@ export abstract class Peer {
   protected connection = 0
   /** The last connection on which the broker sent a DISCONNECT. */
   protected disconnectedByBroker = 0
+  /** The last connection that this client closed because the broker was silent. */
+  protected timedOut = 0
   readonly #redialMsMax: number
   readonly #patienceMs: number
   /** Connections that were left open. */
@@ -218,7 +220,10 @@ export abstract class Peer {
   #watch(link: Link, heardMs: () => number): void {
     this.around.later(this.#patienceMs / 3, () => {
       if (this.#link !== link) return
-      if (this.around.now() - heardMs() > this.#patienceMs) return link.destroy()
+      if (this.around.now() - heardMs() > this.#patienceMs) {
+        this.timedOut = this.connection
+        return link.destroy()
+      }
       if (this.#accepted) this.send({ cmd: 'pingreq' })
       this.#watch(link, heardMs)
     })
