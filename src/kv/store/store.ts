@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { type Clock, randomName } from '../../base/clock.ts'
+import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HealthReason } from '../../base/health.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
@@ -10,7 +11,6 @@ import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '.
 import type { FamilyWrite } from '../snapshot/index.ts'
 import { BatchScheduler } from './batch-scheduler.ts'
 import { makeClient } from './client.ts'
-import { ScheduledCommandTimer } from './deadline-timer.ts'
 import { FreeSpaceMonitor } from './health/free-space-monitor.ts'
 import { collectStore, healthOf, type RangeStats, statsOf } from './health/metrics.ts'
 import type { InitialRanges } from './lifecycle/bootstrap.ts'
@@ -64,7 +64,7 @@ export class Store implements MetricSource {
   #failure: BrokerError | null = null
   readonly #space: FreeSpaceMonitor
   #idle: (() => void)[] = []
-  readonly #due: ScheduledCommandTimer
+  readonly #due: DeadlineTimer
   #dueFired = false
 
   constructor(options: StoreOptions) {
@@ -79,10 +79,14 @@ export class Store implements MetricSource {
       onPersisted: (landings) => this.#onBatchWritten(landings),
       failed: (error) => this.#fail(error),
     })
-    this.#due = new ScheduledCommandTimer(options.clock, () => {
-      this.#dueFired = true
-      this.#schedule()
-    })
+    this.#due = new DeadlineTimer(
+      options.clock,
+      () => {
+        this.#dueFired = true
+        this.#schedule()
+      },
+      'wall',
+    )
     this.#defer = options.defer ?? ((callback) => void setImmediate(callback))
     this.#snapshots = new Snapshots({
       engine: options.engine,
@@ -473,7 +477,7 @@ export class Store implements MetricSource {
   #setDueTimer(): void {
     let next = Number.POSITIVE_INFINITY
     for (const { dueMs } of this.#each((service) => service.initializedReplicas)) next = Math.min(next, dueMs)
-    if (this.#state === 'open') this.#due.set(next)
+    if (this.#state === 'open') this.#due.at(next)
   }
 
   *#each<Item>(of: (service: AnyService) => Iterable<Item>): Iterable<Item> {
@@ -502,7 +506,7 @@ export class Store implements MetricSource {
 
   #stopTimers(): void {
     this.#ticker.stop()
-    this.#due.stop()
+    this.#due.cancel()
     this.#batches.stop()
     this.#space.stop()
     this.#stopPump?.()

@@ -1,3 +1,4 @@
+import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
@@ -5,7 +6,6 @@ import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } fro
 import type { DialledWire } from '../link/transport.ts'
 import { ClientCalls } from './client-calls.ts'
 import type { PeersContext } from './context.ts'
-import { DeadlineTimer } from './deadline-timer.ts'
 import { FrameSender } from './frame-sender.ts'
 import { LinkLog } from './link-log.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
