@@ -4,7 +4,7 @@ import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import { leasesCover } from '../kv/lease/index.ts'
-import type { LeasedSpan, MatchLeases } from '../kv/store/match-leases.ts'
+import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { FIRST_KEY, LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /** The match leases held by this node's `dist` replicas. */

@@ -17,8 +17,8 @@ import {
 } from '../inbox/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
+import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
-import type { MatchLeases } from '../kv/store/match-leases.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
 import {
   ClientRegistryDriver,

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { MatchBarrier } from '../../src/dist/match-barrier.ts'
-import type { LeasedSpan } from '../../src/kv/store/match-leases.ts'
+import type { LeasedSpan } from '../../src/kv/lease-driver/match-leases.ts'
 import { World } from '../sim/world.ts'
 
 const [A, M, Z] = ['a', 'm', 'z'] as TenantId[] as [TenantId, TenantId, TenantId]

@@ -1,5 +1,5 @@
 import { MatchReplica } from '../../../src/kv/lease/index.ts'
-import { LeasedReplica } from '../../../src/kv/store/leased-replica.ts'
+import { LeasedReplica } from '../../../src/kv/lease-driver/leased-replica.ts'
 import type { HeldResponse } from '../../../src/kv/store/replica-observer.ts'
 
 /** Replaces a method, or a getter, of a class. */

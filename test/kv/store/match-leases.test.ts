@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { MatchLeases } from '../../../src/kv/store/match-leases.ts'
+import { MatchLeases } from '../../../src/kv/lease-driver/match-leases.ts'
 import type { WatchedReplica } from '../../../src/kv/store/replica-observer.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'

@@ -2,8 +2,8 @@ import type { Clock, Random } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { Histogram, type MetricSink, type MetricSource } from '../../base/metrics.ts'
 import { type LeaseOptions, MATCH_LEASE, type MatchMessage } from '../lease/index.ts'
+import type { WatchReplicas } from '../store/replica-observer.ts'
 import { LeasedReplica, type LeasedReplicaContext } from './leased-replica.ts'
-import type { WatchReplicas } from './replica-observer.ts'
 
 export interface MatchLeasesOptions {
   /** The id of this store. */

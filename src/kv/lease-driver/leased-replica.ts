@@ -2,8 +2,8 @@ import { BrokerError } from '../../base/errors.ts'
 import { type LeaseOptions, type MatchMessage, MatchReplica } from '../lease/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Frozen } from '../range/merge.ts'
-import type { RaftGroup } from './replica/raft-group.ts'
-import type { HeldResponse, ReplicaWatcher, WatchedReplica } from './replica-observer.ts'
+import type { RaftGroup } from '../store/replica/raft-group.ts'
+import type { HeldResponse, ReplicaWatcher, WatchedReplica } from '../store/replica-observer.ts'
 
 /** What {@link MatchLeases} provides to the leased replicas of one store. */
 export interface LeasedReplicaContext {
