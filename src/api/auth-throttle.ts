@@ -1,10 +1,11 @@
 import { isIPv6 } from 'node:net'
 import type { Clock } from '../base/clock.ts'
+import { TokenBucket } from '../base/token-bucket.ts'
 
 /** Failed attempts that an address may make in a burst. */
 const BURST = 10
-/** The allowance of an address grows by one attempt in this time. */
-const REFILL_MS = 1_000
+/** Further failed authentication attempts that an address may make per second. */
+const ATTEMPTS_PER_SECOND = 1
 /** Maximum tracked addresses. Above it, the address whose last failure is oldest is evicted. */
 const ADDRESSES_MAX = 10_000
 
@@ -13,26 +14,27 @@ const ADDRESSES_MAX = 10_000
  */
 export class AuthThrottle {
   readonly #clock: Clock
-  /** Per address, the monotonic time at which its full allowance is restored. */
-  readonly #untilMs = new Map<string, number>()
+  readonly #buckets = new Map<string, TokenBucket>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
   tooMany(address: string): boolean {
-    const untilMs = this.#untilMs.get(keyOf(address)) ?? 0
-    return untilMs - this.#clock.monotonic() > (BURST - 1) * REFILL_MS
+    const bucket = this.#buckets.get(keyOf(address))
+    return bucket !== undefined && bucket.refill(this.#clock.monotonic()) < 1
   }
 
   /** Records a failed attempt. Returns true if the address is now throttled. */
   count(address: string): boolean {
     const nowMs = this.#clock.monotonic()
     const key = keyOf(address)
-    const untilMs = Math.max(this.#untilMs.get(key) ?? 0, nowMs) + REFILL_MS
-    this.#untilMs.delete(key)
-    this.#untilMs.set(key, untilMs)
-    if (this.#untilMs.size > ADDRESSES_MAX) this.#untilMs.delete(this.#untilMs.keys().next().value!)
+    const bucket = this.#buckets.get(key) ?? new TokenBucket(ATTEMPTS_PER_SECOND, nowMs, BURST)
+    bucket.refill(nowMs)
+    bucket.spend(1)
+    this.#buckets.delete(key)
+    this.#buckets.set(key, bucket)
+    if (this.#buckets.size > ADDRESSES_MAX) this.#buckets.delete(this.#buckets.keys().next().value!)
     return this.tooMany(address)
   }
 }

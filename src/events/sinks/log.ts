@@ -1,10 +1,11 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
 import { EVENTS } from '../catalogue.ts'
 import { EventFilter } from './filter.ts'
-import { SinkCounts, SinkRateLimiter } from './metrics.ts'
+import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /** Logs every matching event, up to `perSecondMax`. In contrast, `EventLog` logs only a few of each type per period. */
@@ -14,7 +15,7 @@ export class LogSink implements EventPlugin, MetricSource {
   readonly #clock: Clock
   readonly #logger: Logger
   readonly #filter: EventFilter
-  readonly #rate: SinkRateLimiter
+  readonly #rate: TokenBucket
   readonly #counts = new SinkCounts()
 
   constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger) {
@@ -22,13 +23,13 @@ export class LogSink implements EventPlugin, MetricSource {
     this.#clock = clock
     this.#logger = logger
     this.#filter = new EventFilter(options)
-    this.#rate = new SinkRateLimiter(options.perSecondMax)
+    this.#rate = new TokenBucket(options.perSecondMax, 0)
     this.types = this.#filter.types
   }
 
   report(event: BrokerEvent): void {
     if (!this.#filter.accepts(event)) return
-    if (!this.#rate.allows(this.#clock.monotonic())) {
+    if (!this.#rate.tryTake(this.#clock.monotonic())) {
       this.#counts.lost++
       return
     }

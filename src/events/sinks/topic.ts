@@ -1,10 +1,11 @@
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { BrokerAccess, BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
 import { EventFilter } from './filter.ts'
-import { SinkCounts, SinkRateLimiter } from './metrics.ts'
+import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /**
@@ -19,7 +20,7 @@ export class TopicSink implements EventPlugin, MetricSource {
   readonly #options: SinkOptions
   readonly #clock: Clock
   readonly #filter: EventFilter
-  readonly #rate: SinkRateLimiter
+  readonly #rate: TokenBucket
   readonly #counts = new SinkCounts()
   #broker: BrokerAccess | null = null
   #publishing = false
@@ -29,7 +30,7 @@ export class TopicSink implements EventPlugin, MetricSource {
     this.#options = options
     this.#clock = clock
     this.#filter = new EventFilter(options)
-    this.#rate = new SinkRateLimiter(options.perSecondMax)
+    this.#rate = new TokenBucket(options.perSecondMax, 0)
     this.types = this.#filter.types
   }
 
@@ -40,7 +41,7 @@ export class TopicSink implements EventPlugin, MetricSource {
 
   report(event: BrokerEvent): void {
     if (this.#publishing || this.#isOwn(event) || !this.#filter.accepts(event)) return
-    if (this.#broker === null || !this.#rate.allows(this.#clock.monotonic())) {
+    if (this.#broker === null || !this.#rate.tryTake(this.#clock.monotonic())) {
       this.#counts.lost++
       return
     }

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts'
+import type { TokenBucket } from '../../base/token-bucket.ts'
 import type { Cursor } from '../engine/engine.ts'
 import { Packer, type Pair } from './chunker.ts'
 import type {
@@ -12,8 +13,10 @@ import type {
   SnapshotOffer,
 } from './contract.ts'
 import { isLast } from './schema.ts'
-import type { TokenBucket } from './token-bucket.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
+
+/** A snapshot chunk of any size may be sent as soon as the bandwidth limiter's token balance is above zero. */
+const ANY_TOKENS = Number.MIN_VALUE
 
 /**
  * Cursors over a range's data and metadata. They must be opened together between two batches, so that they read exactly
@@ -116,7 +119,7 @@ export class SnapshotSender {
     const silenceMs = left <= 0 ? 0 : Math.ceil(left)
     if (this.#stage === 'offer') return 0
     if (this.#stage === 'ended' || this.#sent >= this.#credit) return silenceMs
-    return Math.min(silenceMs, this.#bucket.waitMs(nowMs))
+    return Math.min(silenceMs, this.#bucket.waitMs(nowMs, ANY_TOKENS))
   }
 
   get #silenceMsMax(): number {
@@ -133,7 +136,8 @@ export class SnapshotSender {
       const end: SnapshotEnd = { type: 'end', stream, chunks: this.#sent, checksum, last }
       return end
     }
-    this.#bucket.take(bytes.length, nowMs)
+    this.#bucket.refill(nowMs)
+    this.#bucket.spend(bytes.length)
     this.#sum = this.#checksum(bytes, this.#sum)
     return { type: 'chunk', stream, number: ++this.#sent, bytes, checksum: this.#sum }
   }

@@ -1,7 +1,7 @@
+import { TokenBucket } from '../../base/token-bucket.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from './connection.ts'
-import { ClientTokenBucket } from './token-bucket.ts'
 
 type RateSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 
@@ -16,13 +16,13 @@ const REPORT_INTERVAL_MS = 60_000
 export class ClientRateLimiter {
   readonly #connection: Connection
   readonly #settings: RateSettings
-  readonly #publishes: ClientTokenBucket | null
-  readonly #bytes: ClientTokenBucket | null
+  readonly #publishes: TokenBucket | null
+  readonly #bytes: TokenBucket | null
   #reportedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(connection: Connection, settings: RateSettings) {
     const nowMs = connection.front.clock.monotonic()
-    const allow = (perSecond: number) => (perSecond === 0 ? null : new ClientTokenBucket(perSecond, nowMs))
+    const allow = (perSecond: number) => (perSecond === 0 ? null : new TokenBucket(perSecond, nowMs))
     this.#connection = connection
     this.#settings = settings
     this.#publishes = allow(settings.publishesPerSecondMax)
@@ -33,7 +33,7 @@ export class ClientRateLimiter {
   published(count: number): number {
     if (this.#publishes === null) return Number.POSITIVE_INFINITY
     this.#publishes.spend(count)
-    return Math.floor(this.#publishes.left(this.#connection.front.clock.monotonic()))
+    return Math.floor(this.#publishes.refill(this.#connection.front.clock.monotonic()))
   }
 
   /**
@@ -46,7 +46,7 @@ export class ClientRateLimiter {
       this.#connection.fail(REASON.MESSAGE_RATE_TOO_HIGH, `Publish rate limit of ${limit} per second exceeded`)
       return true
     }
-    this.#pause(this.#publishes!.waitMs)
+    this.#pause(this.#publishes!)
     return false
   }
 
@@ -54,15 +54,16 @@ export class ClientRateLimiter {
   read(bytes: number): void {
     if (this.#bytes === null) return
     this.#bytes.spend(bytes)
-    if (this.#bytes.left(this.#connection.front.clock.monotonic()) >= 1) return
+    if (this.#bytes.refill(this.#connection.front.clock.monotonic()) >= 1) return
     this.#report('readBytesPerSecondMax', this.#bytes.perSecond)
-    this.#pause(this.#bytes.waitMs)
+    this.#pause(this.#bytes)
   }
 
-  #pause(ms: number): void {
+  #pause(bucket: TokenBucket): void {
     const connection = this.#connection
     connection.block()
-    connection.front.clock.after(ms, () => connection.unblock())
+    const { clock } = connection.front
+    clock.after(bucket.waitMs(clock.monotonic()), () => connection.unblock())
   }
 
   #report(resource: string, limit: number): void {

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
-import { ClientTokenBucket } from './token-bucket.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
 import type { Sink } from './write-buffer.ts'
 
 /**
@@ -10,7 +10,7 @@ import type { Sink } from './write-buffer.ts'
 export class ThrottledWriter implements Sink {
   readonly #sink: Sink
   readonly #clock: Clock
-  readonly #bucket: ClientTokenBucket
+  readonly #bucket: TokenBucket
   /** Called after buffered bytes were passed to the transport. */
   readonly #drained: () => void
   readonly #held = new Fifo<Buffer>()
@@ -20,7 +20,7 @@ export class ThrottledWriter implements Sink {
   constructor(sink: Sink, bytesPerSecond: number, clock: Clock, drained: () => void) {
     this.#sink = sink
     this.#clock = clock
-    this.#bucket = new ClientTokenBucket(bytesPerSecond, clock.monotonic())
+    this.#bucket = new TokenBucket(bytesPerSecond, clock.monotonic())
     this.#drained = drained
   }
 
@@ -29,7 +29,7 @@ export class ThrottledWriter implements Sink {
   }
 
   write(buffer: Buffer): boolean {
-    if (this.#held.length === 0 && this.#bucket.left(this.#clock.monotonic()) >= 1) return this.#pass(buffer)
+    if (this.#held.length === 0 && this.#bucket.refill(this.#clock.monotonic()) >= 1) return this.#pass(buffer)
     this.#held.push(buffer)
     this.#heldBytes += buffer.length
     if (this.#held.length === 1) this.#wait()
@@ -49,11 +49,11 @@ export class ThrottledWriter implements Sink {
   }
 
   #wait(): void {
-    this.#stopTimer = this.#clock.after(Math.max(1, this.#bucket.waitMs), () => this.#next())
+    this.#stopTimer = this.#clock.after(Math.max(1, this.#bucket.waitMs(this.#clock.monotonic())), () => this.#next())
   }
 
   #next(): void {
-    while (this.#held.length > 0 && this.#bucket.left(this.#clock.monotonic()) >= 1) {
+    while (this.#held.length > 0 && this.#bucket.refill(this.#clock.monotonic()) >= 1) {
       const next = this.#held.shift()!
       this.#heldBytes -= next.length
       this.#pass(next)

@@ -2,7 +2,8 @@ import { createServer, type Server, Socket } from 'node:net'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSource } from '../../base/metrics.ts'
-import { type Admission, TokenBucket } from './admission.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
+import type { Admission } from './admission.ts'
 import { CertificateReloader } from './certificate-reloader.ts'
 import { type Credentials, tenantOf } from './certificates.ts'
 import type {
@@ -233,7 +234,7 @@ export class OpenListener implements Listener {
       this.#logRefusal(client, reason, 'Connection refused: connection limit reached')
       return false
     }
-    if (this.#closed || !this.#bucket.take(clock.monotonic())) {
+    if (this.#closed || !this.#bucket.tryTake(clock.monotonic())) {
       this.counters.refusedRate++
       const reason = `more than ${connectionRatePerSecond} new connections per second (mqtt.limits.connectionRatePerSecond)`
       this.#logRefusal(client, reason, 'Connection refused: connection rate limit reached')

@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib'
+import { TokenBucket } from '../../../src/base/token-bucket.ts'
 import type { Engine, Family } from '../../../src/kv/engine/engine.ts'
 import type { ConfState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
@@ -19,7 +20,6 @@ import {
   type SnapshotLimits,
   type SnapshotOffer,
   SnapshotSender,
-  TokenBucket,
 } from '../../../src/kv/snapshot/index.ts'
 
 export const bytes = (text: string) => new Uint8Array(Buffer.from(text))
@@ -94,5 +94,5 @@ export function senderOf(engine: Engine, offer: SnapshotOffer, bucket: TokenBuck
 }
 
 export function plenty(): TokenBucket {
-  return new TokenBucket(1e9, 1e9, 0)
+  return new TokenBucket(1e9, 0, 1e9)
 }

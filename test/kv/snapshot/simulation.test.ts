@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { TokenBucket } from '../../../src/base/token-bucket.ts'
 import { SimulatedEngine } from '../../../src/kv/engine/memory/simulated.ts'
 import {
   decodeSnapshotMessage,
@@ -8,7 +9,6 @@ import {
   findMarker,
   SnapshotReceiver,
   type SnapshotSender,
-  TokenBucket,
 } from '../../../src/kv/snapshot/index.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'
@@ -49,7 +49,7 @@ class Move {
     const { clock, random } = this.world
     this.source = new SimulatedEngine({ clock, random, writeMsMax: 2 })
     this.target = new SimulatedEngine({ clock, random, writeMsMax: 5 })
-    this.#bucket = new TokenBucket(100_000, 500, 0)
+    this.#bucket = new TokenBucket(100_000, 0, 500)
   }
 
   async fill(): Promise<void> {

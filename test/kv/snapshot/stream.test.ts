@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { TokenBucket } from '../../../src/base/token-bucket.ts'
 import type { Cursor } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { Packer, type Pair, Unpacker } from '../../../src/kv/snapshot/chunker.ts'
@@ -9,7 +10,6 @@ import {
   type SnapshotMessage,
   SnapshotReceiver,
   SnapshotSender,
-  TokenBucket,
 } from '../../../src/kv/snapshot/index.ts'
 import { checksumOfLast, checksumOfOffer } from '../../../src/kv/snapshot/wire.ts'
 import { bytes, checksum, DESCRIPTOR, dump, LIMITS, offerOf, plenty, put, records, senderOf } from './fixture.ts'
@@ -163,7 +163,7 @@ describe('the sender', () => {
   })
 
   test('shares the bandwidth', () => {
-    const bucket = new TokenBucket(1_000, 100, 0)
+    const bucket = new TokenBucket(1_000, 0, 100)
     const source = sourceEngine({ b: 'x'.repeat(1_000) })
     const [one, two] = [senderOf(source, offerOf(1), bucket), senderOf(source, offerOf(2), bucket)]
     for (const sender of [one, two]) {
@@ -286,16 +286,6 @@ test('pairs can be cut at any byte and reassembled', () => {
       expect(read).toEqual(pairs)
     }),
   )
-})
-
-test('the token bucket fills up to its burst size, and ignores time going backwards', () => {
-  const bucket = new TokenBucket(1_000, 100, 0)
-  bucket.take(150, 3_600_000)
-  expect(bucket.waitMs(3_600_000)).toBe(50)
-  expect(bucket.waitMs(3_600_020)).toBe(30)
-  expect(bucket.waitMs(0)).toBe(30)
-  expect(bucket.waitMs(3_600_030)).toBe(20)
-  expect(bucket.waitMs(3_600_051)).toBe(0)
 })
 
 describe('the receiver aborts', () => {

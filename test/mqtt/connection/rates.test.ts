@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest'
-import { ClientTokenBucket } from '../../../src/mqtt/connection/token-bucket.ts'
 import { type Client, Harness } from './harness.ts'
 
 const KIB = 1024
@@ -107,14 +106,4 @@ test('limits can be added, changed and removed while clients are connected', asy
   flood(client, 1_000)
   await harness.settle()
   expect(subscriber.payloads()).toHaveLength(1_000)
-})
-
-test('a token bucket allows its average rate, with one second of burst', () => {
-  const allowance = new ClientTokenBucket(10, 0)
-  allowance.spend(10)
-  expect([allowance.left(0), allowance.waitMs]).toEqual([0, 100])
-  expect([allowance.left(100), allowance.waitMs]).toEqual([1, 0])
-  allowance.spend(21)
-  expect([allowance.left(1_100), allowance.waitMs]).toEqual([-10, 1_100])
-  expect(allowance.left(60_000)).toBe(10)
 })

@@ -3,7 +3,6 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { TokenBucket } from '../../../src/mqtt/listener/admission.ts'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
 import { cleanup, dial, listenerContext, listenerOptions, open, temporaryFolder, until } from './harness.ts'
@@ -495,24 +494,6 @@ describe('listening', () => {
     dial({ path })
     await until(() => names.length === 2)
     expect(names.sort()).toEqual(['one', 'two'])
-  })
-})
-
-describe('a token bucket', () => {
-  test('allows its average rate, with one second of burst', () => {
-    const bucket = new TokenBucket(10, 0)
-    const taken = (nowMs: number) => {
-      let count = 0
-      while (bucket.take(nowMs)) count++
-      return count
-    }
-    expect(taken(0)).toBe(10)
-    expect(taken(0)).toBe(0)
-    expect(taken(99)).toBe(0)
-    expect(taken(200)).toBe(2)
-    expect(taken(250)).toBe(0)
-    expect(taken(300)).toBe(1)
-    expect(taken(60_000)).toBe(10)
   })
 })
 

@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib'
 import type { Logger } from '../../../base/logging.ts'
+import { TokenBucket } from '../../../base/token-bucket.ts'
 import type { Engine } from '../../engine/engine.ts'
 import type { ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
@@ -12,7 +13,6 @@ import {
   type SnapshotOffer,
   type SnapshotReceiver,
   SnapshotSender,
-  TokenBucket,
 } from '../../snapshot/index.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
 import type { WriteBatch } from '../write-batch.ts'
@@ -91,7 +91,7 @@ export class Snapshots {
   constructor(options: SnapshotsOptions) {
     this.#options = options
     this.#limits = { ...SNAPSHOT_LIMITS, ...options.limits }
-    this.#bucket = new TokenBucket(options.bytesPerSecond ?? SNAPSHOT_BYTES_PER_SECOND, BURST_BYTES, options.now())
+    this.#bucket = new TokenBucket(options.bytesPerSecond ?? SNAPSHOT_BYTES_PER_SECOND, options.now(), BURST_BYTES)
   }
 
   get busy(): boolean {
