@@ -1,6 +1,6 @@
 import type { FlappingOptions } from '../auth/index.ts'
-import type { BrokerContext } from './connection/context.ts'
 import type { ListenerOptions } from './listener/index.ts'
+import type { BrokerContext } from './services.ts'
 
 /** The services that the MQTT server depends on, supplied by the composition root. */
 export type MqttParts = Pick<

@@ -1,7 +1,10 @@
 export { ClientRegistryDriver, type ClientRegistryDriverOptions } from './client-registry/index.ts'
-export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } from './connection/open-sessions.ts'
-export type { Redirector, RedirectRequest } from './connection/redirector.ts'
-export { TenantTraffic } from './connection/tenant-metrics.ts'
+export type { MqttOptions, MqttParts } from './contract.ts'
+export { Forwarder, type ForwarderOptions } from './forward/index.ts'
+export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } from './lifecycle/open-sessions.ts'
+export type { Redirector, RedirectRequest } from './lifecycle/redirector.ts'
+export type { ListenerOptions } from './listener/index.ts'
+export { TenantTraffic } from './metrics/tenant-metrics.ts'
 export {
   type Busy,
   type BusyClient,
@@ -10,10 +13,7 @@ export {
   byMessages,
   bySlowness,
   topBy,
-} from './connection/top-clients.ts'
-export type { MqttOptions, MqttParts } from './contract.ts'
-export { Forwarder, type ForwarderOptions } from './forward/index.ts'
-export type { ListenerOptions } from './listener/index.ts'
+} from './metrics/top-clients.ts'
 export { InternalSubscriber } from './routing/internal-subscriber.ts'
 export { firstRouteOf, LocalTable } from './routing/local-table.ts'
 export { Retainer } from './routing/retainer.ts'

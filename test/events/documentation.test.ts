@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { DROP_REASONS, EVENTS } from '../../src/events/index.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
-import { disconnectEventReason, refusalEventReason } from '../../src/mqtt/connection/disconnect-reasons.ts'
+import { disconnectEventReason, refusalEventReason } from '../../src/mqtt/metrics/disconnect-reasons.ts'
 import { withGeneratedBlocks } from '../config/generated-page.ts'
 import { markdownTable } from '../config/markdown.ts'
 

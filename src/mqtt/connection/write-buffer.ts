@@ -6,8 +6,9 @@
  * and a slab returns to the pool if the kernel accepted it synchronously. A single packet shared by many subscribers is
  * not copied at all.
  */
+
+import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { FlushQueue } from './flush-queue.ts'
-import type { TrafficCounters } from './traffic-counters.ts'
 
 /** The part of a transport that the write buffer needs. */
 export interface Sink {

@@ -23,12 +23,12 @@ import {
   REASON,
 } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
-import type { BrokerContext } from '../connection/context.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import type { Fanout } from '../routing/fanout.ts'
 import { Publication } from '../routing/publication.ts'
 import type { Published } from '../routing/publish-completion.ts'
 import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
+import type { BrokerContext } from '../services.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { publishReason } from '../session/reason-strings.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'

@@ -1,7 +1,7 @@
 import type { Message } from '../../base/message.ts'
 import { FlushQueue } from '../connection/flush-queue.ts'
-import { TrafficCounters } from '../connection/traffic-counters.ts'
 import { WriteBuffer } from '../connection/write-buffer.ts'
+import { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
 

@@ -3,7 +3,7 @@ import type { Message } from '../../base/message.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import { type Retain, RetainFull, type RetainResult } from '../../retain/index.ts'
 import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
-import type { TenantTraffic } from '../connection/tenant-metrics.ts'
+import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 
 export interface RetainerParts {

@@ -1,8 +1,8 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
-import type { TrafficCounters } from '../connection/traffic-counters.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { Publication } from './publication.ts'
 
 /** The part of a clean-session connection that routing needs. */

@@ -5,7 +5,7 @@ import type { Feed, FeedEntry, InboxKey } from '../../inbox/index.ts'
 import type { Identity, Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
-import type { BrokerContext } from '../connection/context.ts'
+import type { BrokerContext } from '../services.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
 import type { Subscribed } from './subscriptions.ts'
 

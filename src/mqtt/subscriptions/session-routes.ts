@@ -14,7 +14,7 @@ import {
 } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { queueLimitsOf } from '../connection/queue-limits.ts'
+import { queueLimitsOf } from './queue-limits.ts'
 
 export interface SessionRoutesParts {
   dist: Dist

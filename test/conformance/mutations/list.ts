@@ -374,7 +374,7 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     caughtBy: 'DISCONNECT with 0x00 discards the will',
   },
   {
-    file: 'mqtt/connection/attach.ts',
+    file: 'mqtt/lifecycle/attach.ts',
     before: 'retain: will.retain,',
     after: 'retain: false,',
     caughtBy: 'a will with retain is retained',
@@ -401,13 +401,13 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
 
 const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   {
-    file: 'mqtt/connection/local-clients.ts',
+    file: 'mqtt/lifecycle/local-clients.ts',
     before: 'return previous === connection ? null : previous.takeOver()',
     after: 'return previous !== connection ? null : previous.takeOver()',
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {
-    file: 'mqtt/connection/session-driver.ts',
+    file: 'mqtt/lifecycle/session-driver.ts',
     before:
       "return this.leave(REASON.SESSION_TAKEN_OVER, 'Session taken over by another connection with the same client id')",
     after:

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
-import { DeferredCleanStarts } from '../../../src/mqtt/connection/deferred-clean-start.ts'
+import { DeferredCleanStarts } from '../../../src/mqtt/lifecycle/deferred-clean-start.ts'
 import { START_MS, TestClock } from '../../inbox/harness.ts'
 
 const key: InboxKey = { tenant: 't' as TenantId, inbox: 'c' as InboxId }

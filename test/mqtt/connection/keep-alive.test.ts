@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { SlotList } from '../../../src/base/slot-list.ts'
 import type { Connection } from '../../../src/mqtt/connection/connection.ts'
-import type { BrokerContext } from '../../../src/mqtt/connection/context.ts'
-import { ConnectionSweep } from '../../../src/mqtt/connection/keep-alive.ts'
-import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
+import { ConnectionSweep } from '../../../src/mqtt/lifecycle/keep-alive.ts'
+import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
+import type { BrokerContext } from '../../../src/mqtt/services.ts'
 import { Harness } from './harness.ts'
 
 /** Sweeps connections that buffer one byte each, in turns of `turnMs`. `between` is called between turns. */

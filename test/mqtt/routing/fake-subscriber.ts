@@ -1,7 +1,7 @@
 import type { ProtocolVersion } from '../../../src/mqtt/codec/index.ts'
 import { FlushQueue } from '../../../src/mqtt/connection/flush-queue.ts'
-import { TrafficCounters } from '../../../src/mqtt/connection/traffic-counters.ts'
 import { WriteBuffer } from '../../../src/mqtt/connection/write-buffer.ts'
+import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
 import type { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../../../src/mqtt/routing/subscriber.ts'
 import { FakeTransport } from '../connection/fake-transport.ts'

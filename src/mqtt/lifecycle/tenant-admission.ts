@@ -4,10 +4,10 @@
  */
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
+import type { Connection } from '../connection/connection.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { forgetRevoked } from '../subscriptions/acl-revocation.ts'
 import type { Subscriptions } from '../subscriptions/subscriptions.ts'
-import type { Connection } from './connection.ts'
 
 /** Maximum wait for a rate limit. It also slows down a client that retries as soon as it is refused. */
 const WAIT_MS = 1_000

@@ -1,6 +1,6 @@
 import type { Slot, SlotList } from '../../base/slot-list.ts'
-import type { Connection } from './connection.ts'
-import type { BrokerContext } from './context.ts'
+import type { Connection } from '../connection/connection.ts'
+import type { BrokerContext } from '../services.ts'
 
 /** Minimum connections checked per event loop turn, which takes about 0.05 ms. */
 const SLICE = 128

@@ -3,10 +3,10 @@ import { BrokerError } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
 import type { Identity } from '../../plugin/index.ts'
 import { type ProtocolVersion, REASON, reasonName } from '../codec/index.ts'
+import type { Connection } from '../connection/connection.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
-import type { Connection } from './connection.ts'
 import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
 /** Emits the events of one connection to the event bus. */

@@ -1,6 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
-import type { Connection } from './connection.ts'
-import type { BrokerContext } from './context.ts'
+import type { Connection } from '../connection/connection.ts'
+import type { BrokerContext } from '../services.ts'
 import type { TrafficCounters } from './traffic-counters.ts'
 
 /** A client's traffic over the measurement interval, as rates per second. */

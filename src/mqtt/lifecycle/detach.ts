@@ -1,8 +1,8 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
+import type { Connection } from '../connection/connection.ts'
 import type { Effect } from '../session/effects.ts'
-import type { Connection } from './connection.ts'
 
 type Close = Extract<Effect, { type: 'close' }>
 

@@ -1,6 +1,6 @@
 import type { GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
-import type { Connection } from './connection.ts'
+import type { Connection } from '../connection/connection.ts'
 
 /** Maximum entries in flight from one group queue, as for a persistent member. */
 const CREDIT_MAX = 32_766

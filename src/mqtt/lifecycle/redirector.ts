@@ -2,8 +2,8 @@ import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { SlotList } from '../../base/slot-list.ts'
 import { REASON } from '../codec/index.ts'
+import type { Connection } from '../connection/connection.ts'
 import type { AttachRefusal } from './attach.ts'
-import type { Connection } from './connection.ts'
 
 /** A request to redirect connections to other nodes. */
 export interface RedirectRequest {

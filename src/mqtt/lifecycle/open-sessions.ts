@@ -1,13 +1,13 @@
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
 import { REASON } from '../codec/index.ts'
+import type { Connection } from '../connection/connection.ts'
+import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
+import type { BrokerContext } from '../services.ts'
 import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
 import { enforceAclSince } from '../subscriptions/acl-revocation.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
-import type { Connection } from './connection.ts'
-import type { BrokerContext } from './context.ts'
 import type { SessionDriver } from './session-driver.ts'
-import { type Busy, type BusyQuery, findBusy } from './top-clients.ts'
 
 /** A session whose client is connected to this node, as shown to operators. */
 export interface OpenSession {
