@@ -142,8 +142,8 @@ mqtt:
     # Maximum new connections per second on each listener, with a burst of the same size. Excess connections
     # are closed. (an integer from 1 to 1000000 per second)
     #connectionRatePerSecond: 10000
-    # Maximum concurrent TLS handshakes on each listener. Further connections wait. A handshake counts for at
-    # most one second. (an integer from 1 to 100000)
+    # Maximum concurrent TLS handshakes on each listener. Further connections wait. A slow handshake stops
+    # counting towards the limit after one second. (an integer from 1 to 100000)
     #handshakesMax: 256
     # Maximum helper processes that handle TLS during connection storms, so that handshakes do not delay
     # messages. They start on demand; 0 disables them. (an integer from 0 to 16) If unset: 2, or 0 on a single
@@ -192,8 +192,8 @@ mqtt:
     # Rebalances connections automatically. Use it only if clients can reconnect to another node, through a
     # load balancer or an address list.
     #automatic: false
-    # A node moves connections away when it has this much more than the mean of all nodes. (an integer from 0
-    # to 10000 percent)
+    # A node moves connections away when its connection count exceeds the mean of all nodes by this
+    # percentage. (an integer from 0 to 10000 percent)
     #spreadPercent: 20
     # Default maximum rate at which a node disconnects clients to rebalance or drain. (an integer from 1 to
     # 100000 per second)
@@ -212,7 +212,7 @@ mqtt:
 
 # The HTTP server: /healthz, /readyz, /metrics and /api/v1.
 api:
-  # Address to listen on. A non-loopback address requires a token.
+  # Address that the HTTP API listens on. A non-loopback address requires a token.
   #host: 127.0.0.1
   # TCP port; 0 picks a free one. (an integer from 0 to 65535)
   #port: 8091
@@ -229,8 +229,9 @@ api:
     #   token:
     #   # File to read `token` from at start-up.
     #   tokenFile:
-    #   # Permissions of the token. Each role includes the previous ones: view state; publish and read messages;
-    #   # manage clients and nodes; change the cluster and tenant settings. (one of read, publish, operate, admin)
+    #   # Role of the token: read (view state), publish (send and read messages), operate (manage clients and nodes)
+    #   # or admin (change the cluster and tenant settings). Each includes the previous ones. (one of read, publish,
+    #   # operate, admin)
     #   role: read
     #   # Restricts the token to this tenant. If unset: all tenants and the cluster-wide routes.
     #   tenant:
@@ -347,7 +348,7 @@ plugins:
     #rememberSeconds: 86400
   # Event plugin modules, which receive events such as connects, dropped messages and denials.
   #events: []
-  # Event sinks, each with a name of your choice.
+  # Destinations for broker events (a webhook, MQTT topics or the log), each with a name of your choice.
   sinks:
     # One key for each sink, such as:
     # name:
@@ -391,7 +392,8 @@ plugins:
   # Module that changes user properties of published messages. If unset: user properties are forwarded
   # unchanged.
   #userProperties:
-  # Sub-broker modules, which deliver messages to receivers other than MQTT clients.
+  # Plugin modules (sub-brokers) that subscribe to topics and deliver the messages to systems other than MQTT
+  # clients.
   #subBrokers: []
   # Timeout of a plugin call. After it, the broker uses a safe default; authentication and authorization are
   # denied. (an integer from 10 to 60000 ms)
@@ -510,8 +512,8 @@ tenants:
     # Maximum messages queued for one session. The default holds almost three hours at one message per second.
     # (an integer from 1 to 10000000)
     #queueMessagesMax: 10000
-    # Maximum bytes queued for one session. The default fits a full queue of 6 KiB messages. (bytes from 64KiB
-    # to 64GiB)
+    # Maximum bytes queued for one session. The default fits the default maximum number of messages at 6 KiB
+    # each. (bytes from 64KiB to 64GiB)
     #queueBytesMax: 64MiB
     # Which messages a full queue drops. Messages in flight are never dropped. (one of oldest, newest)
     #queueDropPolicy: oldest
@@ -527,14 +529,14 @@ tenants:
     # Maximum session queues that one message may fan out to. Above it, a QoS 1 or 2 message is rejected
     # (0x97) and a QoS 0 message is not queued; 0 = no limit. (an integer from 0 to 10000000)
     #queueFanoutMax: 0
-    # Like queueFanoutMax, but limits the payload size times the number of queues; 0 = no limit. (bytes from 0
-    # to 1024GiB)
+    # Maximum payload size times the number of session queues that one message fans out to. Enforced like
+    # queueFanoutMax; 0 = no limit. (bytes from 0 to 1024GiB)
     #queueFanoutBytesMax: 0
-    # Like queueFanoutMax, but limits the shared subscriptions that one message may fan out to; 0 = no limit.
-    # (an integer from 0 to 1000000)
+    # Maximum shared subscriptions that one message may fan out to. Enforced like queueFanoutMax; 0 = no
+    # limit. (an integer from 0 to 1000000)
     #groupFanoutMax: 0
-    # Maximum persistent sessions in one shared subscription. The member list is written with each message; 0
-    # = no limit. (an integer from 0 to 100000)
+    # Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list
+    # is written with each message; 0 = no limit. (an integer from 0 to 100000)
     #groupMembersMax: 1000
     # How long a member of an ordered shared subscription ($oshare) may go without acknowledging anything. Its
     # pending messages and its publishers then move to other members, until it acknowledges again; 0 = no
@@ -547,8 +549,8 @@ tenants:
     # 'quorum-mem' once a majority has it in memory, which survives a node failure but not a power cut; 'none'
     # without waiting for replication. (one of quorum-sync, quorum-mem, none)
     #durability: quorum-sync
-    # Maximum memory used for data that is not yet sent to clients or not yet processed; 0 = no limit. (bytes
-    # from 0 to 1048576GiB)
+    # Maximum memory that the connections of the tenant use for unsent output and unprocessed input; 0 = no
+    # limit. (bytes from 0 to 1048576GiB)
     #sessionMemoryBytesMax: 0
     # Maximum persistent sessions; 0 = no limit. (an integer from 0 to 1000000000)
     #persistentSessionsMax: 0

@@ -58,15 +58,15 @@ export async function chooseAuth(
     case 'none':
       return { plugin: new NoAuth(certificates), trusted: true }
     case 'jwt':
-      if (authJwt === undefined) throw missing(auth, 'no options are given')
+      if (authJwt === undefined) throw missing(auth, 'no options are given in plugins.authJwt')
       return { plugin: new JwtAuth(authJwt, { clock, logger, folder, http: choice.http }), trusted: true }
     case 'http': {
-      if (!authHttp?.url) throw missing(auth, 'no URL is given')
+      if (!authHttp?.url) throw missing(auth, 'no URL is given in plugins.authHttp.url')
       const deadlineMs = (guard.deadlineMs ?? DEADLINE_MS) * CALL_SHARE
       return { plugin: new HttpAuth(authHttp, { ...guard, deadlineMs }, choice.http), trusted: true }
     }
     case 'file': {
-      if (!authFile?.path) throw missing(auth, 'no users file is given')
+      if (!authFile?.path) throw missing(auth, 'no users file is given in plugins.authFile.path')
       const plugin = new FileAuth({
         path: resolve(folder, authFile.path),
         aclPath: authFile.acl === null ? null : resolve(folder, authFile.acl),

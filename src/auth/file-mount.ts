@@ -18,7 +18,7 @@ export async function warnAboutFileMounts(paths: readonly (string | null)[], log
     if (path === null || !mounts.has(await realpath(path).catch(() => path))) continue
     logger.warn(
       { path },
-      'File is mounted on its own, so replacing it has no effect until a restart: mount its directory instead',
+      'File is a single-file bind mount, so replacing it has no effect until a restart: mount its directory instead',
     )
   }
 }

@@ -241,12 +241,18 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const users = parseUsersFile(text, path)
     // A truncated YAML file would pass for an empty mosquitto file, which has no rules to restrict certificate users.
     if (this.#hasInlineRules && users.users.size === 0 && isLineFormat(text, path)) {
-      throw new BrokerError('CONFIG_INVALID', `"${path}" is empty, but had an "acl:" section before`)
+      throw new BrokerError(
+        'CONFIG_INVALID',
+        `"${path}" is empty, but had an "acl:" section before and may be truncated`,
+      )
     }
     this.#hasInlineRules = users.acl !== null
     if (aclPath === null) return new FileRuleSet(users)
     if (users.acl !== null) {
-      throw new BrokerError('CONFIG_INVALID', `Cannot use both "${aclPath}" and the section "acl:" of "${path}"`)
+      throw new BrokerError(
+        'CONFIG_INVALID',
+        `Cannot use both "${aclPath}" and the section "acl:" of "${path}": keep the ACL in only one of them`,
+      )
     }
     return new FileRuleSet({ ...users, acl: parseAclFile(await readText(aclPath), aclPath) })
   }

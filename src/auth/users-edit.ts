@@ -82,7 +82,7 @@ function deleteInYaml(text: string, tenant: string, name: string): string {
 function usersOf(document: Document): YAMLSeq {
   const users = document.get('users')
   if (isSeq(users)) return users
-  throw new BrokerError('CONFIG_INVALID', 'Cannot change the users: "users:" is not a list')
+  throw new BrokerError('CONFIG_INVALID', 'Cannot change the users: "users:" is not a list in the users file')
 }
 
 function isUser(item: unknown, tenant: string, name: string): boolean {

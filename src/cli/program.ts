@@ -88,7 +88,7 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
       ),
     )
     .option('--daemon', 'run in the background; wait until the node is ready, then print its pid')
-    .option('--accept-loss', 'start even though the disk has lost acknowledged writes')
+    .option('--accept-loss', 'accept data loss: start even though the disk has lost acknowledged writes')
     .addHelpText(
       'after',
       examples(

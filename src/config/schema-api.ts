@@ -6,7 +6,7 @@ export const API_OPTIONS = {
   host: {
     type: 'string',
     default: '127.0.0.1',
-    sentence: 'Address to listen on. A non-loopback address requires a token.',
+    sentence: 'Address that the HTTP API listens on. A non-loopback address requires a token.',
   },
   port: { type: 'integer', default: 8091, min: 0, max: 65_535, sentence: 'TCP port; 0 picks a free one.' },
   token: {
@@ -27,7 +27,7 @@ export const API_OPTIONS = {
         default: 'read',
         choices: API_ROLES,
         sentence:
-          'Permissions of the token. Each role includes the previous ones: view state; publish and read messages; manage clients and nodes; change the cluster and tenant settings.',
+          'Role of the token: read (view state), publish (send and read messages), operate (manage clients and nodes) or admin (change the cluster and tenant settings). Each includes the previous ones.',
       },
       tenant: {
         type: 'string',

@@ -47,7 +47,7 @@ export const LIMIT_OPTIONS = {
     max: 100_000,
     unit: 'count',
     sentence:
-      'Maximum concurrent TLS handshakes on each listener. Further connections wait. A handshake counts for at most one second.',
+      'Maximum concurrent TLS handshakes on each listener. Further connections wait. A slow handshake stops counting towards the limit after one second.',
   },
   tlsProcessesMax: {
     type: 'integer',

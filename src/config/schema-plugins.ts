@@ -66,7 +66,7 @@ export const PLUGIN_OPTIONS = {
   sinks: {
     type: 'map',
     entryName: 'sink',
-    sentence: 'Event sinks, each with a name of your choice.',
+    sentence: 'Destinations for broker events (a webhook, MQTT topics or the log), each with a name of your choice.',
     default: {},
     entries: SINK_OPTIONS,
   },
@@ -87,7 +87,8 @@ export const PLUGIN_OPTIONS = {
     type: 'list',
     path: true,
     default: [],
-    sentence: 'Sub-broker modules, which deliver messages to receivers other than MQTT clients.',
+    sentence:
+      'Plugin modules (sub-brokers) that subscribe to topics and deliver the messages to systems other than MQTT clients.',
   },
   deadlineMs: {
     type: 'integer',

@@ -14,7 +14,8 @@ export const REBALANCE_OPTIONS = {
     min: 0,
     max: 10_000,
     unit: 'percent',
-    sentence: 'A node moves connections away when it has this much more than the mean of all nodes.',
+    sentence:
+      'A node moves connections away when its connection count exceeds the mean of all nodes by this percentage.',
   },
   perSecond: {
     type: 'integer',

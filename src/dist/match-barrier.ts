@@ -200,6 +200,6 @@ function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array
 }
 
 function refusal(tenant: TenantId, reason: string): BrokerError {
-  const message = `Cannot route a publish of tenant "${tenant}": this node has no match lease for its subscriptions, and ${reason}`
+  const message = `Cannot route a publish of tenant "${tenant}": this node has no match lease to confirm that its copy of the subscriptions is current, and ${reason}`
   return new BrokerError('NO_QUORUM', `${message}; try again, or publish to another node`)
 }

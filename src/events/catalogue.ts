@@ -136,7 +136,7 @@ export const EVENTS = {
   'will.published': { level: 'debug', sentence: 'Will published', detail: TOPIC_AND_QOS },
   'will.failed': {
     level: 'warn',
-    sentence: 'Cannot publish will: retrying unless a quota is exceeded',
+    sentence: 'Cannot publish a will message: retrying unless a quota is exceeded',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string' },
   },
@@ -167,7 +167,7 @@ export const EVENTS = {
   },
   'deliver.failed': {
     level: 'warn',
-    sentence: 'Delivery to sessions or to a sub-broker failed',
+    sentence: 'Message delivery to sessions or to a sub-broker plugin failed',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string', count: 'number' },
   },
@@ -188,11 +188,15 @@ export const EVENTS = {
     detail: FILTER,
   },
   'unsubscribe.acknowledged': { level: 'debug', sentence: 'Subscription removed', detail: { filter: 'string' } },
-  'route.added': { level: 'debug', sentence: 'Route added from a filter to its receiver', detail: ROUTE },
-  'route.removed': { level: 'debug', sentence: 'Route removed', detail: ROUTE },
+  'route.added': { level: 'debug', sentence: 'Subscription added to the cluster-wide routing table', detail: ROUTE },
+  'route.removed': {
+    level: 'debug',
+    sentence: 'Subscription removed from the cluster-wide routing table',
+    detail: ROUTE,
+  },
   'route.failed': {
     level: 'warn',
-    sentence: 'Cannot add or remove a route',
+    sentence: 'Cannot add or remove a subscription in the cluster-wide routing table',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...ROUTE, message: 'string' },
   },

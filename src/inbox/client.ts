@@ -474,7 +474,7 @@ export class InboxClient implements Inbox {
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },
-          'Failed to confirm subscriptions: their routes are added again at the next connect',
+          'Cannot record that the subscriptions of a session are active: they are added to the routing table again when its client reconnects',
         )
     })
   }

@@ -88,7 +88,10 @@ export class SessionOwnership {
       return answer
     }
     leases.owners.queueDetach(undoAttach(command), nodeIncarnation)
-    throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: this node has lost its lease; try again')
+    throw new BrokerError(
+      'UNAVAILABLE',
+      'Cannot open a persistent session: this node has lost its lease on the range that stores it; try again',
+    )
   }
 
   async #detachHere(leases: InboxLeaseHolder, command: DetachCommand): Promise<Response> {
@@ -116,18 +119,22 @@ export class SessionOwnership {
       try {
         // Stop if the client has disconnected. Otherwise this attach could take the session away from the client's next
         // attempt.
-        if (left?.aborted) throw new BrokerError('CANCELLED', 'Cannot attach a session: the client has disconnected')
+        if (left?.aborted)
+          throw new BrokerError('CANCELLED', 'Cannot open a persistent session: the client has disconnected')
         const response = await this.#propose(command, deadlineMs)
         if (typeof response === 'object' && response.type === 'attached') return response
         if (response === 'fenced') {
           this.#options.leases?.isFenced(command.nodeIncarnation)
           throw new BrokerError(
             'UNAVAILABLE',
-            'Cannot attach a session: this node was fenced after its lease expired; try again',
+            'Cannot open a persistent session: this node was fenced after its lease expired; try again',
           )
         }
         if (clock.monotonic() >= untilMs) {
-          throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: another node still holds it; try again')
+          throw new BrokerError(
+            'UNAVAILABLE',
+            'Cannot open a persistent session: another node still holds it; try again',
+          )
         }
         if (!(await this.#endIfAbandoned(command.key))) await free.within(clock, RETRY_MS)
         deadlineMs = DEADLINE_MS

@@ -31,7 +31,7 @@ export class MemoryGuard {
     }
     if (!Number.isFinite(residentBytesMax)) return null
     try {
-      return process.memoryUsage.rss() > residentBytesMax ? 'its memory is above processBytesMax' : null
+      return process.memoryUsage.rss() > residentBytesMax ? 'its memory is above mqtt.limits.processBytesMax' : null
     } catch {
       // Reading the resident size opens a file.
       return 'it has no file descriptor left'

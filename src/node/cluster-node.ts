@@ -251,7 +251,7 @@ export class ClusterNode {
     const waiting = this.#waiting()
     switch (waiting?.reason) {
       case 'listening':
-        return `Listening for an existing cluster before bootstrapping cluster "${name}"`
+        return `Waiting briefly to be contacted by an existing cluster before bootstrapping cluster "${name}"`
       case 'expecting':
         return `Waiting for ${waiting.expect} nodes that all see each other; this one sees ${waiting.sees}`
       case 'seeds-silent':

@@ -291,10 +291,14 @@ export class RangeNode implements MetricSource {
     const { refused, malformed } = this.#links
     sink.counter(
       'flockmq_store_packets_refused_total',
-      'Store-to-store packets dropped because the RPC link did not accept them',
+      'Replication packets for other nodes dropped because the RPC link did not accept them',
       refused,
     )
-    sink.counter('flockmq_store_packets_malformed_total', 'Malformed store-to-store packets received', malformed)
+    sink.counter(
+      'flockmq_store_packets_malformed_total',
+      'Malformed replication packets received from other nodes',
+      malformed,
+    )
     this.matchLeases.collect(sink)
     const leases = this.leaseLinks
     sink.counter(

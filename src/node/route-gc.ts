@@ -30,9 +30,11 @@ export class NodeRouteGc {
       if (!dist.ready()) return
       dist.fence(node, table.oldestRoute).then(
         (routes) => {
-          if (routes > 0) log.info({ routes }, 'Removed stale routes of an earlier incarnation of this node')
+          if (routes > 0)
+            log.info({ routes }, 'Removed stale subscriptions left from before this node restarted or rejoined')
         },
-        (error: unknown) => log.debug({ err: error }, 'Cannot remove stale routes: will retry'),
+        (error: unknown) =>
+          log.debug({ err: error }, 'Cannot remove stale subscriptions from the routing table: will retry'),
       )
     })
   }
@@ -46,7 +48,7 @@ export class NodeRouteGc {
     const { dist, log } = this.#parts
     if (!dist.ready()) throw new BrokerError('UNAVAILABLE', 'Cannot remove routes: the route table is loading')
     const routes = await dist.fence(node, firstRouteOf(incarnation + 1))
-    if (routes > 0) log.info({ host: node, routes }, `Removed the routes of fenced node ${node}`)
+    if (routes > 0) log.info({ host: node, routes }, `Removed the clean-session subscriptions of fenced node ${node}`)
   }
 
   /**
@@ -61,7 +63,7 @@ export class NodeRouteGc {
         await table.renew(firstRouteOf(incarnation))
         return resume()
       } catch (error) {
-        log.warn({ err: error }, 'Cannot recreate the routes of this node: retrying')
+        log.warn({ err: error }, 'Cannot add the subscriptions of this node to the routing table again: retrying')
       }
       await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))
     }

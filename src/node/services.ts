@@ -195,7 +195,10 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     reservedTopics: plugins.reservedTopics,
   })
   const needsRoutes = options.matches ?? true
-  const loading = () => (!needsRoutes || dist.ready() ? [] : [{ part: 'dist', message: 'Routes are being loaded' }])
+  const loading = () =>
+    !needsRoutes || dist.ready()
+      ? []
+      : [{ part: 'dist', message: 'Subscriptions are being loaded into the routing table' }]
   ranges.readiness?.require(loading)
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
@@ -323,26 +326,39 @@ function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> | 
 
 function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain: retained }: StoredTotals): void {
   const routes = dist.stats()
-  sink.gauge('flockmq_dist_routes', 'Routes in the match table', routes.routes)
-  sink.gauge('flockmq_dist_filters', 'Distinct filters in the match table', routes.filters)
-  sink.gauge('flockmq_dist_trie_bytes', 'Approximate memory of the match table', routes.trieBytes)
-  sink.gauge('flockmq_dist_cache_topics', 'Topics whose matches are cached', routes.cacheEntries)
-  sink.counter('flockmq_dist_cache_hits_total', 'Matches answered from the cache', routes.cacheHits)
+  sink.gauge(
+    'flockmq_dist_routes',
+    'Routes (a topic filter with its receiver) in the subscription routing table',
+    routes.routes,
+  )
+  sink.gauge('flockmq_dist_filters', 'Distinct topic filters in the subscription routing table', routes.filters)
+  sink.gauge('flockmq_dist_trie_bytes', 'Approximate memory of the subscription routing table', routes.trieBytes)
+  sink.gauge('flockmq_dist_cache_topics', 'Topics whose matching subscriptions are cached', routes.cacheEntries)
+  sink.counter('flockmq_dist_cache_hits_total', 'Subscription lookups answered from the cache', routes.cacheHits)
   sink.counter(
     'flockmq_dist_cache_misses_total',
-    'Matches computed because the topic was not cached',
+    'Subscription lookups computed because the topic was not cached',
     routes.cacheMisses,
   )
   sink.counter(
     'flockmq_dist_cache_invalidations_total',
-    'Cached matches invalidated by a route change',
+    'Cached subscription lookups invalidated by a subscription change',
     routes.invalidations,
   )
   const { publishesWaiting, publishesWaited, publishesRefused } = routes
-  const waiting = 'QoS 1 and 2 publishes waiting for a match lease'
+  const waiting =
+    'QoS 1 and 2 publishes waiting for confirmation (a match lease) that the local subscriptions are current'
   sink.gauge('flockmq_dist_publishes_waiting', waiting, publishesWaiting)
-  sink.counter('flockmq_dist_publishes_waited_total', 'Publishes that waited for a match lease', publishesWaited)
-  sink.counter('flockmq_dist_publishes_refused_total', 'Publishes rejected without a match lease', publishesRefused)
+  sink.counter(
+    'flockmq_dist_publishes_waited_total',
+    'Publishes that waited for confirmation (a match lease) that the local subscriptions are current',
+    publishesWaited,
+  )
+  sink.counter(
+    'flockmq_dist_publishes_refused_total',
+    'Publishes rejected for lack of confirmation (a match lease) that the local subscriptions are current',
+    publishesRefused,
+  )
   sink.gauge('flockmq_inbox_sessions', 'Persistent sessions in ranges that this node leads', sessions.sessions)
   sink.gauge('flockmq_inbox_attached', 'Persistent sessions with a connected client', sessions.attached)
   sink.gauge('flockmq_inbox_queued_messages', 'Messages in session queues', sessions.queuedMessages)
@@ -350,20 +366,44 @@ function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain:
   sink.counter('flockmq_inbox_inserts_total', 'Messages added to session queues', sessions.inserts)
   sink.counter('flockmq_inbox_drops_total', 'Messages dropped from session queues', sessions.drops)
   sink.counter('flockmq_inbox_wills_total', 'Wills published', sessions.willsFired)
-  sink.gauge('flockmq_inbox_feeds_watching', 'Local sessions fed by another node', sessions.watching)
-  sink.gauge('flockmq_inbox_feeds_watched', 'Remote sessions fed by this node', sessions.watched)
-  sink.counter('flockmq_inbox_pushed_total', 'Queue entries pushed to other nodes', sessions.pushed)
-  sink.counter('flockmq_inbox_malformed_total', 'Malformed queue feed messages received', sessions.malformed)
-  sink.gauge('flockmq_node_leases', 'Node leases that this node holds, one per inbox range', sessions.leasesHeld)
+  sink.gauge(
+    'flockmq_inbox_feeds_watching',
+    'Sessions connected to this node whose queued messages come from another node',
+    sessions.watching,
+  )
+  sink.gauge(
+    'flockmq_inbox_feeds_watched',
+    'Sessions connected to other nodes whose queued messages come from this node',
+    sessions.watched,
+  )
+  sink.counter(
+    'flockmq_inbox_pushed_total',
+    'Queued messages sent to the nodes that their clients are connected to',
+    sessions.pushed,
+  )
+  sink.counter(
+    'flockmq_inbox_malformed_total',
+    'Malformed messages received while streaming session queues between nodes',
+    sessions.malformed,
+  )
+  sink.gauge(
+    'flockmq_node_leases',
+    'Leases that allow this node to serve persistent sessions, one per range of sessions',
+    sessions.leasesHeld,
+  )
   const closedHelp = 'Connections closed because this node had no lease on the range of their session'
   sink.counter('flockmq_node_lease_closed_total', closedHelp, sessions.leaseClosed)
   sink.counter(
     'flockmq_node_held_for_gone_total',
-    'Times that this node was fenced by other nodes',
+    'Times that other nodes treated this node as failed and fenced it',
     sessions.selfFenced,
   )
-  sink.counter('flockmq_inbox_fences_total', 'Nodes fenced by ranges that this node led', sessions.fences)
-  const fencedHelp = 'Sessions detached because their node was fenced'
+  sink.counter(
+    'flockmq_inbox_fences_total',
+    'Nodes that this node, as a range leader, treated as failed and fenced',
+    sessions.fences,
+  )
+  const fencedHelp = 'Persistent sessions marked offline because their node was fenced after a failure or restart'
   sink.counter('flockmq_inbox_fenced_sessions_total', fencedHelp, sessions.fencedSessions)
   sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', retained.topics)
   sink.gauge('flockmq_retain_bytes', 'Bytes of retained messages in ranges that this node leads', retained.bytes)

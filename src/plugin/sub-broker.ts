@@ -67,7 +67,7 @@ export class SubBrokerDispatcher implements MetricSource {
       await this.#plugin.start({ add: change('add'), remove: change('remove') })
     } catch (error) {
       if (this.#stopping) return
-      logger.warn({ plugin: this.name, err: error }, 'Sub-broker failed to start: retrying')
+      logger.warn({ plugin: this.name, err: error }, 'Sub-broker plugin failed to start: retrying')
       const nextMs = Math.min(START_PAUSE_MS_MAX, pauseMs * 2)
       this.#cancelStart = clock.after(pauseMs, () => void this.#start(broker, nextMs))
     }
@@ -97,10 +97,10 @@ export class SubBrokerDispatcher implements MetricSource {
 
   collect(sink: MetricSink): void {
     this.#guard.collect(sink)
-    const help = 'Messages passed to a sub-broker, by result.'
+    const help = 'Messages passed to a sub-broker plugin, by result.'
     sink.counter('flockmq_sub_broker_messages_total', help, this.#accepted, { plugin: this.name, result: 'taken' })
     sink.counter('flockmq_sub_broker_messages_total', help, this.#lost, { plugin: this.name, result: 'failed' })
-    const waiting = 'Messages queued for a sub-broker.'
+    const waiting = 'Messages queued for a sub-broker plugin.'
     sink.gauge('flockmq_sub_broker_waiting', waiting, this.#waiting.length, { plugin: this.name })
   }
 
@@ -147,7 +147,10 @@ export class SubBrokerDispatcher implements MetricSource {
   #removeRoute({ tenant, filter, receiver, incarnation }: RoutedDelivery): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }
     this.#broker?.route({ op: 'remove', ...route }).catch((error: unknown) => {
-      this.#options.logger.warn({ err: error, tenant, filter, receiver }, 'Could not remove a stale route')
+      this.#options.logger.warn(
+        { err: error, tenant, filter, receiver },
+        'Cannot remove a stale subscription from the routing table',
+      )
     })
   }
 }

@@ -96,7 +96,7 @@ export class InfluxPush implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Lines for InfluxDB, by whether they were sent or lost.'
+    const help = 'Metric lines for InfluxDB, by whether they were sent or lost.'
     sink.counter('flockmq_influx_lines_total', help, this.#sent, { outcome: 'sent' })
     sink.counter('flockmq_influx_lines_total', help, this.#lost, { outcome: 'lost' })
   }

@@ -205,7 +205,8 @@ export const CLIENT_SETTINGS = {
     max: 64 * GIB,
     unit: 'bytes',
     live: true,
-    sentence: 'Maximum bytes queued for one session. The default fits a full queue of 6 KiB messages.',
+    sentence:
+      'Maximum bytes queued for one session. The default fits the default maximum number of messages at 6 KiB each.',
   },
   queueDropPolicy: {
     type: 'choice',

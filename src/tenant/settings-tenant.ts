@@ -48,7 +48,8 @@ export const TENANT_SETTINGS = {
     max: 1024 * GIB,
     unit: 'bytes',
     live: true,
-    sentence: 'Like queueFanoutMax, but limits the payload size times the number of queues; 0 = no limit.',
+    sentence:
+      'Maximum payload size times the number of session queues that one message fans out to. Enforced like queueFanoutMax; 0 = no limit.',
   },
   groupFanoutMax: {
     type: 'integer',
@@ -57,7 +58,8 @@ export const TENANT_SETTINGS = {
     max: 1_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Like queueFanoutMax, but limits the shared subscriptions that one message may fan out to; 0 = no limit.',
+    sentence:
+      'Maximum shared subscriptions that one message may fan out to. Enforced like queueFanoutMax; 0 = no limit.',
   },
   groupMembersMax: {
     type: 'integer',
@@ -67,7 +69,7 @@ export const TENANT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'Maximum persistent sessions in one shared subscription. The member list is written with each message; 0 = no limit.',
+      'Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list is written with each message; 0 = no limit.',
   },
   groupSilenceSecondsMax: {
     type: 'integer',

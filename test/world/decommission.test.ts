@@ -101,7 +101,7 @@ test('of two concurrent decommissions that together need --yes, at most one proc
   const results = await it.world.resolve(
     Promise.all([attempt(departureOf(it, a), c, false), attempt(departureOf(it, b), d, false)]),
   )
-  expect(results.join()).toContain('is not decommissioned without --yes')
+  expect(results.join()).toContain('requires --yes')
   await it.world.run(1_000)
   const leaving = [...metaOf(it).members.values()].filter((member) => member.leaving)
   expect(leaving).toHaveLength(results.filter((result) => result === 'leaving').length)

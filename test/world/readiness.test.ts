@@ -103,7 +103,9 @@ test.each([0, 1, 2])('a node whose RPC links all fail is not ready, also after a
   blockRpc(it, blocked)
   await expectToStayReady(it, others, 8_000)
   expect(stateOf(blocked)).toBe('not ready')
-  expect(textOf(blocked)).toContain(`Other nodes serve clients better: ${namesOf(others)}`)
+  expect(textOf(blocked)).toContain(
+    `Other nodes can reach more of the data, so clients should connect to them: ${namesOf(others)}`,
+  )
   expect(textOf(blocked)).toContain(`RPC links with ${namesOf(others)} are down`)
   expect(toleranceOf(others[0]!).nodeFailures).toBe(0)
 

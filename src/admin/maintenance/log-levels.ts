@@ -65,7 +65,10 @@ export class LogLevels {
     if (set !== undefined) {
       const level = set === null ? configured : LOG_LEVELS.find((each) => each === set)
       if (level === undefined)
-        throw new BrokerError('INVALID_ARGUMENT', 'Cannot change the log level: this node does not know that level')
+        throw new BrokerError(
+          'INVALID_ARGUMENT',
+          'Cannot change the log level: this node does not support that level; see `flockmq log-level --help`',
+        )
       if (level !== log.level) {
         // Logged as an error so that the change appears in the log at every level.
         log.error({ from: log.level, to: level }, 'Log level changed by an operator')

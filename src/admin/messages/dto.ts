@@ -54,7 +54,7 @@ export const MESSAGE_OPTIONS = {
   payloadFormatIndicator: {
     type: 'integer',
     enum: [0, 1],
-    description: '1 declares that the payload is UTF-8, and the broker validates it.',
+    description: 'Payload Format Indicator: 1 declares that the payload is UTF-8, and the broker validates it.',
   },
   contentType: text('Content Type, such as application/json.'),
   responseTopic: text('Response Topic, for request/response messaging.'),

@@ -44,7 +44,7 @@ export class PublishRelay implements Pick<ApiPublisher, 'publish' | 'publishAll'
   async publishAll(tenant: TenantId, messages: readonly MessageInput[]): Promise<BatchPublishResult[]> {
     const nodes = liveMqttNodes(this.#parts.members())
     if (nodes.length === 0) {
-      throw new BrokerError('UNAVAILABLE', 'Cannot publish: no live node has the role "mqtt"')
+      throw new BrokerError('UNAVAILABLE', 'Cannot publish: no live node has the role "mqtt" in node.roles; start one')
     }
     const { id } = nodes[this.#next++ % nodes.length]!
     const response = await this.#parts.control.request(id, { ask: PUBLISH_REQUEST, tenant, messages }, TIMEOUT_MS)

@@ -278,11 +278,11 @@ export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): strin
   // The CLI also passes plans from nodes of an older release, which have no `restart`.
   const { refused, warnings, restart = [] } = plan
   if (refused.length === 0) {
-    return warnings.length === 0 || yes ? null : `${node} is not decommissioned without --yes: ${listed(warnings)}`
+    return warnings.length === 0 || yes ? null : `Decommissioning ${node} requires --yes: ${listed(warnings)}`
   }
   const refusal = `Cannot decommission ${node}: ${listed(refused)}`
   if (restart.length === 0) return refusal
-  const heal = `Restarting the nodes that are down (${restart.join(', ')}) with their data directories heals the range`
+  const heal = `Restarting the nodes that are down (${restart.join(', ')}) with their data directories restores the quorum`
   return `${refusal}. ${heal}. If their data is lost permanently, run \`flockmq recover\` on a surviving replica first.`
 }
 

@@ -137,7 +137,11 @@ export class RangeAdmin {
     if (end === undefined) throw invalidArgument(`Range "${id}" has no right neighbour: it is the last one`)
     const service = this.#leaderStats(id).descriptor.service
     const right = await this.#rightOf(service, hexOf(end), gather)
-    if (right === null) throw new BrokerError('NOT_FOUND', `The right neighbour of range "${id}" is not known`)
+    if (right === null)
+      throw new BrokerError(
+        'NOT_FOUND',
+        `The right neighbour of range "${id}" is not known to this node yet: try again`,
+      )
     await store.merge(id, right)
     return { done: true, message: `Merged range "${right}" into range "${id}"` }
   }
@@ -175,7 +179,9 @@ export class RangeAdmin {
     const late = new Promise<null>((resolve) => {
       stop = clock.after(MOVE_WAIT_MS_MAX, () => resolve(null))
     })
-    finished.catch((error: unknown) => log.warn({ range: id, err: error }, 'Manual replica move failed'))
+    finished.catch((error: unknown) =>
+      log.warn({ range: id, err: error }, 'Manual replica move failed: check the range with `flockmq ranges explain`'),
+    )
     const ended = await Promise.race([finished.then(() => true), late])
     stop()
     if (ended !== null) return moved
@@ -229,7 +235,8 @@ function parseOperation({ range, act }: AdminRequest): [string, RangeOperation] 
     (type === 'transfer' && isText(to)) ||
     (type === 'move' && isText(to) && isText(from)) ||
     type === 'merge'
-  if (!isText(range) || !valid) throw invalidArgument("This node's version does not support the range operation")
+  if (!isText(range) || !valid)
+    throw invalidArgument("This node's version does not support the range operation: upgrade the node")
   return [range as string, act as RangeOperation]
 }
 

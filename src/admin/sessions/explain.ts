@@ -82,7 +82,10 @@ export class Explain {
     this.#options = options
     options.control.handle('explain', ({ tenant, topic }) => {
       if (options.dist !== null) return this.#explainLocally(options.dist, tenant as TenantId, String(topic))
-      throw new BrokerError('INVALID_ARGUMENT', 'Cannot explain the topic: this node has no route table')
+      throw new BrokerError(
+        'INVALID_ARGUMENT',
+        'Cannot list the subscribers of the topic: this node has no copy of the subscriptions; use a node with the role "mqtt"',
+      )
     })
   }
 
@@ -124,7 +127,10 @@ export class Explain {
       )
       if (answers.length > 0) return answers[0]!.answer
     }
-    throw new BrokerError('UNAVAILABLE', 'Cannot explain the topic: no node with the role "mqtt" responds')
+    throw new BrokerError(
+      'UNAVAILABLE',
+      'Cannot list the subscribers of the topic: no node with the role "mqtt" responds',
+    )
   }
 
   async #clients(tenant: TenantId, { node, filters }: MatchedNode, silent: UnreachableNode[]): Promise<Receiver[]> {

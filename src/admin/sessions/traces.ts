@@ -174,7 +174,10 @@ export class Traces {
     if (this.#running.has(id)) return { began: false }
     const owner = tenant as TenantId
     if (this.#running.size >= TRACES_MAX && !this.#evictFor(owner)) {
-      throw new BrokerError('OVERLOADED', `${TRACES_MAX} traces are open: delete one, or wait until one expires`)
+      throw new BrokerError(
+        'OVERLOADED',
+        `Cannot start a trace: ${TRACES_MAX} traces are open, which is the limit; delete one, or wait until one expires`,
+      )
     }
     const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
     const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])

@@ -1,7 +1,11 @@
 import type { FeatureGateAdmin } from '../../admin/ranges/feature-gates.ts'
 import type { ApiRoute, Schema } from '../index.ts'
 
-const held: Schema = { type: 'boolean', description: 'If true, no gate opens even when all nodes support its feature.' }
+const held: Schema = {
+  type: 'boolean',
+  description:
+    'If true, no new feature is enabled even when all nodes support it, so that an upgrade can be rolled back.',
+}
 const gate: Schema = {
   type: 'object',
   properties: {
@@ -24,20 +28,22 @@ export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
       path: '/gates',
       role: 'read',
       tag: 'cluster',
-      summary: 'List the feature gates, whether each is open, and the nodes that lack its feature.',
+      summary:
+        'List the feature gates (features that are enabled once all nodes support them), and the nodes that lack each feature.',
       result: { type: 'object', properties: { held, gates: { type: 'array', items: gate } } },
       answer: () => gates.list(),
     },
     {
       ...hold,
       method: 'PUT',
-      summary: 'Hold closed feature gates closed, so that an upgrade can be rolled back.',
+      summary: 'Keep new features disabled during an upgrade, so that it can be rolled back.',
       answer: () => gates.hold(true),
     },
     {
       ...hold,
       method: 'DELETE',
-      summary: 'Release the hold. Each gate opens permanently once all nodes support its feature.',
+      summary:
+        'Stop holding the feature gates closed. Each new feature is enabled permanently once all nodes support it.',
       answer: () => gates.hold(false),
     },
   ]

@@ -21,7 +21,7 @@ const DRAIN: Schema = {
     id: { type: 'string' },
     draining: { type: 'boolean' },
     connections: { type: 'integer', description: 'Clients still connected to the node.' },
-    leaders: { type: 'integer', description: 'Ranges that the node still leads and could hand over.' },
+    leaders: { type: 'integer', description: 'Number of ranges whose Raft leadership the node has yet to transfer.' },
     quorumAtRisk: {
       type: 'array',
       items: { type: 'string' },
@@ -51,7 +51,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
         type: 'object',
         required: ['level'],
         properties: {
-          level: { enum: [...LOG_LEVELS, null], description: 'null restores the configured level.' },
+          level: { enum: [...LOG_LEVELS, null], description: 'The new log level. null restores the configured level.' },
           node: { type: 'string', description: 'Node name or id (default: all nodes).' },
         },
       },

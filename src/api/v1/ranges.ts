@@ -26,7 +26,7 @@ const limitSchema = { type: 'integer', minimum: 1, maximum: PAGE_MAX, default: P
 const operationSchema = {
   type: 'object',
   properties: {
-    at: { type: 'string', description: 'For split: a key in hexadecimal, or "middle".' },
+    at: { type: 'string', description: 'For split: the key at which to split the range, in hexadecimal, or "middle".' },
     from: { type: 'string', description: 'For move: name or id of the source node.' },
     to: { type: 'string', description: 'For transfer and move: name or id of the target node.' },
   },

@@ -7,7 +7,7 @@ const PARAMETERS = {
     type: 'number',
     description: 'Only nodes more than this percentage above the mean connection count move clients.',
   },
-  perSecond: { type: 'number', description: 'Connections that each such node closes per second.' },
+  perSecond: { type: 'number', description: 'Connections that each overloaded node closes per second.' },
 } as const
 
 /** Routes for rebalancing client connections between nodes. */

@@ -56,7 +56,13 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
         type: 'object',
         required: ['olderThanSeconds'],
         additionalProperties: false,
-        properties: { olderThanSeconds: { type: 'integer', minimum: 0, description: 'Minimum age. 0 deletes all.' } },
+        properties: {
+          olderThanSeconds: {
+            type: 'integer',
+            minimum: 0,
+            description: 'Minimum age of the retained messages to delete, in seconds. 0 deletes all.',
+          },
+        },
       },
       result: { type: 'object', properties: { cleared: CLEARED } },
       answer: (request) =>
@@ -96,7 +102,7 @@ const RETAINED_MESSAGE = {
   type: 'object',
   properties: {
     ...MESSAGE.properties,
-    bytes: { type: 'integer', description: 'Payload size.' },
+    bytes: { type: 'integer', description: 'Payload size in bytes.' },
     time: { type: 'string', format: 'date-time', description: 'When the broker accepted the message.' },
   },
 } as const

@@ -25,8 +25,8 @@ export const TENANTS = object({
     object({
       tenant: TEXT,
       connections: COUNT,
-      sessions: field('integer', 'Persistent sessions, online or offline.'),
-      retained: field('integer', 'Retained messages.'),
+      sessions: field('integer', 'Number of persistent sessions, online or offline.'),
+      retained: field('integer', 'Number of retained messages.'),
       configured: field('boolean', 'The tenant has its own settings, from a configuration file or the API.'),
     }),
   ),
@@ -41,13 +41,19 @@ export const SESSION = object({
   user: TEXT,
   address: TEXT,
   protocol: { enum: ['3.1', '3.1.1', '5.0'] },
-  connectedAt: orNull('string', 'ISO 8601. null if the client is offline or its node does not respond.'),
-  disconnectedAt: orNull('string', 'ISO 8601. null while the client is connected.'),
-  persistent: field('boolean', 'The subscriptions and queue outlive the connection.'),
-  keepAliveSeconds: orNull('integer', '0 means no keep-alive.'),
+  connectedAt: orNull(
+    'string',
+    'When the client connected, in ISO 8601. null if the client is offline or its node does not respond.',
+  ),
+  disconnectedAt: orNull('string', 'When the client disconnected, in ISO 8601. null while the client is connected.'),
+  persistent: field(
+    'boolean',
+    'Whether the session is persistent: its subscriptions and queue outlive the connection.',
+  ),
+  keepAliveSeconds: orNull('integer', 'Keep-alive interval of the connection. 0 means no keep-alive.'),
   expirySeconds: field(
     'integer',
-    '0 means that the session ends with the connection, 4294967295 that it never expires.',
+    'Session Expiry Interval. 0 means that the session ends with the connection, 4294967295 that it never expires.',
   ),
   subscriptions: COUNT,
   ...QUEUED,
@@ -62,18 +68,18 @@ export const SESSION = object({
 export const SESSIONS = object({ sessions: list(SESSION), next: NEXT, silent: SILENT })
 export const ENDED = object({
   client: TEXT,
-  disconnected: field('boolean', 'A connection was closed.'),
-  removed: field('boolean', 'A persistent session was deleted, with its queue and subscriptions.'),
+  disconnected: field('boolean', 'Whether the client was connected and has been disconnected.'),
+  removed: field('boolean', 'Whether a persistent session was deleted, with its queue and subscriptions.'),
 })
 export const EXPIRED = object({ expired: field('integer', 'Number of sessions deleted.'), next: NEXT })
 
 export const SUBSCRIPTION = object({
-  filter: field('string', 'Includes the $share/... prefix of a shared subscription.'),
+  filter: field('string', 'Topic filter, including the $share/... prefix of a shared subscription.'),
   qos: field('integer', 'The granted QoS.'),
 
   noLocal: field('boolean'),
   retainAsPublished: field('boolean'),
-  subscriptionId: field('integer', '0 means none.'),
+  subscriptionId: field('integer', 'MQTT 5 Subscription Identifier. 0 means none.'),
 })
 export const SUBSCRIPTIONS = object({ subscriptions: list(SUBSCRIPTION), next: NEXT })
 export const UNSUBSCRIBED = object({ filter: TEXT })
@@ -81,12 +87,15 @@ export const UNSUBSCRIBED = object({ filter: TEXT })
 const QUEUE = {
   ...QUEUED,
   range: orNull('string', 'The range that stores the queue.'),
-  leader: orNull('string', 'The node that leads that range.'),
+  leader: orNull('string', 'The node that leads the range that stores the queue.'),
 }
 const receiver = (kind: string, properties: Schema) => object({ kind: { const: kind }, filter: TEXT, ...properties })
 const MEMBERS = object({
-  node: orNull('string', 'null for the members with persistent sessions.'),
-  members: orNull('integer', 'Number of members.'),
+  node: orNull(
+    'string',
+    'The node that these members of the shared subscription are connected to. null for the members with persistent sessions.',
+  ),
+  members: orNull('integer', 'Number of members of the shared subscription.'),
 })
 const RECEIVERS = [
   receiver('clients', {
@@ -105,10 +114,10 @@ const RECEIVERS = [
 ]
 export const EXPLANATION = object({
   topic: TEXT,
-  node: field('string', 'The node whose route table was used.'),
+  node: field('string', 'The node whose copy of the subscriptions was searched.'),
   complete: field(
     'boolean',
-    'If false, the node has no match lease: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
+    'If false, the node cannot confirm that its copy of the subscriptions is current: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
   ),
   receivers: list({ anyOf: RECEIVERS }),
   more: field('integer', 'Number of receivers omitted from the list.'),

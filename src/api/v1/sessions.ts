@@ -53,7 +53,7 @@ const SUBSCRIBE_BODY: Schema = {
       minimum: 0,
       maximum: 2,
       default: 0,
-      description: '2 sends no retained messages.',
+      description: 'MQTT 5 Retain Handling option. 2 sends no retained messages.',
     },
     subscriptionId: { type: 'integer', minimum: 0, maximum: 268_435_455, default: 0, description: '0 means none.' },
   },

@@ -13,7 +13,7 @@ const COMMON = '/settings'
 const LIST: Schema = {
   type: 'object',
   properties: {
-    tenant: { type: ['string', 'null'], description: 'null for the defaults of all tenants.' },
+    tenant: { type: ['string', 'null'], description: 'Tenant name, or null for the defaults of all tenants.' },
     version: {
       type: 'integer',
       description: 'Version of the stored settings, for a conditional update. 0 if none are stored.',
@@ -56,9 +56,13 @@ const QUOTAS: Schema = {
         type: 'object',
         properties: {
           name: { type: 'string', description: 'The resource. Its limit is the setting with this name plus "Max".' },
-          kind: { type: 'string', enum: ['total', 'rate'], description: 'A total, or a rate per second.' },
-          used: { type: ['number', 'null'], description: 'null if currently unknown.' },
-          limit: { type: ['number', 'null'], description: 'null if unlimited.' },
+          kind: {
+            type: 'string',
+            enum: ['total', 'rate'],
+            description: 'Whether the quota limits a total or a rate per second.',
+          },
+          used: { type: ['number', 'null'], description: 'Cluster-wide usage, or null if currently unknown.' },
+          limit: { type: ['number', 'null'], description: 'The quota, or null if unlimited.' },
         },
       },
     },

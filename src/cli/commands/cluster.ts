@@ -26,8 +26,13 @@ export function addClusterCommands(program: Command, finish: Finish): void {
 
 function addRanges(program: Command, finish: Finish): void {
   const command = withNode(program.command('ranges'))
-    .description('List the ranges of the cluster and the state of each replica.')
-    .addOption(new Option('--service <name>', 'only ranges of this service').choices(['cluster', ...STATEFUL_ROLES]))
+    .description('List the ranges (replicated shards of the data) and the state of each replica.')
+    .addOption(
+      new Option(
+        '--service <name>',
+        'only ranges of this service, such as dist (subscriptions), inbox (sessions) or retain',
+      ).choices(['cluster', ...STATEFUL_ROLES]),
+    )
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText(

@@ -54,7 +54,10 @@ async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null
 /** Handles the loss of the API node, which is expected if it is the node being decommissioned. */
 function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
   if ((plan?.replicas ?? 0) > 0)
-    throw new CommandError(EXIT.notRunning, `The API node stopped while ${node} was being decommissioned`)
+    throw new CommandError(
+      EXIT.notRunning,
+      `The node that served this command stopped while ${node} was being decommissioned`,
+    )
   process.stdout.write(
     `the API node has stopped: run \`flockmq members\` on another node to check that ${node} has left\n`,
   )

@@ -22,7 +22,7 @@ export function formatExplanation({ topic, node, complete, receivers, more, sile
     more === 0 ? '' : `${more} more are not shown.\n`,
     complete
       ? ''
-      : `Node ${node} has no match lease: this list may be incomplete, and its QoS 1 and 2 publishes are waiting.\n`,
+      : `Node ${node} cannot confirm that its subscriptions are current (no match lease): this list may be incomplete, and its QoS 1 and 2 publishes are waiting.\n`,
   ]
   return `${lines.join('')}${formatUnreachableNodes(silent)}`
 }

@@ -8,7 +8,7 @@ import { formatTable } from '../table.ts'
 /** Adds the commands that show and control feature gates during an upgrade. */
 export function addGates(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('gates'))
-    .description('List the feature gates, or hold them closed during an upgrade.')
+    .description('List the feature gates, which enable a new feature once all nodes support it, or hold them closed.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq gates', 'flockmq gates hold', 'flockmq gates release'))
     .action(async (flags) => finish(await list(flags)))
@@ -17,7 +17,7 @@ export function addGates(program: Command, finish: (exitCode: number) => void): 
     .addHelpText('after', examples('flockmq gates hold'))
     .action(async (_flags, own: Command) => finish(await hold(true, own.optsWithGlobals())))
   withNode(command.command('release'))
-    .description('Open the gates that all nodes support. Older versions can no longer join afterwards.')
+    .description('Enable the new features that all nodes support. Older versions can no longer join afterwards.')
     .addHelpText('after', examples('flockmq gates release'))
     .action(async (_flags, own: Command) => finish(await hold(false, own.optsWithGlobals())))
 }

@@ -18,7 +18,7 @@ const AS_CONFIGURED = 'configured'
 /** Adds the maintenance commands `drain` and `log-level`. */
 export function addMaintenanceCommands(program: Command, finish: (exitCode: number) => void): void {
   withNode(program.command('drain'))
-    .description('Move leaders and clients off a node before maintenance, and wait for completion.')
+    .description('Move Raft leaderships and clients off a node before maintenance, and wait for completion.')
     .argument('[node]', 'node name or id (default: the node that receives the request)')
     .option('--rate <count>', 'clients moved per second (default: mqtt.rebalance.perSecond)', integerFrom(1))
     .option('--cancel', 'end the drain and accept clients again; a restart does the same')

@@ -29,7 +29,7 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
     .addOption(
       new Option(
         '--otherwise <policy>',
-        'which other nodes accept clients that cannot be redirected, such as MQTT 3.x clients',
+        'whether nodes without the tag accept (any) or reject (none) clients that cannot be redirected, such as MQTT 3.x',
       )
         .choices(['any', 'none'])
         .default('any'),

@@ -5,42 +5,62 @@ export function collectOverlay(core: OverlayCore, metadataMalformed: number, sin
   const { counters, sizes } = core
   const counter = (name: string, help: string, value: number, labels?: { [name: string]: string }) =>
     sink.counter(`flockmq_overlay_${name}_total`, help, value, labels)
-  sink.gauge('flockmq_overlay_hosts', 'Other nodes whose overlay entries are replicated on this node.', core.hosts)
+  sink.gauge(
+    'flockmq_overlay_hosts',
+    'Other nodes whose gossiped state (overlay entries) this node has a copy of.',
+    core.hosts,
+  )
   sink.gauge(
     'flockmq_overlay_entries',
-    'Overlay entries (agent memberships and keys) of all nodes, including tombstones.',
+    'Gossiped state entries (service registrations and keys) of all nodes, including tombstones.',
     sizes.entries,
   )
-  sink.gauge('flockmq_overlay_entry_bytes', 'Size of the overlay entries of all nodes.', sizes.bytes)
+  sink.gauge('flockmq_overlay_entry_bytes', 'Size of the gossiped state entries of all nodes.', sizes.bytes)
   sink.gauge(
     'flockmq_overlay_hints',
-    'Entries in the shared last-writer-wins hint map, including tombstones.',
+    'Entries in the gossiped last-writer-wins map of expiring values (hints), including tombstones.',
     sizes.hints,
   )
 
-  counter('payloads_sent', 'Overlay payloads sent to other nodes.', counters.payloadsSent)
-  counter('payload_sent_bytes', 'Bytes of overlay payloads sent to other nodes.', counters.payloadBytesSent)
-  counter('payloads_received', 'Overlay payloads received from other nodes.', counters.payloadsReceived)
+  counter('payloads_sent', 'Messages with gossiped state sent to other nodes.', counters.payloadsSent)
+  counter('payload_sent_bytes', 'Bytes of gossiped state sent to other nodes.', counters.payloadBytesSent)
+  counter('payloads_received', 'Messages with gossiped state received from other nodes.', counters.payloadsReceived)
+  counter('payload_received_bytes', 'Bytes of gossiped state received from other nodes.', counters.payloadBytesReceived)
   counter(
-    'payload_received_bytes',
-    'Bytes of overlay payloads received from other nodes.',
-    counters.payloadBytesReceived,
+    'digests_sent',
+    'Version summaries (anti-entropy digests) sent so that other nodes can detect missing gossiped state.',
+    counters.digestsSent,
   )
-  counter('digests_sent', 'Anti-entropy digests sent.', counters.digestsSent)
-  counter('deltas_sent', 'Anti-entropy deltas sent.', counters.deltasSent)
-  counter('entries_sent', 'Overlay entries sent in deltas.', counters.entriesSent)
-  counter('entries_applied', 'Received overlay entries that were new to this node.', counters.entriesApplied)
-  counter('hints_sent', 'Shared hints sent to other nodes.', counters.hintsSent)
-  counter('hints_applied', 'Writes applied to the shared hint map, including local ones.', counters.hintsApplied)
-  counter('hints_evicted', 'Shared hints evicted before their expiry because the map was full.', counters.hintsEvicted)
-  counter('resets', 'Full resynchronizations of the entries of another node after a missed deletion.', counters.resets)
+  counter(
+    'deltas_sent',
+    'Batches of gossiped state changes (anti-entropy deltas) sent to other nodes.',
+    counters.deltasSent,
+  )
+  counter('entries_sent', 'Gossiped state entries sent to other nodes in anti-entropy deltas.', counters.entriesSent)
+  counter('entries_applied', 'Received gossiped state entries that were new to this node.', counters.entriesApplied)
+  counter('hints_sent', 'Entries of the gossiped last-writer-wins map sent to other nodes.', counters.hintsSent)
+  counter(
+    'hints_applied',
+    'Writes applied to the gossiped last-writer-wins map, including local ones.',
+    counters.hintsApplied,
+  )
+  counter(
+    'hints_evicted',
+    'Entries evicted from the gossiped last-writer-wins map before their expiry because it was full.',
+    counters.hintsEvicted,
+  )
+  counter(
+    'resets',
+    'Times that this node reloaded all gossiped state of another node because it had missed a deletion.',
+    counters.resets,
+  )
   counter(
     'refutations',
-    'Times that a peer claimed a version of the local entries that this node never wrote.',
+    'Times that a peer reported a version of the gossiped state of this node that this node never wrote.',
     counters.refutations,
   )
 
-  const refused = 'Received overlay payloads, deltas and hints that were dropped, by reason.'
+  const refused = 'Received gossiped state updates that were dropped, by reason.'
   const reasons: [string, number][] = [
     ['malformed', counters.malformed],
     ['malformed_metadata', metadataMalformed],

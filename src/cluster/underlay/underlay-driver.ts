@@ -441,7 +441,7 @@ export class UnderlayDriver implements UnderlayPort, MetricSource {
     } catch (error) {
       this.#options.log.error(
         { err: error },
-        'Cannot wipe the local cluster: not joining the other cluster with the same name',
+        'Cannot delete the data of the cluster that this node founded: not joining the existing cluster with the same name',
       )
     }
     this.#step({ type: 'dissolved', done })

@@ -152,7 +152,8 @@ export class FeedScheduler {
   }
 
   silent({ member, name }: RunningFeed & { member: InboxKey }, messages: number): void {
-    const text = 'Ordered group member is not acknowledging: sending its messages to other members until it does'
+    const text =
+      'Member of an ordered shared subscription is not acknowledging: sending its messages to other members until it does'
     this.#options.log.info({ tenant: member.tenant, inbox: member.inbox, group: name, messages }, text)
   }
 

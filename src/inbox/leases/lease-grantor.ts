@@ -149,7 +149,7 @@ export class InboxLeaseGrantor {
     if (!isFence) return
     this.fences++
     const fields = { host: node, incarnation: fenced, range }
-    const what = `Node fenced after a restart or an expired lease: detaching the sessions of ${node}`
+    const what = `Node fenced after a restart or an expired lease: marking the persistent sessions of ${node} as offline`
     this.#options.log.warn(fields, what)
     this.#pollSoon()
   }
@@ -237,7 +237,7 @@ export class InboxLeaseGrantor {
       .nodeGone(node, incarnation)
       .then(() => ranges.mutate(FIRST_KEY, { type: 'routed', key: FIRST_KEY, node, incarnation }))
       .catch((error: unknown) => {
-        const message = `Failed to remove the routes of fenced node ${node}: retrying`
+        const message = `Failed to remove the subscriptions of fenced node ${node}: retrying`
         // These errors are expected while this node starts or stops.
         const isExpected = error instanceof BrokerError && (error.code === 'UNAVAILABLE' || error.code === 'CLOSED')
         this.#options.log[isExpected ? 'debug' : 'warn']({ err: error, host: node }, message)

@@ -127,7 +127,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     if (this.#isReady(key)) return
     throw new BrokerError(
       'UNAVAILABLE',
-      "Cannot attach a session: this node has no lease from the session's range, which may have no quorum; try again",
+      'Cannot open a persistent session: this node has no lease from the range that stores it, which may have no quorum; try again',
     )
   }
 
@@ -317,7 +317,8 @@ export class InboxLeaseHolder implements LeaseWatch {
     const closed = this.owners.closeWhere(({ key }) => isLost(key))
     if (closed === 0) return
     this.closed += closed
-    const message = 'Node lease expired: closed the connections of the affected sessions'
+    const message =
+      'Node lease expired: this node could not renew it with a range leader, and disconnected the clients whose sessions that range stores'
     this.#options.log.warn({ connections: closed }, message)
   }
 
@@ -330,7 +331,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     const incarnation = incarnations.next()
     log.warn(
       { host: node, incarnation, connections: closed },
-      'This node was fenced: closed its connections and rejoining with a new incarnation',
+      'This node was fenced (the cluster treated it as failed): disconnected its clients and rejoining',
     )
     this.#entered.clear()
     this.#machine.reincarnate(incarnation)
@@ -340,7 +341,11 @@ export class InboxLeaseHolder implements LeaseWatch {
         this.#machine.registered(incarnation)
         this.#settle()
       },
-      (error: unknown) => log.error({ err: error }, "Failed to restore this node's routes after it was fenced"),
+      (error: unknown) =>
+        log.error(
+          { err: error },
+          "Failed to restore this node's subscriptions after the cluster had treated it as failed",
+        ),
     )
     this.tick()
   }

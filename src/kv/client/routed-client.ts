@@ -334,7 +334,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   #lostAnswer(stream: ProposalStream<Command, Response>): BrokerError {
-    const message = `A command on range "${stream.descriptor.id}" was applied, but its response is no longer cached`
+    const message = `A write to range "${stream.descriptor.id}" was applied, but its response is no longer cached`
     return new BrokerError('UNAVAILABLE', message)
   }
 

@@ -84,7 +84,8 @@ export class Availability {
     const own = this.#score(this.#self)
     if (own === ACCESS.full * this.#dataRanges.length && this.#view.gaps.length === 0) return null
     const better = [...this.#view.nodes.values()].filter((node) => this.#isAlternative(node) && this.#score(node) > own)
-    if (better.length > 0) return `Other nodes serve clients better: ${this.#list(better.map(({ id }) => id))}`
+    if (better.length > 0)
+      return `Other nodes can reach more of the data, so clients should connect to them: ${this.#list(better.map(({ id }) => id))}`
     if (!this.#isMinority()) return null
     return `This node is in a minority: it cannot reach ${this.#list(this.#down())}`
   }

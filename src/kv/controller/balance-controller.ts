@@ -284,7 +284,7 @@ export class BalanceController {
     try {
       plan = balance(this.clusterState(underlay.self.id), clock.now(), rules())
     } catch (error) {
-      log.error({ err: error }, 'Range balancing failed')
+      log.error({ err: error }, 'Cannot plan the placement of range replicas: skipping this balancing round')
       return
     }
     for (const proposal of plan) if (!this.#acting.has(proposal.range)) this.#execute(proposal)

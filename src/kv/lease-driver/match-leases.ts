@@ -143,23 +143,23 @@ export class MatchLeases implements MetricSource {
     }
     sink.gauge(
       'flockmq_match_leases',
-      'Local route ranges with a valid match lease, which is needed to match QoS 1 and 2 messages',
+      'Subscription ranges whose copy on this node is confirmed current by a lease, as QoS 1 and 2 publishes require',
       holds,
     )
-    sink.gauge('flockmq_match_lease_ranges', 'Route ranges with a replica on this node', this.#replicas.size)
+    sink.gauge('flockmq_match_lease_ranges', 'Subscription ranges with a replica on this node', this.#replicas.size)
     sink.gauge(
       'flockmq_match_held_answers',
-      'Route change acknowledgements currently waiting for other nodes to apply the change',
+      'Subscription changes whose acknowledgement is waiting for other nodes to apply them',
       held,
     )
     sink.histogram(
       'flockmq_match_held_seconds',
-      'Time that route change acknowledgements waited for other nodes to apply the change',
+      'Time that subscription changes waited for other nodes to apply them before being acknowledged',
       this.#held,
     )
     sink.counter(
       'flockmq_match_sleeps_total',
-      'Times that match leases were invalidated because this machine was suspended',
+      'Times that the leases on the local copy of the subscriptions were invalidated because this machine was suspended',
       this.#sleeps,
     )
   }
@@ -187,7 +187,10 @@ export class MatchLeases implements MetricSource {
     if (heldMs <= lease.leaseMs || nowMs - this.#warnedMs < WARN_MS) return
     this.#warnedMs = nowMs
     const ms = Math.round(heldMs)
-    log.warn({ range: id, heldMs: ms }, 'Route change acknowledged late: it waited longer than a match lease lasts')
+    log.warn(
+      { range: id, heldMs: ms },
+      'Subscription change acknowledged late: waiting for other nodes to apply it took longer than their lease lasts',
+    )
   }
 
   #schedule(atMs: number, nowMs: number): void {

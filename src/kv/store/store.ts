@@ -404,7 +404,10 @@ export class Store implements MetricSource {
     if (data.length > from) writeBatch.families.push({ family: host.service, until: data.length, from })
     if (host.waits) this.#ready.add(host)
     if (host.halted !== null && !wasHalted) {
-      this.#options.log.error({ range: host.id, reason: host.halted }, 'Range halted')
+      this.#options.log.error(
+        { range: host.id, reason: host.halted },
+        'Range halted: its replica on this node serves no more requests',
+      )
     }
     if (this.#state !== 'closed') this.#ticker.start(host)
   }

@@ -147,7 +147,11 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
       'Connections on this node that are registered in the cluster-wide client registry',
       held,
     )
-    sink.gauge('flockmq_clients_owned', 'Client registry claims, from any node, that this node stores', owned)
+    sink.gauge(
+      'flockmq_clients_owned',
+      'Client id registrations, from any node, that this node stores to detect duplicate client ids',
+      owned,
+    )
     sink.counter(
       'flockmq_clients_evicted_total',
       'Connections closed by a session takeover from another node',
@@ -160,10 +164,14 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     )
     sink.counter(
       'flockmq_clients_stale_total',
-      'Client registry messages ignored because they came from an earlier incarnation of the sender',
+      'Client id registry messages ignored because their sender has since restarted or rejoined',
       stale,
     )
-    sink.counter('flockmq_clients_malformed_total', 'Malformed client registry messages received', this.malformed)
+    sink.counter(
+      'flockmq_clients_malformed_total',
+      'Malformed client id registry messages received from other nodes',
+      this.malformed,
+    )
   }
 
   #received(from: HostId, bytes: Uint8Array): void {

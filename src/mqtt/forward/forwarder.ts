@@ -158,11 +158,15 @@ export class Forwarder implements OtherNodes, MetricSource {
     sink.counter('flockmq_deliver_deliveries_total', 'Deliveries of forwarded messages to local subscribers', delivered)
     sink.counter(
       'flockmq_deliver_stale_total',
-      'Batches ignored because they came from an earlier incarnation of the sender',
+      'Batches of forwarded messages ignored because their sender has since restarted or rejoined',
       stale,
     )
-    sink.counter('flockmq_deliver_malformed_total', 'Malformed batches received from other nodes', malformed)
-    sink.gauge('flockmq_deliver_held_bytes', 'Bytes accepted for other nodes and not yet handed to a link', held)
+    sink.counter(
+      'flockmq_deliver_malformed_total',
+      'Malformed batches of forwarded messages received from other nodes',
+      malformed,
+    )
+    sink.gauge('flockmq_deliver_held_bytes', 'Bytes of messages waiting to be forwarded to other nodes', held)
     sink.gauge('flockmq_deliver_waiting', 'Messages waiting for buffer space on a link to another node', waiting)
     sink.counter(
       'flockmq_deliver_asked_total',
@@ -171,7 +175,7 @@ export class Forwarder implements OtherNodes, MetricSource {
     )
     sink.counter(
       'flockmq_deliver_asked_again_total',
-      'Shared-subscription messages that a node did not accept and that were offered again',
+      'Shared-subscription messages that one node declined and that were offered to a member again',
       this.#dispatcher.askedAgain,
     )
     sink.gauge(

@@ -64,7 +64,11 @@ export class Counters implements MetricSource {
     const latencyHelp = 'Time from sending a QoS 1 or 2 PUBLISH until the client acknowledges it (sampled)'
     sink.histogram('flockmq_mqtt_acknowledgement_seconds', latencyHelp, acknowledgements)
     this.#collectLosses(sink)
-    sink.counter('flockmq_mqtt_turn_deferrals_total', 'Reads deferred to a later event loop turn', this.turnDeferrals())
+    sink.counter(
+      'flockmq_mqtt_turn_deferrals_total',
+      'Socket reads deferred to a later event loop iteration so that other work can run',
+      this.turnDeferrals(),
+    )
     sink.gauge('flockmq_mqtt_transient_subscriptions', 'Subscriptions of clean sessions', this.subscriptions())
   }
 

@@ -210,7 +210,7 @@ function collectMessages(sink: MetricSink, traffic: TrafficCounters, labels: { t
   count(
     sink,
     'flockmq_tenant_acknowledgement_seconds_total',
-    'Total time that clients took to acknowledge the sampled messages.',
+    'Total time that clients took to acknowledge a sample of outgoing QoS 1 and 2 messages.',
     acknowledgements.sum,
     labels,
   )
@@ -227,7 +227,7 @@ function collectSubscriptions(sink: MetricSink, traffic: TrafficCounters, labels
       traffic.subscribes[index]!,
       ofKind,
     )
-    const seconds = 'Total time taken to add the routes of new subscriptions.'
+    const seconds = 'Total time taken to add new subscriptions to the routing table.'
     count(sink, 'flockmq_tenant_subscribe_seconds_total', seconds, traffic.subscribeSeconds[index]!, ofKind)
     count(
       sink,

@@ -434,7 +434,11 @@ export class Router {
   #removeRoute(route: Route): void {
     const { tenant, filter } = route
     this.#parts.dist.changeWith({ op: 'remove', ...route }, (error) => {
-      if (error) this.#parts.log.warn({ err: error, tenant, filter }, 'Could not remove a stale route')
+      if (error)
+        this.#parts.log.warn(
+          { err: error, tenant, filter },
+          'Cannot remove a stale subscription from the routing table',
+        )
     })
   }
 

@@ -61,7 +61,11 @@ function collectMeters(sink: MetricSink, meters: LinkMetrics, labels: { kind: Li
   count('messages_received', 'RPC messages received.', meters.messagesReceived)
   count('frames_resent', 'RPC frames sent again after a reconnect.', meters.framesResent)
   count('frames_duplicate', 'Duplicate RPC frames that were dropped.', meters.framesDuplicate)
-  count('acks_alone', 'RPC acknowledgements and pings sent without a frame to carry them.', meters.acksAlone)
+  count(
+    'acks_alone',
+    'RPC acknowledgements and pings sent as separate packets, because there was no data to send with them.',
+    meters.acksAlone,
+  )
   count('connections_opened', 'RPC connections that completed the handshake.', meters.connectionsOpened)
   count('connections_broken', 'Established RPC connections that closed or broke.', meters.connectionsBroken)
   count('attempts_failed', 'RPC connection attempts that failed.', meters.attemptsFailed)

@@ -108,7 +108,8 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Seconds in which a tenant was refused or delayed because a quota was exhausted.'
+    const help =
+      'Number of seconds during which requests of a tenant were refused or delayed because a quota was exhausted.'
     for (const [tenant, resources] of this.#exceeded) {
       for (const [resource, seconds] of resources) {
         sink.counter('flockmq_quota_exceeded_seconds_total', help, seconds, { tenant, resource })

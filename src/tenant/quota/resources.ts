@@ -79,7 +79,9 @@ function quota(unit: OptionUnit, max: number, sentence: string): QuotaOption {
 
 /** Quotas on all clients of a tenant across all nodes. They are unlimited by default. */
 export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOption } = {
-  sessionMemoryBytesMax: bytes('Maximum memory used for data that is not yet sent to clients or not yet processed'),
+  sessionMemoryBytesMax: bytes(
+    'Maximum memory that the connections of the tenant use for unsent output and unprocessed input',
+  ),
   persistentSessionsMax: count('Maximum persistent sessions'),
   persistentSessionBytesMax: bytes('Maximum bytes queued for persistent sessions'),
   transientSubscriptionsMax: count('Maximum subscriptions of transient sessions, which end with their connection'),

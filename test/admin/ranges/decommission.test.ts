@@ -193,9 +193,7 @@ test('an impossible decommission is refused, and a risky one needs --yes', async
     /Cannot decommission nA: range "inbox-1" has no quorum: 1 of 3 voters/,
   )
   Object.assign(view, { dead: [], hosts: HOSTS.slice(0, 3) })
-  await expect(departure.begin('nA', false)).rejects.toThrow(
-    /nA is not decommissioned without --yes: range "inbox-1" goes/,
-  )
+  await expect(departure.begin('nA', false)).rejects.toThrow(/Decommissioning nA requires --yes: range "inbox-1" goes/)
   expect(written).toEqual([])
   await departure.begin('nA', true)
   expect(await departure.cancel('nA')).toMatchObject({ state: 'member' })

@@ -132,7 +132,7 @@ test('fails without a leader, after a leader change, and for an unknown operatio
   })
   for (const act of [null, {}, { type: 'transfer' }, { type: 'move', to: 'A' }, { type: 'split' }]) {
     expect(() => asked({ ask: 'act', range: 'dist-1', act })).toThrow(
-      "This node's version does not support the range operation",
+      "This node's version does not support the range operation: upgrade the node",
     )
   }
 })

@@ -97,7 +97,7 @@ export class MembershipLog {
       case 'dissolve':
         return log.warn(
           { clusterId: notice.clusterId, into: notice.into, contact: notice.contact },
-          `Cluster "${this.#name}" already exists at ${notice.contact}: dissolving this node's new cluster to join it, ` +
+          `Cluster "${this.#name}" already exists at ${notice.contact}: discarding the cluster that this node just founded to join the existing one, ` +
             'unless it holds user data',
         )
       case 'refused-cluster':
@@ -131,7 +131,7 @@ export class MembershipLog {
 
   #waiting({ reason, sees, expect }: Extract<UnderlayNotice, { type: 'waiting' }>): string {
     if (reason === 'listening')
-      return 'The only seed is this node: listening for an existing cluster before founding one'
+      return 'The only seed is this node: waiting briefly to be contacted by an existing cluster before founding a new one'
     if (reason === 'expecting') {
       const waits = `Waiting for ${expect} nodes that all see each other; this node sees ${sees}`
       return sees > 1 ? waits : `${waits} (itself). ${NO_REPLY_ADVICE}`

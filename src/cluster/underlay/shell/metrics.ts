@@ -44,7 +44,7 @@ function collectHosts(core: Underlay, sink: MetricSink): void {
   }
   sink.counter(
     'flockmq_cluster_refutations_total',
-    'Reports that this node is suspect or dead that it refuted.',
+    'Times that this node refuted a false report that it is suspect or dead.',
     counters.refutations,
   )
   sink.counter(
@@ -54,23 +54,27 @@ function collectHosts(core: Underlay, sink: MetricSink): void {
   )
   sink.counter(
     'flockmq_cluster_stall_seconds_total',
-    'Total duration of those stalls of this process.',
+    'Total duration of the process stalls that delayed the membership protocol.',
     counters.stallMs / 1_000,
   )
 }
 
 function collectTraffic(core: Underlay, sink: MetricSink): void {
   const { counters } = core
-  sink.histogram('flockmq_cluster_probe_seconds', 'Round-trip time of direct probes.', counters.probeSeconds)
-  sink.counter('flockmq_cluster_probes_total', 'Probes sent to other members.', counters.probes)
+  sink.histogram(
+    'flockmq_cluster_probe_seconds',
+    'Round-trip time of failure detection probes sent directly to other nodes.',
+    counters.probeSeconds,
+  )
+  sink.counter('flockmq_cluster_probes_total', 'Failure detection probes sent to other nodes.', counters.probes)
   sink.counter(
     'flockmq_cluster_probes_failed_total',
-    'Probes that got no direct, indirect or TCP acknowledgement.',
+    'Failure detection probes that got no direct, indirect or TCP acknowledgement.',
     counters.probesFailed,
   )
   sink.counter(
     'flockmq_cluster_probes_indirect_total',
-    'Indirect probe requests sent to other members.',
+    'Requests to other nodes to probe a node that did not respond to this one.',
     counters.indirectProbes,
   )
   sink.counter(
@@ -84,7 +88,7 @@ function collectTraffic(core: Underlay, sink: MetricSink): void {
     ['tcp', 'sent', counters.exchangeBytesSent],
     ['tcp', 'received', counters.exchangeBytesReceived],
   ] as const) {
-    const help = 'Bytes of gossip, probes and overlay payloads, before encryption.'
+    const help = 'Bytes of gossip traffic, including probes and gossiped state, before encryption.'
     sink.counter('flockmq_cluster_gossip_bytes_total', help, value, { transport, direction })
   }
   sink.counter('flockmq_cluster_datagrams_total', 'Gossip datagrams, by direction.', counters.datagramsSent, {
@@ -101,13 +105,13 @@ function collectTraffic(core: Underlay, sink: MetricSink): void {
   )
   sink.counter(
     'flockmq_cluster_payloads_total',
-    'Overlay payloads carried by gossip, by direction.',
+    'Messages with gossiped state (service registrations and keys), by direction.',
     counters.payloadsSent,
     { direction: 'sent' },
   )
   sink.counter(
     'flockmq_cluster_payloads_total',
-    'Overlay payloads carried by gossip, by direction.',
+    'Messages with gossiped state (service registrations and keys), by direction.',
     counters.payloadsReceived,
     { direction: 'received' },
   )

@@ -34,6 +34,6 @@ export class BatchMeter {
   collect(sink: MetricSink): void {
     const help = 'Time to write and sync a batch to disk'
     sink.histogram('flockmq_store_sync_seconds', help, this.#seconds)
-    sink.histogram('flockmq_store_batch_writes', 'Keys written or deleted in one batch', this.#writes)
+    sink.histogram('flockmq_store_batch_writes', 'Keys written or deleted in one storage write batch', this.#writes)
   }
 }

@@ -120,7 +120,9 @@ export function collectStore(
   sink.counter('flockmq_store_batches_total', 'Batches written to the storage engine', batches)
   sink.counter('flockmq_store_syncs_total', 'Batches synced to disk', syncs)
   for (const family of FAMILIES) {
-    sink.gauge('flockmq_store_bytes', 'Bytes of keys and values', engine.bytes(family), { family })
+    sink.gauge('flockmq_store_bytes', 'Size of the keys and values in the storage engine', engine.bytes(family), {
+      family,
+    })
   }
   if (diskBytes !== undefined) {
     sink.gauge('flockmq_store_disk_bytes', 'Size of the disk that holds the data directory', diskBytes)
@@ -135,25 +137,43 @@ export function collectStore(
 function collectRange(sink: MetricSink, range: RangeStats): void {
   const labels = { range: range.descriptor.id }
   const { commands, queries } = range.taken
-  sink.counter('flockmq_range_entries_total', 'Log entries applied', range.index, labels)
-  sink.counter('flockmq_range_commands_total', 'Commands accepted from clients', commands, labels)
-  sink.counter('flockmq_range_commands_refused_total', 'Commands rejected', range.refused, labels)
-  sink.counter('flockmq_range_queries_total', 'Queries served', queries, labels)
-  sink.gauge('flockmq_range_queued_commands', 'Pending commands', range.commands, labels)
-  sink.gauge('flockmq_range_queued_bytes', 'Bytes of pending commands', range.bytes, labels)
+  sink.counter('flockmq_range_entries_total', 'Raft log entries applied to the range', range.index, labels)
+  sink.counter('flockmq_range_commands_total', 'Write commands that the range accepted', commands, labels)
+  sink.counter('flockmq_range_commands_refused_total', 'Write commands that the range rejected', range.refused, labels)
+  sink.counter('flockmq_range_queries_total', 'Read queries that the range served', queries, labels)
+  sink.gauge(
+    'flockmq_range_queued_commands',
+    'Write commands waiting to be applied to the range',
+    range.commands,
+    labels,
+  )
+  sink.gauge(
+    'flockmq_range_queued_bytes',
+    'Bytes of write commands waiting to be applied to the range',
+    range.bytes,
+    labels,
+  )
   sink.gauge('flockmq_range_leader', '1 if this node leads the range', range.leads ? 1 : 0, labels)
   const voters = range.descriptor.replicas.filter(({ role }) => role === 'voter').length
   sink.gauge('flockmq_range_voters', 'Voting replicas of the range', voters, labels)
   sink.gauge('flockmq_range_term', 'Current Raft term', range.term, labels)
   sink.gauge('flockmq_range_commit_index', 'Raft commit index', range.commit, labels)
   sink.gauge('flockmq_range_log_bytes', 'Size of the retained Raft log', range.logBytes, labels)
-  sink.gauge('flockmq_range_halted', '1 if the replica is halted', range.halted === null ? 0 : 1, labels)
+  sink.gauge(
+    'flockmq_range_halted',
+    '1 if the replica has halted after an error and serves no requests',
+    range.halted === null ? 0 : 1,
+    labels,
+  )
   if (range.leads) {
     const silent = Object.values(range.lag).filter((lag) => lag === null).length
     sink.gauge('flockmq_range_silent_replicas', 'Replicas that are unresponsive or need a snapshot', silent, labels)
   }
   for (const [store, lag] of Object.entries(range.lag)) {
     if (lag !== null)
-      sink.gauge('flockmq_range_lag_entries', 'Entries a replica is behind its leader', lag, { ...labels, store })
+      sink.gauge('flockmq_range_lag_entries', 'Raft log entries by which a replica lags behind its leader', lag, {
+        ...labels,
+        store,
+      })
   }
 }

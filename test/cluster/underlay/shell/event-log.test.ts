@@ -65,7 +65,7 @@ test.each<[UnderlayNotice, string]>([
   [{ type: 'adopted', clusterId, contact }, 'info: Joined cluster "farm" through 10.0.0.9:7946'],
   [
     { type: 'dissolve', clusterId, into, contact },
-    "warn: Cluster .* at 10.0.0.9:7946: dissolving this node's new cluster to join it, unless it holds user data",
+    'warn: Cluster .* at 10.0.0.9:7946: discarding the cluster that this node just founded to join the existing one, unless it holds user data',
   ],
   [{ type: 'refused-cluster', clusterId, address: contact }, 'error: Another cluster named "farm" is at 10.0.0.9:7946'],
   [
