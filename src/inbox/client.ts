@@ -83,7 +83,7 @@ export interface OtherInboxes {
   led: () => readonly RangeDescriptor[]
 }
 
-/** First and longest pause between two checks whether a will has been published. */
+/** Minimum and maximum interval in ms between polls that check whether a will message has been published. */
 const WILL_POLL_MS_MIN = 4
 const WILL_POLL_MS_MAX = 250
 
@@ -106,7 +106,10 @@ export class InboxClient implements Inbox {
   readonly #qos0: Qos0Router
   readonly #watchServer: FeedWatchServer | null = null
   readonly #isOpen: (gate: string) => boolean
-  /** The observer's session feeds again, indexed so that a lookup does not have to build a key. */
+  /**
+   * A second index of the open session feeds, by tenant and client id, so that a lookup does not have to build a
+   * storage key.
+   */
   readonly #feeds = new Map<TenantId, Map<InboxId, SessionFeed>>()
   #publisher: WillPublisher | null = null
   readonly #leases: NodeLeases | null
@@ -239,8 +242,8 @@ export class InboxClient implements Inbox {
   async detach({ owner, expirySeconds, discardWill, sentUpTo }: DetachRequest): Promise<void> {
     const fence = fenceOf(owner)
     const name = nameOf(fence.key)
-    // Close the feed first, so that its pending acknowledgements are proposed before the detach. Commands with one key
-    // stay in order.
+    // Close the session's feed first, so that its pending acknowledgements are proposed to Raft before the detach
+    // command. Commands for the same key are applied in order.
     this.#observer.feedOf(owner)?.close()
     this.#confirmer.flush(owner)
     const members = this.#observer.members.get(name)
@@ -364,7 +367,8 @@ export class InboxClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // No packet id survives a clean session, so the feed need not wait for the connection's other groups.
+    // A clean session has no packet ids to resume, so its shared group feed does not wait for the connection's other
+    // group feeds to open.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -418,13 +422,14 @@ export class InboxClient implements Inbox {
     return answer as Extract<InboxQueryResult, { type: 'queue' }> | null
   }
 
-  /** See {@link WillPublisher.nodeGone}. */
+  /** Removes the routes of a fenced node, for all of its incarnations up to the given one. */
   async nodeGone(node: string, incarnation: number): Promise<void> {
     await this.#publisher?.nodeGone(node, incarnation)
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // Fencing the previous incarnation removes its transient members, whose connections are still open.
+    // Fencing this node's previous incarnation removes its clean-session clients from their shared groups, although
+    // their connections are still open.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
@@ -470,7 +475,8 @@ export class InboxClient implements Inbox {
   #confirm(owner: SessionHandle, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
-      // The subscriptions stay pending, so their routes are added again at the next attach.
+      // After an error the subscriptions stay marked as pending, so their routes are added again when the client next
+      // connects.
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },

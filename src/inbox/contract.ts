@@ -12,7 +12,8 @@ import type { LeaseWatch } from './leases/contract.ts'
 export interface Inbox {
   /**
    * Returns the committed state of a client id's session, or null if there is none.
-   * @param willPending called if a will of the client id is being published: see {@link whenWillPublished}
+   * @param willPending called if a will message of this client id is still being published: see {@link
+   * whenWillPublished}
    */
   head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null>
   /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
@@ -42,11 +43,14 @@ export interface Inbox {
   expire(key: InboxKey, incarnation: number, sinceMs: number): Promise<boolean>
 
   /**
-   * Stores subscriptions in the session, marked pending until {@link confirm}. The options of existing filters are
-   * replaced.
+   * Stores subscriptions in the session and replaces the options of existing filters. They are marked as pending until
+   * {@link confirm} records that their routes exist.
    */
   subscribe(owner: SessionHandle, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]>
-  /** Clears the pending mark of subscriptions, in the background. */
+  /**
+   * Records in the background that the subscriptions have their routes and retained messages, so that neither step is
+   * repeated at the next connect.
+   */
   confirm(owner: SessionHandle, filters: readonly string[]): void
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
   unsubscribe(owner: SessionHandle, filters: readonly string[]): Promise<boolean[]>
@@ -57,7 +61,10 @@ export interface Inbox {
    */
   insert(tenant: TenantId, insert: Insert, done: (error: Error | null, results: InsertResult[] | null) => void): void
 
-  /** Calls back when the QoS 0 messages of all earlier inserts have been handed to a feed, a queue or a link, or dropped. */
+  /**
+   * Calls back when the QoS 0 messages of all earlier inserts have been delivered locally, queued, sent to another node
+   * or dropped.
+   */
   whenSent(done: () => void): void
 
   /**
@@ -67,21 +74,26 @@ export interface Inbox {
   open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
 
   /**
-   * Records a QoS 2 publish from this session's client before it is routed, by binding its packet id to a publish
-   * number. `digest` is the message's digest if DUP is set, and null for a first transmission.
+   * Records an inbound QoS 2 PUBLISH before it is routed, and assigns it a per-client sequence number (the publish
+   * number) by which receivers drop duplicates. `digest` is the message's hash if DUP is set, and null for a first
+   * transmission.
    */
   receive(owner: SessionHandle, packetId: number, digest?: number | null): Promise<PublishNumber>
   /**
    * Records that a QoS 2 publish was rejected, although some subscribers may have received it. If the client misses the
-   * rejection and resends the same message, it gets the same publish number. Any other message counts as a new publish.
+   * rejection and resends the same message, the message keeps its deduplication number, so those subscribers do not get
+   * it twice. Any other message counts as a new publish.
    */
   refuse(owner: SessionHandle, packetId: number, digest: number): Promise<void>
-  /** Frees a packet id after PUBREL. Resolves when committed, to false if the id is unknown. */
+  /**
+   * Frees an inbound QoS 2 packet id after PUBREL. Resolves once that is committed: to true, or to false if the id is
+   * unknown.
+   */
   release(owner: SessionHandle, packetId: number): Promise<boolean>
 
   /**
-   * Adds `member` to a shared group's inbox, which exists as long as it has a persistent member. The group uses the
-   * most recently given limits. Apart from that, joining again has no effect.
+   * Adds `member` to a shared group's queue, which exists as long as the group has a member with a persistent session.
+   * Joining again only updates the queue limits: the most recently given ones apply.
    */
   joinGroup(
     group: GroupKey,
@@ -95,8 +107,8 @@ export interface Inbox {
    */
   leaveGroup(group: GroupKey, member: InboxKey, incarnation?: number): Promise<GroupLeft>
   /**
-   * Like {@link open}, for the group entries that are assigned to this member. If the connection already has a feed for
-   * the group, that feed is returned and keeps its unacknowledged entries.
+   * Starts pushing the shared group's messages that are assigned to this member. If the connection already has a feed
+   * for the group, that feed is returned and keeps its unacknowledged entries.
    */
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
   /**
@@ -105,7 +117,9 @@ export interface Inbox {
    * @param id unique for each call, across nodes and restarts
    */
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
-  /** True once every node supports {@link openTransient}. */
+  /**
+   * True once every node supports clean-session clients as consumers of a shared group's queue ({@link openTransient}).
+   */
   readonly acceptsTransientMembers: boolean
 
   /** Lists stored sessions page by page, in key order. */
@@ -127,6 +141,7 @@ export interface Inbox {
    */
   leave(msMax: number): Promise<void>
   /**
+   * Returns the statistics of the `inbox` service on this node.
    * @param led count stored data only in these ranges, so that each range is counted once, by its leader; default: all
    * local ranges
    */
@@ -141,7 +156,7 @@ export interface InboxKey {
 
 /** Selects a page of stored sessions. */
 export interface InboxPage {
-  /** Start after this client id. */
+  /** Pagination cursor: the page starts after this client id. */
   after?: InboxId
   /** Maximum number of results. A page may be shorter if many scanned sessions did not match. */
   limit: number
@@ -158,10 +173,14 @@ export interface SessionHandle extends InboxKey {
    * subscriptions of an offline session.
    */
   connection: string
-  /** Counts the attaches of the session. Shared groups use it to recognize a former owner. */
+  /**
+   * How many times a connection has attached to the session. Shared groups compare this counter to reject commands from
+   * an older connection.
+   */
   attachment?: number
   /**
-   * The queue's last sequence at the time of the attach, if known. Entries that this connection inserts come after it.
+   * The last sequence number in the session's queue when the connection attached, if known. Messages that this
+   * connection queues have higher numbers.
    */
   tailAtAttach?: number
 }
@@ -180,14 +199,20 @@ export interface AttachRequest extends InboxKey {
   limits: InboxLimits
   /** Called when the node has lost its right to the session. The connection must be closed immediately. */
   lost?: () => void
-  /** Called with true when the lease is overdue: nothing may be read or written until it is called with false. */
+  /**
+   * Called with true when the renewal of the node's lease is overdue. The connection must not read or write its socket
+   * until it is called with false.
+   */
   suspend?: (isSuspended: boolean) => void
   /**
    * Aborted when the client disconnects. The attach then fails with CANCELLED, so that another connection can get the
    * session.
    */
   left?: AbortSignal
-  /** Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the deadline. Default 0. */
+  /**
+   * Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the timeout of the attach.
+   * Default 0.
+   */
   waitedMs?: number
 }
 
@@ -216,7 +241,7 @@ export interface Attached {
   sessionPresent: boolean
   /** The subscriptions of the resumed session. Those marked `pending` may have no route yet. */
   subscriptions: InboxSubscription[]
-  /** The shared groups among those subscriptions. */
+  /** The shared groups that the resumed session subscribes to. */
   groups: GroupKey[]
   /** QoS 2 packet ids received from this client and not released. */
   received: { packetId: number; number: number }[]
@@ -226,7 +251,10 @@ export interface Attached {
    * The previous owner, if it was still attached. It must be disconnected with reason code 0x8E (Session taken over).
    */
   previous: { connection: string; node: string } | null
-  /** Set if the will of an earlier connection is being published: see {@link Inbox.whenWillPublished}. */
+  /**
+   * Set if the will message of this client id's previous connection is still being published: see {@link
+   * Inbox.whenWillPublished}.
+   */
   willPending?: true
 }
 
@@ -248,8 +276,8 @@ export interface InboxSubscription {
   filter: string
   options: SubscriptionOptions
   /**
-   * True until the route is added and the retained messages are sent. If the node crashes before that, both steps are
-   * repeated.
+   * True until the subscription's route is added and its retained messages are sent. If the node crashes before that,
+   * both steps are repeated when the client reconnects.
    */
   pending: boolean
 }
@@ -263,21 +291,24 @@ export interface Insert {
   /** Set for wills and for QoS 2 publishes of a persistent session, so that duplicates are dropped. */
   dedup: Dedup | null
   /**
-   * Called once for a successful insert, when a majority of each range's replicas has received it, possibly only in
-   * memory. Always called before `done`.
+   * Called once for a successful insert, when a majority of each range's replicas has received the message, possibly
+   * only in memory. Always called before the insert's completion callback.
    */
   received?: (() => void) | undefined
-  /** Called before `done`, for each QoS 0 target whose message is forwarded to another node. */
+  /**
+   * Called with the destination node of each QoS 0 message that is forwarded to another node, before the insert
+   * completes.
+   */
   sentTo?: ((node: string) => void) | undefined
 }
 
-/** Identifies a publish permanently, for deduplication. The fields of a {@link PublishNumber} can be used directly. */
+/** Identifies a publish by its publisher and a number that is never reused, so that inboxes can drop duplicates. */
 export interface Dedup {
   publisher: InboxId
   number: number
   /**
-   * The publisher will never repeat a number below this one, so their records can be dropped. Without a floor, the last
-   * 1,024 numbers of each publisher are kept.
+   * The publisher will never resend a publish with a number below this floor, so the deduplication records of those can
+   * be deleted. Without a floor, the last 1,024 numbers of each publisher are kept.
    */
   floor?: number
 }
@@ -302,11 +333,12 @@ export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated'
 export interface FeedOptions {
   /** Maximum entries in flight, up to 32,767. */
   credit: number
-  /** Maximum bytes in flight. The last entry may exceed it. */
+  /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
   /**
-   * For groups: allocates packet ids above 32,767. A QoS 2 entry's id is committed before the entry is pushed, so its
-   * delivery is completed with the same id after a resume [MQTT-4.8.2-4] and it goes to no other member [MQTT-4.8.2-5].
+   * For shared groups: allocates packet ids above 32,767. A QoS 2 entry's id is committed before the entry is pushed,
+   * so its delivery is completed with the same id after a resume [MQTT-4.8.2-4] and it goes to no other member
+   * [MQTT-4.8.2-5].
    *
    * Entries pushed after a resume carry ids that were allocated earlier, which the MQTT layer must reserve. Every id
    * stays in use until `free` is called with it; an acknowledgement alone does not free it.
@@ -320,7 +352,7 @@ export interface FeedOptions {
   readonly silenceMs?: number
   /** For groups: called if the session is not a member, or the group's queue has ended. No more entries follow. */
   absent?: () => void
-  /** For transient members of groups: the options that are applied to each entry. */
+  /** For a clean-session member of a shared group: returns the subscription options to apply to each message. */
   subscription?: () => SubscriptionOptions
 }
 
@@ -340,12 +372,15 @@ export interface FeedEntry {
   released: boolean
   message: Message | null
   retain: boolean
-  /** See {@link InsertTarget.standing}. */
+  /** True for a retained message that is sent because of a new subscription, and false for a live publish. */
   standing: boolean
   subscriptionIds: readonly number[]
 }
 
-/** The connection's end of a feed. Its methods are never called synchronously from a {@link Feed} method. */
+/**
+ * The callbacks through which a feed delivers queued messages to a client's connection. They are never called
+ * synchronously from a {@link Feed} method.
+ */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
   /** Called when the session was taken over or has ended. No more entries follow. */
@@ -354,17 +389,20 @@ export interface FeedSink {
 
 export interface Feed {
   /**
-   * Acknowledges an entry after PUBACK or PUBCOMP and returns its credit. The entry is deleted later, in the
-   * background.
+   * Acknowledges a queue entry after PUBACK or PUBCOMP, which frees its in-flight slot. The entry is deleted later, in
+   * the background.
    */
   acknowledge(sequence: number): void
   /**
-   * Records a successful PUBREC. PUBREL may be sent only after `done`, which is called once the marker is committed.
-   * The write is retried until it succeeds or the feed closes. `packetId` is stored with the marker, for group entries
-   * whose id the MQTT layer chose.
+   * Records a successful PUBREC. PUBREL may be sent only after `done`, which is called once that record is committed.
+   * The write is retried until it succeeds or the feed closes. `packetId` is stored too, for shared group entries whose
+   * id the MQTT layer chose.
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
-  /** For groups: calls back when the queue has registered the member, or the feed has closed. */
+  /**
+   * For shared groups: calls back when the group's queue has registered the member as connected, or the feed has
+   * closed.
+   */
   whenOpen?(done: () => void): void
   /** Stops the feed. Group entries whose delivery is incomplete go to other members. */
   close(): void
@@ -375,7 +413,10 @@ export interface PublishNumber {
   number: number
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
-  /** For {@link Dedup.floor}. */
+  /**
+   * The lowest publish number that the client may still resend. Receivers may forget lower numbers: see {@link
+   * Dedup.floor}.
+   */
   floor: number
 }
 
@@ -388,7 +429,7 @@ export interface GroupKey {
 }
 
 export interface GroupJoined {
-  /** The group's inbox, which is the receiver of its route. */
+  /** The name of the shared group's inbox, to which the group's route delivers messages. */
   inbox: InboxId
   incarnation: number
   /** True if this call created the group's inbox. The caller then adds the route. */
@@ -396,7 +437,10 @@ export interface GroupJoined {
 }
 
 export interface GroupLeft {
-  /** Set if the group's inbox ended with this member. The caller then removes its route. */
+  /**
+   * Set if the last member has left and the shared group's inbox was deleted. The caller then removes the group's
+   * route.
+   */
   ended: { inbox: InboxId; incarnation: number } | null
 }
 
@@ -420,8 +464,8 @@ export interface InboxHead extends InboxKey {
 /** The client that a will belongs to. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user of the client's last connection, whose permission to publish must be checked. Null if no check is needed:
-   * it was just made when the connection was lost, or this is a retry.
+   * The user whose permission to publish the will must be checked. Null if no check is needed, because the will was
+   * just authorized when the connection was lost, or its publication is being retried.
    */
   user: string | null
 }
@@ -450,11 +494,15 @@ export interface WillPublisher {
   memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void>
   /** Removes the routes of a fenced node, for all of its incarnations up to this one. */
   nodeGone(node: string, incarnation: number): Promise<void>
-  /** Called when this node continues under a new incarnation. Resolves when all of its routes have been added again. */
+  /**
+   * Called when this node was fenced and continues under a new incarnation. Resolves when the routes of its subscribers
+   * have been added again.
+   */
   renewed(incarnation: number): Promise<void>
   /**
-   * Reports dropped messages as an event and a metric. `full-newest`: new messages were rejected, which the publisher's
-   * node also learns. `offline`: QoS 0 messages could not be forwarded to a session on another node.
+   * Reports dropped messages as an event and a metric. The reason `full-newest` means that a full queue rejected new
+   * messages, which the publisher's node also learns. `offline` means that QoS 0 messages could not be forwarded to a
+   * session on another node.
    */
   dropped(key: InboxKey, reason: DropCause, count: number): void
 }
@@ -494,12 +542,12 @@ export interface InboxStats {
   drops: number
   willsFired: number
   /**
-   * `watching`: local feeds that get their updates from another node. `watched`: inboxes whose updates this node sends
-   * to other nodes.
+   * `watching` counts this node's feeds that get their queue updates from another node. `watched` counts the inboxes
+   * whose updates this node sends to other nodes.
    */
   watching: number
   watched: number
-  /** Entries pushed to feeds of other nodes. */
+  /** Number of queue entries that this node has sent to clients' feeds on other nodes. */
   pushed: number
   /** Feed messages from other nodes that could not be decoded. */
   malformed: number

@@ -1,6 +1,9 @@
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 
-/** Feature gate: a QoS 0 message that is forwarded to another node names the queue entry that it must follow. */
+/**
+ * Feature gate: a QoS 0 message that is forwarded to another node carries the sequence number of the last queued
+ * message, so that it cannot overtake that message.
+ */
 export const QOS0_ORDER = 'qos0-order'
 
 /** Feature gate: clients with a clean session consume from the queue of a shared group. See `store/group.ts`. */

@@ -22,7 +22,9 @@ import {
 
 /** Interval between scans of all groups. A scan costs one short read per member. */
 const CHECK_MS = 5 * 60_000
-/** Number of groups, or tenants without groups, scanned per slice: about 1 ms of reads. */
+/**
+ * Number of shared groups (or tenants without any) that one step of the background scan visits: about 1 ms of reads.
+ */
 const SLICE = 64
 
 /** A range that this node leads. */
@@ -119,7 +121,7 @@ function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buf
     for (let left = SLICE; more; left--) {
       const own = startOf(cursor.key)
       if (own === null) {
-        more = cursor.seek(rangeMetadataEnd(undefined)) // skip the first range's metadata
+        more = cursor.seek(rangeMetadataEnd(undefined)) // Skip the metadata keys at the start of the first range.
         continue
       }
       const start = Buffer.from(own)

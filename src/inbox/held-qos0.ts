@@ -10,7 +10,10 @@ export class HeldQos0 {
   readonly #bytesMax: number
   #bytes = 0
 
-  /** @param bytesMax above it the oldest messages are released early, so they are reordered instead of lost */
+  /**
+   * @param bytesMax memory limit for waiting QoS 0 messages; above it the oldest are released early, so they are
+   * reordered instead of lost
+   */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax
   }
@@ -19,13 +22,15 @@ export class HeldQos0 {
     return this.#held.length
   }
 
-  /** @param after sequence of the last queue entry that must be pushed first */
+  /** Holds a QoS 0 message until the queue entry with the sequence number `after` has been pushed to the client. */
   add(entry: FeedEntry, after: number): void {
     this.#held.push({ entry, after })
     this.#bytes += bytesOf(entry)
   }
 
-  /** Appends to `batch` the messages that may follow the queue entry `pushedUpTo`. */
+  /**
+   * Appends to `batch` the QoS 0 messages that were waiting for queue entries up to the sequence number `pushedUpTo`.
+   */
   release(pushedUpTo: number, batch: FeedEntry[]): void {
     for (let first = this.#held.peek(); first !== undefined; first = this.#held.peek()) {
       const isOverLimit = this.#bytes > this.#bytesMax && this.#held.length > 1

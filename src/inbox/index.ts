@@ -22,7 +22,10 @@ export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
 export interface InboxOptions {
-  /** Opens the `inbox` ranges in the node's store. It must report them to the observer before it returns. */
+  /**
+   * Opens the `inbox` ranges in the node's store. The function must report every opened range to the observer before it
+   * returns.
+   */
   serve: (
     coprocessor: InboxCoprocessor,
     observer: RangeObserver<Effect>,
@@ -34,10 +37,13 @@ export interface InboxOptions {
   log: Logger
   /** Host id of this node. */
   node: string
-  /** Absent on a standalone node. */
+  /** Access to the `inbox` service on the other nodes. Absent on a standalone node. */
   others?: OtherInboxes | undefined
   incarnations: Incarnations
-  /** By default, the node is treated as the only one that its cluster has ever had. */
+  /**
+   * The cluster services for node leases. Without them, the node is treated as the only one that its cluster has ever
+   * had.
+   */
   leases?: LeasePorts | undefined
   /** Whether a feature gate is open. Default: none is. */
   isOpen?: ((gate: string) => boolean) | undefined

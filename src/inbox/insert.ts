@@ -18,7 +18,7 @@ export type DeliverQos0 = (
   later: (error: Error | null, result: InsertResult | null) => void,
 ) => InsertResult | null
 
-/** Where QoS 1 and 2 inserts are proposed. */
+/** The interface through which QoS 1 and 2 messages are proposed to the Raft log of their inbox. */
 export interface InsertLog {
   mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
   /** Called after the publisher was notified that the message could not be stored. */
@@ -61,7 +61,10 @@ export function insertAll(
   open.settle(-1, null, null)
 }
 
-/** Returns options that call `received` once the inserts of all QoS 1 and 2 targets have been received. */
+/**
+ * Returns proposal options that call `received` once a quorum of replicas has received the message for every QoS 1 and
+ * 2 target.
+ */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
   const settle = () => {
@@ -108,9 +111,9 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of a multi-target insert. The pending count has one extra for the loop that starts the inserts.
- * The first error fails the insert immediately: other ranges may be slow, and later publishes must not overtake the
- * failed one.
+ * Collects the results of inserting one message into several inboxes. The pending count starts one too high, so that it
+ * cannot reach zero before all inserts have started. The first error fails the whole insert immediately: other ranges
+ * may be slow, and later publishes must not overtake the failed one.
  */
 class PendingInsert {
   readonly #results: InsertResult[]

@@ -3,9 +3,15 @@ import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 
 /** An inbox to look up. */
 export interface Lookup extends InboxRef {
-  /** Called just before a read starts. Its result reflects every write that was acknowledged until now. */
+  /**
+   * Called just before the inbox's location is read. The result reflects every write that was acknowledged before this
+   * call.
+   */
   reading(): void
-  /** Called once, with null if the range did not respond in time. */
+  /**
+   * Called once with the nodes that the inbox's clients are connected to, or with null if the range did not respond in
+   * time.
+   */
   located(location: Location | null): void
 }
 
@@ -26,7 +32,7 @@ export class Locator {
   readonly #answered: () => void
   #requested: Lookup[] = []
 
-  /** @param answered called after the lookups of one query have been completed */
+  /** @param answered called after each query, once all of its lookups have received their results */
   constructor(ranges: InboxRanges, defer: (callback: () => void) => void, answered: () => void) {
     this.#ranges = ranges
     this.#defer = defer
@@ -50,7 +56,10 @@ export class Locator {
     }
   }
 
-  /** Only a hint for batching: the query finds the range itself. */
+  /**
+   * Returns the id of the range that probably contains the key. It only groups lookups into batches: each query is
+   * routed by its key.
+   */
   #rangeOf(key: Uint8Array): string {
     return this.#ranges.leader(key) === '' ? '' : this.#ranges.locate(key).id
   }
@@ -65,9 +74,11 @@ export class Locator {
         const locations = locationsIn(answer)
         for (const [i, lookup] of lookups.entries()) {
           const location = locations[i] ?? null
-          // The inbox is in another range since a split, or the leader runs a release that answers only for the first one.
+          // The response has no result for this inbox, so query it separately. Either a split moved it to another
+          // range, or the leader runs an earlier release that looks up only one inbox per query.
           if (location === null) this.#query([lookup], linearizable)
-          // A lagging replica may not know the session yet, and `absent` would remove its routes.
+          // Do not trust `absent` from a possibly lagging replica: it may not know the session yet, and the caller
+          // would remove the session's routes.
           else lookup.located(location === 'absent' && !linearizable ? null : location)
         }
         this.#answered()

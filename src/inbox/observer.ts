@@ -14,7 +14,10 @@ import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, Wil
 import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
-/** Maximum effects buffered before {@link InboxObserver.start}. A will that does not fit is retried by its timer. */
+/**
+ * Maximum state machine notifications that are buffered until {@link InboxObserver.start}. A due will that does not fit
+ * is retried by its timer.
+ */
 const EARLY_MAX = 10_000
 
 type StoredStats = Omit<
@@ -35,7 +38,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   readonly feeds = new Map<string, SessionFeed>()
   /** Group member feeds, by group name. */
   readonly groups = new Map<string, GroupFeed[]>()
-  /** The same group member feeds, by the member's session. */
+  /** Shared group feeds, indexed by the member's session. */
   readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
   readonly stored = new InboxUsageTracker()
   /** Wills whose publication is in flight. A will that is not confirmed is published again. */
@@ -80,7 +83,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     return feed?.owner.connection === owner.connection ? feed : undefined
   }
 
-  /** `confirm` is called for each will that has been published. `source` forwards effects to feeds on other nodes. */
+  /**
+   * Wires the observer to the feed scheduler. `confirm` is called for each will that has been published, and `source`
+   * forwards queue updates to other nodes.
+   */
   connect(host: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
     this.#scheduler = host
     this.#confirm = confirm
@@ -94,7 +100,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     for (const effect of early) this.#act(effect, publisher)
   }
 
-  /** The range may have advanced while it was closed here, so its feeds and usage are resynchronized. */
+  /**
+   * Handles a replica that was opened on this node. The range may have changed while the replica was closed, so its
+   * feeds and usage counters are resynchronized.
+   */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
     this.#noteReplicas(range)
@@ -104,8 +113,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * The parent has already reported all earlier effects. The usage of the child's keys moves from the parent to the
-   * child.
+   * Handles a range split: the usage counted for the child's keys moves from the parent range to the child. The parent
+   * has already reported all changes before the split.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
@@ -117,8 +126,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Both ranges have reported all earlier effects, so their usage is added up. A new scan could already see later
-   * entries and count them twice.
+   * Handles a range merge by adding up the usage counters of both ranges. Rescanning the data instead could see later
+   * log entries and count them twice.
    */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     this.stored.join(left.id, right.id)
@@ -151,7 +160,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#scheduler?.runWoken()
   }
 
-  /** Whether a local replica contains the inbox and therefore reports its effects. */
+  /** Whether a replica on this node contains the inbox, so that its updates are available locally. */
   covers(key: Uint8Array): boolean {
     for (const range of this.#open.values()) if (within(key, range)) return true
     return false
@@ -183,7 +192,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#drops += drops
   }
 
-  /** The totals are too low until the scans after startup have finished: see {@link InboxUsageScan}. */
+  /**
+   * Returns the totals of stored sessions and messages. They are too low until the background scans after startup have
+   * finished: see {@link InboxUsageScan}.
+   */
   stats(led?: ReadonlySet<string>): StoredStats {
     const { sessions, attached, messages, bytes } = this.stored.sum(led)
     return {
@@ -221,7 +233,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     }
   }
 
-  /** @param from the range that contained these keys before a split */
+  /**
+   * Starts a background scan that counts each tenant's usage in a range.
+   * @param from the range that contained these keys before a split
+   */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)
     const count = new InboxUsageScan(reader, { book: this.stored, range, from }, this.#defer)
@@ -308,8 +323,8 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Whether an attach displaces this owner. A lagging replica or a slow link may report attaches that preceded it.
- * Earlier releases send no attachment number.
+ * Whether a reported attach takes the session away from this connection. A lagging replica or a slow link may report
+ * attaches that are older than the connection's own. Earlier releases do not send the attach counter.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false

@@ -31,7 +31,7 @@ export interface Qos0RouterOptions {
   observer: InboxObserver
   host: FeedScheduler
   defer: (callback: () => void) => void
-  /** Null if there are no other nodes. */
+  /** Forwards QoS 0 messages to other nodes. Null if there are no other nodes. */
   passing: Qos0Forwarder | null
   feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
   isOpen: (gate: string) => boolean
@@ -41,7 +41,10 @@ export interface Qos0RouterOptions {
 
 /** Maximum times that a message is forwarded between nodes. */
 const HOPS_MAX = 2
-/** Maximum memory of one tenant's messages that wait for a lookup. Further messages are dropped. */
+/**
+ * Maximum memory of one tenant's QoS 0 messages that wait while their session's node is looked up. Further messages are
+ * dropped.
+ */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /** Approximate memory of a waiting message for each inbox, without the payload. */
 const MESSAGE_BYTES = 250
@@ -69,16 +72,22 @@ interface WaitingMessage {
 interface WaitingInsert {
   type: 'insert'
   publisher: string
-  /** Null once it has been proposed, or has failed. */
+  /** Proposes the waiting insert, or fails it with the given error. Null once it has been called. */
   start: ((error: Error | null) => void) | null
 }
 
 interface WaitingInbox extends Lookup {
   name: string
   items: Fifo<WaitingMessage | WaitingInsert>
-  /** Number of items that arrived before the current read started. */
+  /**
+   * Number of waiting messages that arrived before the current location lookup started, and may therefore use its
+   * result.
+   */
   covered: number
-  /** Number of waiting messages that came from other nodes. Later ones from there must wait behind them. */
+  /**
+   * Number of waiting messages that other nodes forwarded here. Messages forwarded later must wait behind them, to keep
+   * the order.
+   */
   forwarded: number
 }
 
@@ -87,7 +96,7 @@ export class Qos0Router implements InsertLog {
   readonly #locator: Locator
   readonly #inboxes = new Map<string, WaitingInbox>()
   readonly #bytes = new Map<TenantId, number>()
-  /** By tenant and client id of the publisher. */
+  /** QoS 1 and 2 inserts that wait behind QoS 0 messages, indexed by the publisher's tenant and client id. */
   readonly #inserts = new Map<string, Set<WaitingInsert>>()
   readonly #generations = new Fifo<Generation>()
   #generation: Generation = { waiting: 0, callbacks: [] }
@@ -99,7 +108,7 @@ export class Qos0Router implements InsertLog {
     this.#locator = new Locator(options.ranges, options.defer, () => this.#flush())
   }
 
-  /** Returns the result, or null if `done` will be called with it. */
+  /** Delivers a QoS 0 message to one inbox. Returns the result, or null if `done` will be called with it later. */
   pass(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
     const { observer, host, feedOf } = this.#options
     if (observer.isOnlyReplica && host.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
@@ -129,7 +138,10 @@ export class Qos0Router implements InsertLog {
     this.#inserts.set(insert.publisher, (this.#inserts.get(insert.publisher) ?? new Set()).add(insert))
   }
 
-  /** The publisher will send the failed message again. Its waiting inserts fail too, or they would be stored before it. */
+  /**
+   * Handles a message that could not be stored by failing its publisher's waiting inserts too. The publisher will
+   * resend the message, and they must not be stored before it.
+   */
   failed(tenant: TenantId, message: Message, error: Error): void {
     const publisher = publisherKey(tenant, message)
     const inserts = this.#inserts.get(publisher) ?? []
@@ -143,8 +155,9 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     if (!this.#inboxes.get(name)?.forwarded && this.#passHere(name, command, position)) return
-    // If the session has moved since the lookup, it reconnected after the message was accepted, and later messages may have
-    // reached it already. Only a node of an earlier release, which caches locations, needs its messages to follow the session.
+    // If the session has moved since the sender looked it up, its client reconnected after this QoS 0 message was
+    // accepted and may already have later messages, so the message is not forwarded again. The exceptions are messages
+    // for shared groups, and those from earlier releases, which cache session locations.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
@@ -162,7 +175,10 @@ export class Qos0Router implements InsertLog {
     this.#flush()
   }
 
-  /** Returns false if the tenant has too much waiting. */
+  /**
+   * Queues a QoS 0 message until its session's node has been looked up. Returns false if the tenant's waiting messages
+   * exceed the memory limit.
+   */
   #enqueue({ tenant, command, hops, bytes, sentTo, done }: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
@@ -195,7 +211,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // The next lookup starts when the messages that went into the queue are committed, so that its result includes them.
+    // The next location lookup starts only after the QoS 0 messages that had to be stored are committed, so that later
+    // messages are ordered after them.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)
@@ -262,7 +279,7 @@ export class Qos0Router implements InsertLog {
     const { command, hops, sentTo } = message
     const { passing, host, isOpen } = this.#options
     if (location === 'absent') return location
-    // Clients of this node keep receiving while the range is unavailable.
+    // If the range is unavailable, still deliver QoS 0 messages to a client that is connected to this node.
     if (location === null) return this.#passHere(name, command) ? 'ok' : 'dropped'
     const otherwise = location.queue ? 'store' : 'dropped'
     const receiver = this.#choose(name, message, location.receivers)
@@ -287,11 +304,14 @@ export class Qos0Router implements InsertLog {
     return 'ok'
   }
 
-  /** An ordered group chooses as its queue does, so that one publisher's messages reach one member at every QoS. */
+  /**
+   * Chooses the receiver of a QoS 0 message. An ordered shared group uses the same hash as for queued messages, so that
+   * one publisher's messages reach the same member at every QoS.
+   */
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { passing, host, observer } = this.#options
-    // A member that has just disconnected from this node is still listed.
+    // The lookup may still list a group member that has just disconnected from this node, so check for an open feed.
     const isHere = observer.groups.get(name)?.some(({ passes }) => passes) ?? false
     const usable = receivers.filter(({ node }) => (node === host.node ? isHere : passing?.reaches(node as HostId)))
     let candidates = usable.length > 0 ? usable : receivers
@@ -301,7 +321,7 @@ export class Qos0Router implements InsertLog {
     return candidates[this.#turn++ % candidates.length]
   }
 
-  /** Returns false if no feed on this node takes the message. */
+  /** Delivers a QoS 0 message to a client on this node. Returns false if no local feed accepts it. */
   #passHere(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
     const { feeds, groups } = this.#options.observer
     const feed = feeds.get(name)

@@ -9,7 +9,7 @@ import { nameOf } from './store/schema.ts'
 export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
-  /** Null on a standalone node. */
+  /** This node's leases on the `inbox` ranges. Null on a standalone node. */
   leases: InboxLeaseHolder | null
 }
 
@@ -21,7 +21,10 @@ const DEADLINE_MS = 4_000
 const DEADLINE_MS_MIN = 1_000
 /** Maximum wait for another node to release the session, by closing its connection or by being fenced. */
 const FREE_MS = 15_000
-/** How often an attach is proposed while another node holds the session. Each one shows the leader that a client waits. */
+/**
+ * Interval in ms at which an attach is retried while another node holds the session. Each attempt shows the range
+ * leader that a client is waiting.
+ */
 const RETRY_MS = 500
 
 /** Attaches and detaches sessions for this node's connections, and waits for other nodes during a takeover. */
@@ -61,7 +64,9 @@ export class SessionOwnership {
     for (const signal of this.#waiting.get(name) ?? []) signal.come()
   }
 
-  /** A node was fenced, so any session may be free. */
+  /**
+   * Wakes all attaches that wait for another node, because a node was fenced and any of their sessions may now be free.
+   */
   fenced(): void {
     for (const name of this.#waiting.keys()) this.freed(name)
   }
@@ -98,7 +103,8 @@ export class SessionOwnership {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // The fence of the earlier incarnation detaches the session.
+    // No detach is needed if an earlier incarnation of this node attached the session: fencing that incarnation
+    // detaches it.
     if (nodeIncarnation < incarnation) return 'done'
     try {
       if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
@@ -113,7 +119,8 @@ export class SessionOwnership {
     const { clock } = this.#options
     let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
-      // Listen before proposing, so that a release just after the response is not missed.
+      // Register for the session's release before proposing the attach, so that a release just after the response is
+      // not missed.
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.come)
       try {

@@ -11,7 +11,7 @@ interface Options {
 interface Waiting {
   owner: SessionHandle
   filters: string[]
-  /** See {@link SessionFeed.nextTrim}. */
+  /** The serial number of the trim command that must be committed before the subscriptions are confirmed. */
   trim: number
 }
 
@@ -26,7 +26,7 @@ interface Waiting {
  */
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
-  /** By connection. */
+  /** The subscription confirmations that wait to be proposed, by connection id. */
   readonly #waiting = new Map<string, Waiting>()
 
   constructor(options: Options) {

@@ -21,8 +21,8 @@ import {
 } from './store/schema.ts'
 
 /**
- * Inboxes counted per slice (about 1 ms of reads). Slices are short because route loading, which publishers wait for,
- * runs at the same time.
+ * Number of inboxes that one step of the usage scan counts (about 1 ms of reads). Steps are short because routes, which
+ * publishers wait for, are loaded at the same time.
  */
 const SLICE = 64
 /** Maximum cursor steps before seeking to the next inbox. A step costs a tenth of a seek. */
@@ -162,7 +162,7 @@ export class InboxUsageScan {
     return this.#ended
   }
 
-  /** Follows a range that was merged into `to`, or closed if `to` is null. */
+  /** Redirects the usage scan when its range is merged into the range `to`, or is closed (`to` is null). */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to
     if (this.#from === range) this.#from = to
@@ -191,7 +191,7 @@ export class InboxUsageScan {
     const cursor = this.#cursor
     const start = startOf(cursor.key)
     if (start === null) {
-      this.#more = cursor.seek(rangeMetadataEnd(undefined)) // skip the first range's metadata
+      this.#more = cursor.seek(rangeMetadataEnd(undefined)) // Skip the metadata keys at the start of the first range.
       return
     }
     const { length } = start

@@ -12,19 +12,28 @@ import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
-/** Smaller batches of acknowledgements wait for the timer, unless they make up a large part of the client's credit. */
+/**
+ * Number of acknowledgements that are proposed immediately. Smaller batches wait for the timer, unless they make up a
+ * large part of the client's in-flight limit.
+ */
 const TRIM_MIN = 64
 
 /** Maximum QoS 0 messages that wait for the feed to open. */
 const EARLY_MAX = 1_024
-/** Maximum wait of a QoS 0 message for an entry, which may have been reassigned to another member since the lookup. */
+/**
+ * Maximum time in ms that a QoS 0 message waits for an earlier queued message to be delivered. The wait is bounded
+ * because that message may have been reassigned to another group member.
+ */
 const HOLD_MS_MAX = 2_000
 
 export interface GroupMemberOptions {
   owner: SessionHandle
   options: FeedOptions
   sink: FeedSink
-  /** Shared by all group feeds of the owner's connection. */
+  /**
+   * Delays packet id allocation until all shared group feeds of the connection are open. Those feeds share one
+   * instance.
+   */
   gate: PacketIdBarrier<GroupFeed>
 }
 
@@ -35,9 +44,9 @@ interface Binding {
 }
 
 /**
- * Pushes a member's share of a shared group's queue. The state machine assigns entries within the member's credit, so
- * every entry that arrives here may be pushed. A QoS 2 entry is first bound to a packet id, if the MQTT layer supplies
- * ids.
+ * Pushes one member's share of a shared group's queue to its client. The replicated state machine assigns entries
+ * within the member's in-flight limit, so every entry that arrives here may be sent. A QoS 2 entry's packet id is
+ * committed first, if the MQTT layer supplies ids.
  */
 export class GroupFeed implements Feed, WatchingFeed {
   readonly member: SessionHandle
@@ -48,9 +57,15 @@ export class GroupFeed implements Feed, WatchingFeed {
   readonly #options: FeedOptions
   readonly #sink: FeedSink
   readonly #barrier: PacketIdBarrier<GroupFeed>
-  /** `silent`: the client has stopped acknowledging, and other members get its share until it resumes. */
+  /**
+   * The feed's state. `silent` means that the client has stopped acknowledging, and other group members get its
+   * messages until it resumes.
+   */
   #state: 'opening' | 'open' | 'silent' | 'closed' = 'opening'
-  /** In delivery order. Only the part before the first unbound entry may be pushed. */
+  /**
+   * Entries that wait to be pushed, in delivery order. Pushing stops at the first QoS 2 entry whose packet id is not
+   * committed yet.
+   */
   #batch: FeedEntry[] = []
   /** QoS 2 entries of the batch whose packet id is not committed yet. */
   readonly #unbound = new Set<FeedEntry>()
@@ -60,29 +75,32 @@ export class GroupFeed implements Feed, WatchingFeed {
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
   /**
-   * Entries assigned before the `member-open` response arrived. They wait, because earlier assignments must be pushed
-   * first.
+   * Entries that were assigned to this member while its feed was still opening. They wait for the `member-open`
+   * response, whose older entries must be pushed first.
    */
   #early: FeedEntry[] = []
-  /** Maps each received entry whose trim is not committed yet to its packet id, or to 0 if it has none. */
+  /**
+   * Maps the sequence number of each entry that this feed holds to its packet id (0 if none), until the entry's
+   * deletion is committed.
+   */
   readonly #known = new Map<number, number>()
-  /** Pushed and not acknowledged. */
+  /** Sequence numbers of the entries that were sent to the client and are not acknowledged yet. */
   readonly #outstanding = new Set<number>()
   #acknowledged: number[] = []
   /**
-   * Whether the client has acknowledged anything since {@link #watchClient} started its timer. `#unwatch` cancels that
-   * timer.
+   * Whether the client has acknowledged a message since {@link #watchClient} started the timer that detects an
+   * unresponsive client.
    */
   #hasAcknowledged = false
   #unwatch: (() => void) | null = null
   /**
-   * True once the owner has closed the feed. The group keeps nothing for it, but deliveries in flight are completed
-   * [MQTT-3.10.4-3].
+   * True once the connection has closed this feed. The shared group assigns it no more messages, but deliveries in
+   * flight are completed [MQTT-3.10.4-3].
    */
   #left = false
   /**
-   * Bindings whose commit has an unknown outcome, and those behind them. They are retried in order, and their ids stay
-   * reserved.
+   * Packet id assignments whose commit has an unknown outcome, followed by later ones. They are retried in order, and
+   * their packet ids stay reserved.
    */
   #retrying: Binding[] = []
 
@@ -106,7 +124,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     return this.#state === 'open' || (this.#state === 'opening' && this.#held.length < EARLY_MAX)
   }
 
-  /** The member's name. */
+  /** The name of the shared group member that this feed serves. */
   get inbox(): string {
     return this.member.inbox
   }
@@ -143,7 +161,7 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // End the feed, so that the connection's other group feeds stop waiting for it.
+        // End this feed, so that the connection's other shared group feeds stop waiting for it to open.
         this.#end()
         if (!isTransientMember(this)) this.#scheduler.refused(this, 'the session is not a member of the group')
         this.#options.absent?.()
@@ -160,7 +178,10 @@ export class GroupFeed implements Feed, WatchingFeed {
     }
   }
 
-  /** Delivers a QoS 0 message that is not stored, once the entry `after` has been pushed. */
+  /**
+   * Delivers a QoS 0 message without storing it, once the queue entry with the sequence number `after` has been pushed
+   * to the client.
+   */
   pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     this.#held.add(this.#adapt(passingEntry(message, target)), after)
     this.#release(this.#takenUpTo)
@@ -183,7 +204,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // The queue has removed a transient member together with its entries, so no marker is needed.
+      // When a clean-session member leaves, the queue removes its entries too, so the PUBREC does not have to be
+      // recorded.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -209,7 +231,10 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#leave()
   }
 
-  /** The client has never seen these QoS 2 entries. Without a packet id they go back to the group with the others. */
+  /**
+   * Removes the packet ids from QoS 2 entries that were never sent to the client, so that the group can reassign those
+   * entries to other members.
+   */
   #unbindUnsent(): void {
     for (const { qos, dup, sequence } of this.#batch) {
       if (qos !== 2 || dup) continue
@@ -234,7 +259,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    // The connection of a transient member stays open, and completes what it has.
+    // A clean-session member's connection stays open when it loses its group, and completes the deliveries in flight.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
     this.#sink.lost(reason)
@@ -261,8 +286,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Starts the silence timer. Without it, a connected client that never acknowledges would block its publishers
-   * indefinitely.
+   * Starts the timer that detects a client that has stopped acknowledging. Without it, such a client would block its
+   * publishers indefinitely.
    */
   #watchClient(): void {
     const { silenceMs = 0 } = this.#options
@@ -271,7 +296,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // Keep waiting while any entry is unsent, or acknowledged but not yet trimmed.
+      // Restart the timer if the client has acknowledged something, or if any entry is still unsent or awaits deletion.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -292,8 +317,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Records an acknowledgement, and rejoins the group if the member was silent. Entries that it already has are not
-   * sent again.
+   * Records that the client has acknowledged a message. A member that was skipped as unresponsive rejoins the group,
+   * and is not sent its current entries again.
    */
   #noteActivity(): void {
     this.#hasAcknowledged = true
@@ -311,7 +336,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     return options === undefined ? entry : forMember(entry, { options })
   }
 
-  /** Moves the held QoS 0 messages that may follow the entry `takenUpTo` into the batch. */
+  /**
+   * Releases for delivery the QoS 0 messages that were waiting for queue entries up to the sequence number `takenUpTo`.
+   */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return
     const before = this.#held.length
@@ -355,7 +382,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     else this.#commit(binding)
   }
 
-  /** Commits the packet id before the entry is sent with it. */
+  /** Commits a QoS 2 entry's packet id to the Raft log, which must happen before the entry is sent with that id. */
   #commit(binding: Binding): void {
     const { entry, packetId } = binding
     const { sequence } = entry
@@ -383,7 +410,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (this.#retrying[0] === binding) this.#scheduler.retry(this, () => this.#commitNext(), error)
   }
 
-  /** Commits the queued bindings one at a time, to keep their order. */
+  /** Commits the waiting packet id assignments one at a time, to keep their order. */
   #commitNext(): void {
     const [next] = this.#retrying
     if (next !== undefined) this.#commit(next)
@@ -399,8 +426,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Queues an entry for the next trim. Credit returns only with the trim, so it is sent early when the client or the
-   * queue runs low.
+   * Adds an acknowledged entry to the next batch of deletions. The member gets new entries only after that batch
+   * commits, so the batch is sent early when the client's credit or the queue's space runs low.
    */
   #noteDone(sequence: number): void {
     this.#acknowledged.push(sequence)

@@ -5,8 +5,8 @@ interface MemberFeed {
 }
 
 /**
- * Delays packet id allocation for a connection's group feeds until all of them are open. Each feed may resume
- * deliveries whose ids were allocated earlier, and those ids must not be reused.
+ * Delays packet id allocation until all shared group feeds of a connection are open. Each feed may resume deliveries
+ * whose ids were allocated before the reconnect, and those ids must not be reused.
  */
 export class PacketIdBarrier<Feed extends MemberFeed> {
   readonly owner: SessionHandle

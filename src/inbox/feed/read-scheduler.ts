@@ -1,11 +1,17 @@
 import type { Clock } from '../../base/clock.ts'
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
-/** Entries requested per round, which take a few milliseconds to read and send. */
+/**
+ * Number of queue entries that one scheduling round requests from storage. They take a few milliseconds to read and
+ * send.
+ */
 const ROUND_ENTRIES = 128
-/** The fixed cost of a read, expressed in entries. */
+/** The fixed overhead of one storage read, counted as this many queue entries against the budget of a round. */
 const READ_ENTRIES = 4
-/** Maximum wait for the responses of a round, because a range may be remote or have no leader. */
+/**
+ * Maximum time in ms that a round of queue reads waits for its responses before the next round starts, because a range
+ * may be remote or have no leader.
+ */
 const ROUND_MS = 4
 /**
  * Maximum entries requested from one node at a time. If its disk is slow, further reads wait here instead of timing out
@@ -60,7 +66,8 @@ export class QueueReadScheduler {
   }
 
   #fill(): void {
-    // A node that is re-inserted moves to the end of the map, so this loop visits it again after the others.
+    // Deleting and re-inserting a node moves it to the end of the Map, so this loop serves the nodes in round-robin
+    // order.
     for (const [name, source] of this.#sources) {
       if (source.waiting.count + source.owed === 0) this.#sources.delete(name)
       if (source.waiting.count === 0 || source.owed >= OUTSTANDING_ENTRIES_MAX) continue

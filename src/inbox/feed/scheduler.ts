@@ -30,14 +30,16 @@ export interface FeedSchedulerOptions {
   /** Host id of this node. */
   node: string
   nodeIncarnation: () => number
-  /** Checked before any entry is pushed. */
+  /** The node's lease, which must be valid before any message is pushed to a client. */
   lease: LeaseWatch
   /** Reports entries that expired before they were sent. */
   expired: (key: InboxKey, count: number) => void
   /** Reports QoS 0 messages that a feed still held when it closed. */
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
-  /** Adjusts the count of group feeds whose close is not committed yet. */
+  /**
+   * Adjusts the count of shared group feeds that have closed but whose closing is not committed to the Raft log yet.
+   */
   givingUp: (count: number) => void
   /** Whether the connection has an open feed for the group. */
   isMember: (group: string, connection: string) => boolean
@@ -47,7 +49,7 @@ export interface FeedSchedulerOptions {
   watches: FeedWatchClient | null
 }
 
-/** Time in ms for which acknowledgements are collected into one trim. */
+/** Time in ms for which a client's acknowledgements are collected before one command deletes their queue entries. */
 const TRIM_MS = 100
 /** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
@@ -96,7 +98,7 @@ export class FeedScheduler {
     feed.resync()
   }
 
-  /** Allows the remote leader to push the feed's entries up to this sequence. */
+  /** Allows the range leader on another node to send the feed's queue entries up to this sequence number. */
   allow(feed: WatchingFeed, upTo: number): void {
     this.#options.watches?.limit({ feed, upTo })
   }
@@ -112,7 +114,7 @@ export class FeedScheduler {
     })
   }
 
-  /** Immediately runs the feeds that have been woken. */
+  /** Immediately runs the feeds that are scheduled for the end of the event loop turn. */
   runWoken(): void {
     if (this.#woken.size === 0) return
     const { lease, clock } = this.#options
@@ -123,7 +125,7 @@ export class FeedScheduler {
     for (const feed of woken) feed.run()
   }
 
-  /** Marks a feed for {@link runWoken}, which the caller will call itself. */
+  /** Marks a feed as ready to run without scheduling a callback. The caller must call {@link runWoken} afterwards. */
   touch(feed: RunningFeed): void {
     this.#woken.add(feed)
   }

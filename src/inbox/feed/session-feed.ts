@@ -42,15 +42,18 @@ export class SessionFeed implements Feed, WatchingFeed {
   /** The next sequence to push, and the highest sequence known to exist. */
   #next = 1
   #tail = 0
-  /** The committed window: see `QueueState`. */
+  /** The highest sequence number that the replicated queue state allows this feed to push: see `QueueState.window`. */
   #window = 0
-  /** The size of the last window extension. It starts small, because most new sessions receive few messages. */
+  /**
+   * How many entries the send window was last extended by. It starts small, because most new sessions receive few
+   * messages.
+   */
   #width = 0
   #floor = 1
   #sentUpTo = 0
   readonly #ahead = new Fifo<Grown>()
   #reading = false
-  /** The push limit last sent to the remote leader. */
+  /** The highest sequence number that this feed has allowed a range leader on another node to send. */
   #allowed = 0
   /** Size in bytes of each unacknowledged entry, in ascending order of sequence. */
   readonly #outstanding = new Map<number, number>()
@@ -60,10 +63,10 @@ export class SessionFeed implements Feed, WatchingFeed {
   #trim: TrimCommand | null = null
   #trimFailed = false
   #trims = 0
-  /** Number of the last trim that is committed. */
+  /** Serial number of the last committed trim command, which deletes acknowledged entries. */
   trimmed = 0
   #batch: FeedEntry[] = []
-  /** Null while no QoS 0 message waits for an entry. */
+  /** QoS 0 messages that wait for earlier queue entries to be pushed, or null if there are none. */
   #held: HeldQos0 | null = null
 
   constructor(
@@ -91,7 +94,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     return this.#state === 'open'
   }
 
-  /** The number of the trim that will cover all entries acknowledged so far. */
+  /** The serial number of the trim command that will delete all queue entries acknowledged so far. */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
   }
@@ -147,7 +150,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   close(): void {
     if (this.#state === 'closed') return
     this.#end()
-    // A trim that is already in flight is applied first, because commands with one key stay in order.
+    // Propose the deletion of the remaining acknowledged entries. An earlier trim command that is still in flight is
+    // applied first, because commands for the same key stay in order.
     if (this.#acknowledged.length > 0) this.#sendTrim()
   }
 
@@ -166,13 +170,17 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.#ahead.length < AHEAD_ENTRIES && this.#scheduler.reserve(effect.bytes)) this.#ahead.push(effect)
   }
 
-  /** Handles a remote leader's report of entries up to `sequence` that it did not push. */
+  /**
+   * Handles a remote range leader's notice that the queue has grown to `sequence`. The entries were not included, so
+   * they must be read from storage.
+   */
   tailIs(sequence: number, incarnation: number | undefined): void {
     if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
   }
 
   /**
-   * Delivers a QoS 0 message that is not stored. It follows the entry `after` and every entry that this feed knows of.
+   * Delivers a QoS 0 message without storing it. To keep the order, it is sent after the queue entry `after` and after
+   * every queue entry that this feed knows of.
    */
   pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     const entry = passingEntry(message, target)
@@ -182,10 +190,13 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#scheduler.wake(this)
   }
 
-  /** Pushes the entries that are ready. Never called synchronously from a call by the owner. */
+  /**
+   * Pushes the queue entries that are ready to the client's connection. Never called synchronously from a call by that
+   * connection.
+   */
   run(): void {
     if (this.#state === 'opening') {
-      // Only messages above the memory limit leave before the feed is open.
+      // While the feed is still opening, waiting QoS 0 messages are released only if they exceed the memory limit.
       this.#release(-1)
       return this.#deliver()
     }
@@ -197,7 +208,10 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.remote) this.#allow()
   }
 
-  /** Sends or retries the pending trim. Called every 100 ms while there is one. */
+  /**
+   * Sends or retries the command that deletes acknowledged entries. Called every 100 ms while such a command is
+   * pending.
+   */
   tick(): void {
     if (this.#trimFailed) {
       this.#trimFailed = false
@@ -206,14 +220,17 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * A late update may belong to the previous session, which used the same sequences. Earlier releases send no
-   * incarnation.
+   * Whether a queue update belongs to this session. A late update may belong to the client id's previous session, which
+   * used the same sequence numbers. Earlier releases send no incarnation.
    */
   #isOwn(incarnation: number | undefined): boolean {
     return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
-  /** Raises the remote leader's push limit, keeping it just ahead of what the client consumes. */
+  /**
+   * Raises the flow control limit of the remote range leader, keeping it just ahead of the entries that the client has
+   * consumed.
+   */
   #allow(): void {
     const upTo = this.#next - 1 + PUSHED_ENTRIES
     if (upTo - this.#allowed < PUSHED_ENTRIES / 2) return
@@ -234,8 +251,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = answer.window - answer.head + 1
     this.#sentUpTo = answer.sentUpTo
     this.#queuesQos0 = answer.queueQos0
-    // A lagging replica may have reported these entries as new. Read them again, since they may have been sent or
-    // acknowledged.
+    // A lagging replica may have reported old queue entries as new. Discard the buffered copies and read them again,
+    // since they may already have been sent or acknowledged.
     this.#forget(answer.sentUpTo)
     this.#lookahead = lookaheadOf(answer.messagesMax, this.#options.credit)
     this.run()
@@ -258,7 +275,7 @@ export class SessionFeed implements Feed, WatchingFeed {
       this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // Extend the window well before it runs out, so that pushing never waits for a commit.
+    // Extend the send window well before it runs out, so that delivery never waits for a Raft commit.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -280,8 +297,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // A retained message queued by SUBSCRIBE is pushed even if it has expired. The owner is waiting for it, and drops
-    // it itself.
+    // A retained message queued by SUBSCRIBE is pushed even if it has expired, because the connection is waiting for
+    // it. The connection then drops it.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
@@ -310,7 +327,10 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#sink.entries(batch)
   }
 
-  /** Reads the next page, sized by the credit available when the read scheduler starts it. */
+  /**
+   * Reads the next page of the stored queue. Its size depends on how many more messages the client can accept when the
+   * read starts.
+   */
   #read(done: () => void): number {
     if (this.#state !== 'open') return 0
     const first = this.#ahead.peek()
@@ -361,8 +381,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // On close, another trim may still be in flight. If that one fails, its entries stay in the queue, so the floor
-    // must not pass them.
+    // When the feed closes, an earlier trim command may still be in flight. If it fails, its entries stay in the queue,
+    // so this trim must not declare them acknowledged through `floor`.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',
@@ -427,7 +447,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 }
 
-/** Sorts `sequences` in place and returns its runs as flat pairs of first and last. */
+/** Sorts `sequences` in place and returns its consecutive runs as a flat array: [first, last, first, last, ...]. */
 export function toRanges(sequences: number[]): number[] {
   const ranges: number[] = []
   let sorted = true

@@ -78,8 +78,8 @@ export class AttachedSessions {
   }
 
   /**
-   * Proposes the pending detaches. Those of earlier incarnations are dropped, because their fence detaches the
-   * sessions.
+   * Retries the detach commands that are not committed yet. Those from earlier incarnations of this node are dropped,
+   * because fencing an incarnation detaches all of its sessions.
    */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return
@@ -90,8 +90,8 @@ export class AttachedSessions {
   }
 
   /**
-   * Proposes the pending detaches of one session. An attach must come after them: it would otherwise replace the old
-   * connection as if it were still open, and publish a will that the client has withdrawn.
+   * Retries the uncommitted detach commands of one session. They must precede a new attach, which would otherwise take
+   * over the old connection as if it were still open, and publish a will that the client has withdrawn.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
     for (const owed of this.#pendingDetaches.get(name) ?? []) {

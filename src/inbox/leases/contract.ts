@@ -24,9 +24,15 @@ export interface Incarnations {
   next(): number
 }
 
-/** The lease state that a connection checks before it processes input: see {@link check}. */
+/**
+ * The state of the node's leases, which a connection checks before it processes input, so that a paused node cannot act
+ * on sessions that it has lost.
+ */
 export interface LeaseWatch {
-  /** Monotonic time from which {@link check} must be called before any work. Infinity if no check is due. */
+  /**
+   * Monotonic time from which a lease may be overdue, so that {@link check} must be called before any input is
+   * processed. Infinity if no check is due.
+   */
   untilMs: number
   /** Suspends connections whose leases were not renewed in time, and closes those whose leases have ended. */
   check(nowMs: number): void

@@ -14,7 +14,10 @@ export interface InboxLeaseGrantorOptions {
   log: Logger
   /** Removes the routes of a fenced node: see `WillPublisher`. */
   nodeGone: (node: string, incarnation: number) => Promise<void>
-  /** See `LeasePorts`. */
+  /**
+   * Whether the feature gate `fast-takeover` is open, which allows a silent node to be fenced early while a client
+   * waits for its session.
+   */
   fastTakeover: () => boolean
 }
 
@@ -26,7 +29,10 @@ interface Leadership {
   version: number
   /** Fence commands in flight. */
   readonly proposed: Set<string>
-  /** First range only: the nodes whose routes must be removed, and up to which incarnation. */
+  /**
+   * The fenced nodes whose routes must still be removed, and up to which incarnation. Only the first range of the key
+   * space tracks this.
+   */
   readonly owed: Map<string, { incarnation: number; underWay: boolean; againMs: number }>
 }
 
@@ -43,7 +49,7 @@ const FIRST_KEY = new Uint8Array(0)
 /** Grants node leases for the `inbox` ranges that this node leads, and fences nodes whose leases have expired. */
 export class InboxLeaseGrantor {
   fences = 0
-  /** Sessions detached by fences. */
+  /** Number of sessions that were detached because their node was fenced. */
   sessions = 0
   readonly #options: InboxLeaseGrantorOptions
   readonly #replicas = new Map<string, Replica>()
@@ -71,7 +77,7 @@ export class InboxLeaseGrantor {
     }
   }
 
-  /** Called after a poll that a change in leadership, boundaries or node records triggered. */
+  /** Called after the leases were re-evaluated because a range's leadership, boundaries or node records changed. */
   onChange: () => void = () => {}
 
   start(ranges: InboxRanges): void {
@@ -130,13 +136,15 @@ export class InboxLeaseGrantor {
     })
   }
 
-  /** An attach was rejected because another node holds the session. */
+  /**
+   * Handles a client that waits for a session that another node holds, which may allow that node to be fenced early.
+   */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
     if (!this.#options.fastTakeover()) return
     this.#replicas.get(range)?.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
   }
 
-  /** Handles an applied change to a range's record of a node. */
+  /** Handles a committed change to a node's fencing state in a range. */
   applied(range: string, effect: NodeEffect): void {
     const led = this.#replicas.get(range)?.led
     if (!led?.ready) return
@@ -191,7 +199,7 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // After a merge, this leader does not know which leases the other range had granted.
+      // After a merge, this leader does not know which leases the leader of the absorbed range had granted.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -212,7 +220,8 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // Not through the range client: it would retry at the next leader, which may have renewed the node's lease by then.
+      // Propose the fence directly on this replica. The range client would retry it at the next leader, which may have
+      // renewed the node's lease by then.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {

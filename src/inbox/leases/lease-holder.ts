@@ -20,7 +20,7 @@ export interface InboxLeaseHolderOptions {
   here: () => RangeDescriptor[]
   /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
-  /** Like {@link LeasePorts.send}, for a request to this node's own store. */
+  /** Sends a lease request to a range replica on this node, without using the network. */
   askHere: (range: string, ask: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
 }
 
@@ -30,9 +30,15 @@ interface LastGrant {
   ms: number
 }
 
-/** Requests go only to the store that granted the last one, until one stays unanswered. Then they go to all voters. */
+/**
+ * Lease requests go only to the store that granted the previous lease. If it grants none for this many ms, they go to
+ * all voters of the range.
+ */
 const LAST_GRANT_MS = 750
-/** A longer suspend of the machine invalidates the leases. A shorter one fits in the time reserved for closing. */
+/**
+ * If the machine sleeps for longer than this many ms, its leases are treated as expired. A shorter sleep fits in the
+ * safety margin reserved for closing connections.
+ */
 const SLEPT_MS = 500
 const FIRST_KEY = new Uint8Array(0)
 
@@ -45,7 +51,7 @@ export class InboxLeaseHolder implements LeaseWatch {
   closed = 0
   /** Times that this node found itself fenced. */
   fenced = 0
-  /** Counts splits and merges that closed suspended connections: see {@link #carryOver}. */
+  /** Number of range splits and merges that forced this node to close suspended connections: see {@link #carryOver}. */
   discontinuities = 0
   readonly owners = new AttachedSessions()
   /** Adds the routes of this node's subscribers again under a new incarnation. Resolves when all are added. */
@@ -58,12 +64,18 @@ export class InboxLeaseHolder implements LeaseWatch {
   readonly #lastGrants = new Map<string, LastGrant>()
   /** The incarnation that this node has registered in each range, or null while the `enter` command is in flight. */
   readonly #entered = new Map<string, number | null>()
-  /** The ranges whose connections are suspended. Null: the ranges have changed, so every connection must be checked. */
+  /**
+   * The ranges whose connections are suspended because their lease is overdue. Null after the range boundaries have
+   * changed, when every connection must be checked again.
+   */
   #suspended: readonly RangeDescriptor[] | null = null
-  /** Earlier boundaries of ranges, whose keys stay suspended until the range with that id grants a lease again. */
+  /**
+   * Key spans that were split or merged while their lease was overdue. Their connections stay suspended until the range
+   * with the same id grants a lease again.
+   */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
-  /** The clock's total suspended time at the last tick. */
+  /** Total time in ms that the machine had spent asleep, as of the last tick. */
   #suspendedMs: number
 
   constructor(options: InboxLeaseHolderOptions) {
@@ -92,7 +104,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.tick()
   }
 
-  /** Whether the node may act on the session now. */
+  /** Whether this node holds a valid lease for the range that contains the session. */
   holds(key: Uint8Array): boolean {
     if (this.#options.ports.lonely()) return true
     const range = rangeOf(this.#spans, key)
@@ -131,7 +143,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     )
   }
 
-  /** Handles a range's response that this incarnation is fenced. */
+  /** Handles a range's response that this node's incarnation has been fenced and may no longer hold sessions. */
   isFenced(incarnation: number): void {
     if (incarnation !== this.incarnation || this.#machine.state === 'fenced') return
     this.#machine.fence(incarnation)
@@ -153,7 +165,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
-    // First, so that a connection that is closed below does not send what it has buffered.
+    // Suspend connections before closing any, so that a connection whose lease has expired does not flush its buffered
+    // output.
     this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
@@ -177,7 +190,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const key = range.start ?? FIRST_KEY
       return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000 })
     })
-    // Failures are harmless: the next incarnation, or the expiry of the lease, fences this one.
+    // A failed `exit` command is harmless: this incarnation is fenced anyway when the node restarts or its lease
+    // expires.
     await Promise.allSettled(exits)
   }
 
@@ -212,9 +226,10 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles ranges that were split or merged while their connections were suspended. The old range may have fenced this node,
-   * and only the left part of a split or merge keeps its fences. After a single step the connections therefore wait for a
-   * lease from that part. In every other case nothing can prove that they still own their sessions, and they are closed.
+   * Handles ranges that were split or merged while their lease was overdue and their connections were suspended. The
+   * old range may have fenced this node, and only the left range of a split or merge keeps the fencing records. After a
+   * single split or merge, the connections therefore wait for a lease from that range. In every other case nothing can
+   * prove that they still own their sessions, and they are closed.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
@@ -264,7 +279,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Registers this incarnation in each range that has granted it a lease, which immediately fences the earlier ones.
+   * Registers this node's incarnation in each range that has granted it a lease, which immediately fences the node's
+   * earlier incarnations.
    */
   #enterHeld(): void {
     const nowMs = this.#nowMs()

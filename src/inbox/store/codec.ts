@@ -246,8 +246,6 @@ function writeOptional(writer: RecordWriter, value: number | null): void {
   writer.varint(value === null ? 0 : value + 1)
 }
 
-// --- decoding
-
 export function decodeCommands(entry: Uint8Array): Command[] {
   const reader = new RecordReader(entry)
   const version = reader.u8()
@@ -430,7 +428,10 @@ function readOptional(reader: RecordReader): number | null {
   return value === 0 ? null : value - 1
 }
 
-/** In place of the `discardWill` flag. Sent only while the feature gate `fast-takeover` is open. */
+/**
+ * Value of the detach command's `discardWill` byte which means that the connection's node has died. Sent only while the
+ * feature gate `fast-takeover` is open.
+ */
 const DETACH_ABANDONED = 2
 
 function readDetach(reader: RecordReader, key: Uint8Array): DetachCommand {

@@ -30,14 +30,14 @@ export type Command =
   | TrimCommand
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
-  /** Like `receive`, for a PUBLISH with DUP set. */
+  /** Records an inbound QoS 2 PUBLISH that has DUP set. The digest shows whether it repeats a rejected message. */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
   /** Records that the QoS 2 publish was rejected. */
   | (Fenced & { type: 'refuse'; packetId: number; digest: number })
   | (Fenced & { type: 'release'; packetId: number })
   | { type: 'fired'; key: Uint8Array; number: number }
   | JoinCommand
-  /** A null `incarnation` matches any session of the member. */
+  /** Removes a member from a shared group. A null `incarnation` matches any session of that client id. */
   | { type: 'leave'; key: Uint8Array; member: string; incarnation: number | null }
   | MemberOpenCommand
   | (Member & { type: 'member-close' })
@@ -65,7 +65,10 @@ export interface NodeCommand {
   incarnation: number
 }
 
-/** Fails with `conflict` unless the session has this incarnation and this owner; `connection` may be {@link NO_CONNECTION}. */
+/**
+ * Identifies the connection that sends a command. The command fails with `conflict` unless that connection owns this
+ * incarnation of the session. `connection` is {@link NO_CONNECTION} for an offline session.
+ */
 export interface Fenced {
   key: Uint8Array
   incarnation: number
@@ -98,12 +101,18 @@ export interface AttachCommand {
   limits: InboxLimits
 }
 
-/** An `incarnation` of 0 matches any, because the connection id alone identifies the session. */
+/**
+ * Detaches a connection from its session. An `incarnation` of 0 matches any session, because the connection id is
+ * unique.
+ */
 export interface DetachCommand extends Fenced {
   type: 'detach'
   expirySeconds: number | null
   discardWill: boolean
-  /** Sent by another node, because the connection's own node has died. The will's permission is checked again. */
+  /**
+   * Set if another node sends the detach because the connection's own node has died. The permission to publish the will
+   * is then checked again.
+   */
   abandoned?: true
   sentUpTo: number
 }
@@ -123,25 +132,34 @@ export interface InsertCommand {
 /** Deletes acknowledged entries and extends the window of entries that the owner may push. */
 export interface TrimCommand extends Fenced {
   type: 'trim'
-  /** Counts a connection's trims from 1, so that a repeated trim is ignored. */
+  /**
+   * Serial number of this trim command within its connection, starting at 1, so that a retried command is applied only
+   * once.
+   */
   number: number
-  /** The sequences to delete, as flat pairs of first and last. */
+  /**
+   * The sequence numbers of the queue entries to delete, as inclusive ranges in a flat array: [first, last, first,
+   * last, ...].
+   */
   ranges: readonly number[]
   /**
-   * Count and size of the deleted entries. The owner supplies them, so that applying the trim need not read the
-   * entries.
+   * Count and size of the deleted queue entries. The sender of the command supplies them, so that the replicas need not
+   * read the entries.
    */
   messages: number
   bytes: number
-  /** All entries below this sequence are acknowledged, by this trim or an earlier one. */
+  /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /** See `QueueState.window`. */
+  /** The requested new send window: the highest sequence number that the connection may push. */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
-  /** The member's session incarnation and attachment number, so that a former owner cannot replace a newer one. */
+  /**
+   * The member's session incarnation and attach counter, so that an older connection cannot replace a newer one in the
+   * shared group.
+   */
   incarnation: number
   attachment: number
   node: string
@@ -218,25 +236,31 @@ export interface InboxRef {
 
 /** A connected session, or a connected member of a group. */
 export interface Receiver {
-  /** Name of the group member; empty for a session. */
+  /** Name of the shared group member, or empty if the receiver is a session's own queue. */
   inbox: string
   node: string
   /** Sequence of the last queue entry for this receiver; 0 if there is none. */
   after: number
 }
 
-/** Where a QoS 0 message for an inbox goes. `queue`: it is stored if no receiver takes it. */
+/**
+ * Where a QoS 0 message for an inbox must go: to one of the connected receivers. If `queue` is true, the message is
+ * stored when no receiver takes it.
+ */
 export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
 export type Query =
-  /** With `wills`, the answer is `will-pending` while a will of this client id is being published. Earlier releases ignore it. */
+  /**
+   * Reads a session's state. If `wills` is set, the response is `will-pending` while a will of this client id is being
+   * published. Earlier releases ignore `wills`.
+   */
   | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up where a QoS 0 message for an inbox must go. With `others`, the response is `locations`, for this inbox and
-   * the others. Earlier releases ignore that field.
+   * Looks up the nodes to which a QoS 0 message for an inbox must go. If `others` is set, the `locations` response
+   * covers those inboxes too. Earlier releases ignore `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /** Lists the sessions in [from, to), up to the end of the range. */
@@ -249,15 +273,18 @@ export type InboxQueryResult =
   | 'conflict'
   | InboxHead
   | FeedStart
-  /** `values` are encoded entries. The response contains every entry up to the sequence `examined`. */
+  /** A page of encoded queue entries. It contains every requested entry up to the sequence number `examined`. */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
   | 'drop'
   | 'queue'
   | 'will-pending'
-  /** Null for an inbox outside of this range. */
+  /** The location of each requested inbox, or null for an inbox outside this range. */
   | { type: 'locations'; locations: (Location | null)[] }
-  /** The nodes of the connected session or group members. `queue`: the message is stored if none of them takes it. */
+  /**
+   * The nodes that the session or the group's members are connected to. If `queue` is true, a QoS 0 message is stored
+   * when none of them takes it.
+   */
   | { type: 'online'; nodes: string[]; queue: boolean }
   /** `last` is the last inbox that was scanned, or null if there was none. */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
@@ -282,8 +309,8 @@ export type Effect =
   /** A group entry was assigned to a member whose feed is open. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * This connection has attached the session or is waiting for it. Every other connection up to this attachment must
-   * release it.
+   * A connection has attached to the session or is waiting to. Any other connection whose attach counter is not higher
+   * must release the session.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached. */
@@ -293,8 +320,8 @@ export type Effect =
   | NodeEffect
   | ContendedEffect
   /**
-   * `full-newest`: the new entry was dropped. `full-oldest`: older entries were dropped to make space. `session-ended`:
-   * the last member left the group.
+   * Queue entries were dropped. `full-newest`: a full queue rejected the new entry. `full-oldest`: it dropped older
+   * entries to make space. `session-ended`: the last member left the shared group.
    */
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
   /** The batch's changes to a tenant's counters. */
@@ -313,7 +340,7 @@ export interface WillEffect {
 export interface NodeEffect {
   type: 'node'
   node: string
-  /** See `NodeRecord`. */
+  /** The node's incarnation that may hold sessions in this range, or 0 if none. */
   present: number
   fenced: number
   owesRoutes: boolean
@@ -335,7 +362,7 @@ export interface EndedEffect {
   key: Uint8Array
   name: string
   incarnation: number
-  /** For `replaced`, the node that attached the new session removes the old routes. */
+  /** Why the session ended. If a new session `replaced` it, the node of the new connection removes the old routes. */
   reason: 'expired' | 'removed' | 'replaced'
   subscriptions: InboxSubscription[]
   /** Number of messages that were still queued. */
@@ -350,7 +377,7 @@ export interface CountEffect {
   attached: number
   messages: number
   bytes: number
-  /** Summed over the tenant's sessions. */
+  /** Change in the total number of subscriptions of the tenant's sessions. */
   subscriptions: number
   /** Shared group memberships. A session counts once for each group. */
   members: number

@@ -4,11 +4,20 @@ import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './re
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** Number of publish numbers kept for a publisher that sends no floor. */
+/**
+ * How many recent publish numbers are kept for deduplication if the publisher does not report which numbers it will
+ * never resend.
+ */
 const SEEN_MAX = 1_024
-/** Maximum publishers with deduplication marks per inbox. At this limit, the least recently seen ones are evicted. */
+/**
+ * Maximum publishers for which one inbox keeps deduplication state. At this limit, the least recently seen ones are
+ * evicted.
+ */
 export const PUBLISHERS_MAX = 1_024
-/** Upper bound on the publish numbers kept per publisher. A client has no more packet ids than this. */
+/**
+ * Upper bound on the publish numbers kept per publisher for deduplication. A client cannot have more QoS 2 publishes in
+ * flight than it has packet ids.
+ */
 const OUTSTANDING_MAX = 65_535
 
 export function isRepeated(txn: InboxTxn, box: InboxState, tally: QueueState, dedup: Dedup): boolean {
@@ -17,8 +26,8 @@ export function isRepeated(txn: InboxTxn, box: InboxState, tally: QueueState, de
 }
 
 /**
- * Records a publish number that has not been seen before. Numbers arrive nearly in order, so insertion searches from
- * the end.
+ * Adds a new publish number to the publisher's sorted deduplication list. Numbers arrive nearly in order, so the search
+ * for the position starts at the end.
  */
 export function remember(txn: InboxTxn, box: InboxState, tally: QueueState, dedup: Dedup): void {
   const known = readMarks(txn, box, tally, dedup.publisher)
@@ -41,7 +50,10 @@ function countPublisher(txn: InboxTxn, box: InboxState, tally: QueueState): void
   tally.publishers++
 }
 
-/** Evicts the older half of the publishers, so that eviction is rare. */
+/**
+ * Deletes the deduplication state of the least recently seen half of the publishers. Evicting many at once keeps
+ * eviction rare.
+ */
 function forgetOldest(txn: InboxTxn, box: InboxState, tally: QueueState): void {
   const prefix = partStart(box.key, tally.incarnation, PART_MARKS)
   const all = txn.scan({ start: prefix, end: after(prefix) })

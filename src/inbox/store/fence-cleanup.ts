@@ -9,7 +9,7 @@ import type { InboxTxn } from './transaction.ts'
 /** Maximum inboxes that one command scans. */
 const SWEEP_SLICE = 256
 
-/** Detaches the next slice of a fenced node's sessions. */
+/** Detaches the next batch of a fenced node's sessions. */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
@@ -17,7 +17,8 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan cannot see this batch's earlier writes, so wait for the next batch.
+  // The scan reads only stored data. If the current command batch has already changed the node's record, wait for the
+  // next batch.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary
@@ -43,7 +44,8 @@ function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: numb
   }
   const session = box.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
-  // It is unknown how far the node had sent, so assume the whole window.
+  // The fenced node did not report which messages it had sent, so assume that it sent all that it was allowed to. They
+  // are resent with DUP.
   detachSession(txn, box, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

@@ -22,7 +22,10 @@ export interface NodeRecord {
   present: number
   /** The highest fenced incarnation, or 0 if none. All earlier ones are fenced too. */
   fenced: number
-  /** Progress of detaching the fenced sessions: inboxes below this key are done. Null when all are done. */
+  /**
+   * Progress of the scan that detaches the fenced node's sessions: inboxes below this key are done. Null when the scan
+   * is complete.
+   */
   swept: Uint8Array | null
   /**
    * True until the routes of the fenced incarnations are removed. Only the first range does this, on behalf of all
@@ -57,7 +60,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // The first range also removes any routes of earlier incarnations, such as one that exited cleanly.
+  // The first range of the key space also removes any routes left by the node's earlier incarnations, even those that
+  // shut down cleanly.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
@@ -94,8 +98,8 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
 }
 
 /**
- * Records the node of an attached session or connected member that the index rebuild found. The node may hold more of
- * them.
+ * Records that a node holds sessions in this range. Called when the scan that rebuilds the timer index finds a session
+ * or group member connected to that node.
  */
 export function note(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)

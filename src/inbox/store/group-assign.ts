@@ -17,7 +17,7 @@ import type { QueueState } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** Called after an insert. */
+/** Assigns waiting entries to the members of a shared group, after a message was appended to its queue. */
 export function assign(txn: InboxTxn, box: InboxState, tally: QueueState): void {
   const group = box.group.get()
   const online = group === null ? [] : onlineMembers(group)
@@ -28,7 +28,10 @@ export function assign(txn: InboxTxn, box: InboxState, tally: QueueState): void 
   else assignAny(txn, opened, online)
 }
 
-/** Assigns entries in queue order, starting with returned ones, until entries or credit run out. */
+/**
+ * Assigns a shared group's entries to members in queue order, starting with those that other members gave back, until
+ * no entry is left or no member has credit.
+ */
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
@@ -50,7 +53,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     group.returned--
     if (assignEntry(txn, opened, member, sequenceOf(key))) left--
   }
-  // Returned entries that remain must be assigned before any new ones.
+  // Entries that members gave back to the group must all be reassigned before any new entry.
   if (group.returned > 0) return
   while (left > 0 && tally.window < tally.tail) {
     const sequence = tally.window + 1

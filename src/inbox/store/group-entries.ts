@@ -8,7 +8,10 @@ import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { RecordReader } from './wire.ts'
 
-/** Maximum entries that one command assigns, which bounds the work per log entry. The next trim continues. */
+/**
+ * Maximum entries that one command assigns to group members, which bounds the work per log entry. Assignment continues
+ * with the next acknowledgement.
+ */
 export const ASSIGN_MAX = 1_024
 
 const NOTHING: Uint8Array = Buffer.alloc(0)
@@ -62,7 +65,7 @@ export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'opti
 export interface Assigned {
   key: Uint8Array
   sequence: number
-  /** 0 if QoS 2 delivery has not begun. */
+  /** The packet id of the entry's QoS 2 delivery, or 0 if that delivery has not begun. */
   packetId: number
 }
 
@@ -89,7 +92,10 @@ export function assignedKey(opened: GroupContext, member: GroupMember, sequence:
   return sequenceKey(assignedStart(opened, member), sequence)
 }
 
-/** Returns the number of returned entries that are not in any member's backlog. */
+/**
+ * Returns the number of entries that members gave back to the shared group and that are not reserved for another member
+ * yet.
+ */
 export function unplacedCount({ returned, members }: SharedGroupRecord): number {
   return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)
 }
@@ -103,7 +109,10 @@ export function returnedEntries(
   return txn.scan({ start: sequenceKey(prefix, box.returnedFrom), end: after(prefix) }, limit)
 }
 
-/** Drops the oldest returned entry from a full queue. Returns false if there is none. */
+/**
+ * Makes space in a full group queue by dropping the oldest entry that a member gave back. Returns false if there is
+ * none.
+ */
 export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   const { box, tally, group } = opened
   const [first] = unplacedCount(group) === 0 ? [] : returnedEntries(txn, opened, 1)

@@ -22,16 +22,18 @@ import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } fro
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Assigns each entry to its publisher's member, or adds it to that member's backlog. Called after an insert or a
- * membership change.
+ * Assigns each entry of an ordered group to the member that its publisher hashes to, or adds it to that member's
+ * backlog. Called after an insert or a membership change.
  */
 export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  // Stop once every member has an entry, because its acknowledgement resumes placement. An idle member would not
-  // trigger that.
+  // Stop assigning once every member has an entry in flight, because its acknowledgement triggers the next round. An
+  // idle member would never trigger one.
   while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
 }
 
-/** Places one slice of entries. Returns true if more may remain. */
+/**
+ * Distributes a bounded batch of an ordered group's entries to its members. Returns true if more entries may remain.
+ */
 function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): boolean {
   const { box, tally, group } = opened
   const loose = unplacedCount(group)

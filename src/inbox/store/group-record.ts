@@ -2,14 +2,14 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
 import { RecordWriter } from './wire.ts'
 
-/**
- * The stored membership of a shared group. Entries above the `window` of its queue state have not been assigned yet.
- */
+/** The stored membership of a shared group. */
 export interface SharedGroupRecord {
   members: GroupMember[]
   /** Index of the next member in round-robin order. */
   turn: number
-  /** Number of unassigned entries at or below the window: those that were returned, and those in a member's backlog. */
+  /**
+   * Number of entries that wait for reassignment because a member gave them back, plus those in the members' backlogs.
+   */
   returned: number
 }
 
@@ -22,20 +22,27 @@ export interface GroupMember {
   options: SubscriptionOptions
   /** The connection whose feed is open, or empty while the member is offline. */
   connection: string
-  /** Attachment number of the connection that last opened the feed: see `Session`. */
+  /**
+   * The session's attach counter when the member last opened its feed. Commands with a lower value come from an older
+   * connection.
+   */
   attachment: number
   /** Node that holds the connection. */
   node: string
-  /** See {@link Session}. */
+  /** Incarnation of the node that holds the member's connection. */
   nodeIncarnation: number
   credit: number
   /** Number of entries assigned to the member and not yet acknowledged. */
   assigned: number
-  /** Ordered groups only: the length of the member's backlog, and a lower bound of the sequences in it. */
+  /**
+   * Ordered groups only: the number of entries that wait for this member (its backlog), and a lower bound of their
+   * sequence numbers.
+   */
   waiting: number
   waitsFrom: number
   /**
-   * Exclusive upper bound of the backlog's sequences, set after a batch has dropped its last entries. Not persisted.
+   * Exclusive upper bound of the sequence numbers in the member's backlog. Set after its newest entries were dropped,
+   * so that later scans in the same batch skip them. Not persisted.
    */
   waitsBefore?: number | undefined
 }
@@ -85,7 +92,8 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       waitsFrom: 0,
     })
   }
-  // Earlier releases did not store these fields. Without them, entries in a backlog count as returned.
+  // Earlier releases did not store the trailing member fields. Without them, entries in a member's backlog are treated
+  // as unassigned.
   if (reader.left > 0) for (const member of group.members) member.nodeIncarnation = reader.varint()
   if (reader.left > 0) {
     for (const member of group.members) {

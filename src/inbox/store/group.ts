@@ -29,9 +29,15 @@ import { RecordWriter } from './wire.ts'
 
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
-/** Maximum transient members of one queue. All members are in one record, which every batch rewrites. */
+/**
+ * Maximum clean-session members of one shared group's queue. All members are stored in one record, which every batch
+ * rewrites.
+ */
 const TRANSIENT_MEMBERS_MAX = 1_000
-/** Entries reach the feed of a transient member unchanged, and the feed applies the subscription's options. */
+/**
+ * Subscription options that leave a message unchanged. They are stored for clean-session members, whose real options
+ * are applied on the member's node.
+ */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
 export function join(txn: InboxTxn, command: JoinCommand): Response {
@@ -65,7 +71,7 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   const at = opened?.group.members.findIndex(({ inbox }) => inbox === command.member) ?? -1
   if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
   const member = opened.group.members[at]!
-  // A newer session of this client id has joined since.
+  // Ignore the request to leave if a newer session of the same client id has joined the group since.
   if (command.incarnation !== null && member.incarnation > command.incarnation) {
     return { type: 'left', endedIncarnation: null }
   }
@@ -73,7 +79,7 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   return { type: 'left', endedIncarnation: removeMember(txn, opened, member) }
 }
 
-/** Returns the incarnation of the group if it ends with this member, else null. */
+/** Removes a member from a shared group. Returns the group's incarnation if that deletes the group, otherwise null. */
 function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
   returnEntries(txn, opened, member)
   for (const { sequence } of assignedTo(txn, opened, member)) endEntry(txn, opened, member, sequence)
@@ -81,7 +87,10 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
   return assignOrEnd(txn, opened)
 }
 
-/** Returns the incarnation of the group if no member needs its queue any more, else null. */
+/**
+ * Assigns waiting entries, or deletes the group's queue if no member needs it any more. Returns the group's incarnation
+ * if it was deleted, otherwise null.
+ */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members } = opened.group
   if (members.length === 0 || (opened.tally.messages === 0 && members.every(isTransientMember))) {
@@ -142,7 +151,10 @@ export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'me
   return 'done'
 }
 
-/** QoS 2 entries that are bound to a packet id of this member go to no other member [MQTT-4.8.2-5]. */
+/**
+ * Removes a clean-session member from its group. QoS 2 entries whose delivery to it has begun go to no other member
+ * [MQTT-4.8.2-5].
+ */
 function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Response {
   const { box, tally } = opened
   const { length: count } = assignedTo(txn, opened, member).filter(({ packetId, sequence }) => {

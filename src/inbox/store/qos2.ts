@@ -1,12 +1,15 @@
-/** Inbound QoS 2 state of a session: each packet id is bound to a publish number until PUBREL. */
+/**
+ * Inbound QoS 2 state of a session. Until PUBREL, each packet id maps to a per-client sequence number (the publish
+ * number), by which receivers drop duplicates.
+ */
 import type { Command, Response } from './command.ts'
 import type { PublishNumbers } from './records.ts'
 import type { InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /**
- * A rejected publish keeps its number for this many later publishes. That is enough, because a client resends
- * unacknowledged messages first.
+ * A rejected QoS 2 publish is remembered for this many later publishes, in case the client resends it. That is enough,
+ * because a client resends unacknowledged messages first.
  */
 const REFUSED_MAX = 256
 
@@ -56,7 +59,8 @@ export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse'
 }
 
 /**
- * Returns the lowest publish number that may still be repeated. All lower ones were released or, for wills, published.
+ * Returns the lowest publish number that the client may still resend. Every lower one belongs to a completed QoS 2
+ * publish or a published will.
  */
 function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next

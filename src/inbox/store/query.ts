@@ -151,7 +151,8 @@ function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context
   const stopped = scanInboxes(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
     if (heads.length >= limit || scanned++ >= SCANNED_MAX) return false
     last = start
-    // The session and queue state are usually the inbox's first two keys, so read them from the cursor.
+    // The session record and the queue state are usually an inbox's first two keys, so read them from the cursor
+    // instead of with point lookups.
     const isAt = (kind: number) => cursor.key[start.length] === kind
     const session = isAt(KIND_SESSION) ? decodeSession(cursor.value) : readSession(reader, start)
     if (session !== null && sessionEndMs(session) > context.nowMs && !(detached && session.attached)) {

@@ -75,13 +75,14 @@ function dropOne(txn: InboxTxn, box: InboxState, tally: QueueState, publisher: s
   const opened = group === null ? null : { box, tally, group }
   if (tally.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
-  // Entries up to the window may be in flight and are never dropped. Above it, every entry after `droppedTo` exists.
+  // Entries up to the send window may be in flight and are never dropped. The oldest droppable entry is the first one
+  // above both the window and the entries already dropped.
   const oldest = Math.max(tally.window, tally.droppedTo) + 1
   if (oldest <= tally.tail) return dropEntry(txn, box, tally, oldest)
   return (opened !== null && dropOldestFromBacklog(txn, opened)) || null
 }
 
-/** Returns false if the entry was already trimmed by an owner that skipped ahead. */
+/** Drops one entry from a full queue. Returns false if the entry was already deleted. */
 function dropEntry(txn: InboxTxn, box: InboxState, tally: QueueState, sequence: number): boolean {
   tally.droppedTo = sequence
   return removeEntry(txn, box, tally, sequence)

@@ -21,7 +21,10 @@ export interface Session {
   attached: boolean
   /** Counts the attaches of the session. */
   attachment: number
-  /** The Session Present result of the owner's attach, stored so that a retried attach gets the same result. */
+  /**
+   * The Session Present flag for the current connection's CONNACK, stored so that a retried attach command gets the
+   * same result.
+   */
   resumed: boolean
   node: string
   /** The node's incarnation at the time of the attach, or 0 if unknown. */
@@ -30,7 +33,7 @@ export interface Session {
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
-  /** Unix time in ms, or 0 while attached. */
+  /** Unix time in ms at which the client disconnected, or 0 while it is connected. */
   detachedAtMs: number
   filters: number
   filtersMax: number
@@ -78,7 +81,7 @@ export function decodeSession(bytes: Uint8Array): Session {
     filters: reader.varint(),
     filtersMax: reader.varint(),
     attachment: reader.varint(),
-    // Earlier releases did not store this field.
+    // Records written by earlier releases end before the node incarnation, which then defaults to 0.
     nodeIncarnation: reader.left > 0 ? reader.varint() : 0,
   }
 }
@@ -91,13 +94,14 @@ export interface QueueState {
   incarnation: number
   attached: boolean
   limits: QueueLimits
-  /** Lower bound of the stored sequences. Scans start here. */
+  /** No stored queue entry has a lower sequence number than this, so scans start here. */
   head: number
   /** The highest sequence assigned so far, or 0 if none. */
   tail: number
   /**
-   * The highest sequence that the owner may push. The owner extends it ahead of time. Entries up to here may be in
-   * flight and are never dropped, and entries above it have never been sent.
+   * The send window: the highest sequence number that the connection may push to its client. The connection extends it
+   * ahead of time. Entries up to here may be in flight and are never dropped, and entries above it have never been
+   * sent.
    */
   window: number
   /** All entries above `window` and up to this sequence were dropped because the queue was full. */
@@ -106,9 +110,9 @@ export interface QueueState {
   sentUpTo: number
   messages: number
   bytes: number
-  /** Number of the owner's last trim, used to ignore a repeated one. */
+  /** Serial number of the connection's last trim command, so that a retried command is applied only once. */
   trim: number
-  /** Number of publishers with deduplication marks. */
+  /** Number of publishers for which this inbox stores deduplication state. */
   publishers: number
 }
 
@@ -223,8 +227,8 @@ export interface ReceivedId {
   packetId: number
   number: number
   /**
-   * The message's digest if the publish was rejected, else null. It identifies a resend by a client that missed the
-   * rejection.
+   * A hash of the message if the QoS 2 publish was rejected, otherwise null. It identifies a resend by a client that
+   * missed the rejection.
    */
   refused: number | null
 }
@@ -276,11 +280,11 @@ export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
 
 /** The publish numbers that an inbox has seen from one publisher, for deduplication. */
 export interface DedupMarks {
-  /** Numbers below this one count as seen. */
+  /** Publish numbers below this floor are treated as duplicates. */
   floor: number
   /** Unix time in ms of the publisher's last message. */
   lastMs: number
-  /** The seen numbers at or above the floor, in ascending order. */
+  /** The publish numbers already received from the publisher, from `floor` upwards, in ascending order. */
   seen: number[]
 }
 

@@ -16,7 +16,7 @@ export function scanInboxes(
     for (let found = cursor.next(); found; ) {
       const start = startOf(cursor.key)
       if (start === null) {
-        found = cursor.seek(rangeMetadataEnd(undefined)) // skip the first range's metadata
+        found = cursor.seek(rangeMetadataEnd(undefined)) // Skip the metadata keys at the start of the first range.
         continue
       }
       const own = Buffer.from(start)

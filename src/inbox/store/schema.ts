@@ -164,8 +164,6 @@ function incarnationStart(start: Uint8Array, incarnation: number, extraBytes: nu
   return key
 }
 
-// --- the time index
-
 /**
  * `expiry`: a session expires. `will`: a will's delay has elapsed. `firing`: a will's publication was not confirmed and
  * is retried.
@@ -216,8 +214,6 @@ export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX + 1])
 }
 
-// --- nodes
-
 /** Returns the key prefix of a range's node records: see `fencing.ts`. */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
@@ -226,8 +222,6 @@ export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
 export function nodeKey(rangeStart: Uint8Array | undefined, node: string): Buffer {
   return textKey(nodesStart(rangeStart), node)
 }
-
-// --- groups
 
 /** Prefix of the inbox names of shared groups. Client ids must not begin with it. */
 export const GROUP_MARK = '\u0001'
@@ -248,7 +242,10 @@ export function parseGroupInbox({ tenant, inbox }: InboxKey): GroupKey | null {
   return { tenant, group: inbox.slice(2, cut), filter: inbox.slice(cut + 1), ordered: inbox[1] === 'o' }
 }
 
-/** Name of a group member that has a clean session. No persistent session can have it, because of the mark. */
+/**
+ * Returns the member name of a clean-session client in a shared group. It begins with a reserved character, so it
+ * cannot collide with a client id.
+ */
 export function transientMember(connection: string): InboxId {
   return `${GROUP_MARK}${connection}` as InboxId
 }
@@ -257,15 +254,15 @@ export function isTransientMember({ inbox }: { inbox: string }): boolean {
   return inbox.startsWith(GROUP_MARK)
 }
 
-/** @param start an inbox's key prefix */
+/** Whether the inbox with the key prefix `start` belongs to a shared group. */
 export function isGroupStart(start: Uint8Array): boolean {
   return start[start.indexOf(0) + 1] === 1
 }
 
-/** @param start an inbox's key prefix */
+/** Whether the inbox with the key prefix `start` belongs to an ordered shared group (`$oshare`). */
 export function isOrderedGroup(start: Uint8Array): boolean {
   const at = start.indexOf(0) + 1
-  return start[at] === 1 && start[at + 1] === 0x6f // o
+  return start[at] === 1 && start[at + 1] === 0x6f // 0x6f is the letter "o", which marks an ordered group.
 }
 
 /** Writes an integer below 2^53 as eight big-endian bytes, so that keys sort numerically. */

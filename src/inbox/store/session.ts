@@ -16,12 +16,12 @@ import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
-/** The credit assumed for a new owner until its first trim requests a window. */
+/** The in-flight limit that is assumed for a newly attached connection, until it requests a send window of its own. */
 const FIRST_CREDIT = 32
 
 /**
- * Returns how far beyond the last pushed sequence an owner with this credit extends its window. It is at most a quarter
- * of the queue limit, so that most of a full queue can still be dropped.
+ * Returns how many entries beyond the last one sent a connection reserves for sending, given its in-flight limit
+ * `credit`. Reserved entries cannot be dropped, so the result is at most a quarter of the queue limit.
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
@@ -84,7 +84,8 @@ function resume(txn: InboxTxn, box: InboxState, session: Session): void {
   settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   disarmExpiry(txn, box, session)
   const tally = box.tally.get()!
-  // The previous owner did not detach, so it may have sent everything in its window.
+  // The previous connection did not detach, so assume that it sent every entry that it was allowed to. Those are resent
+  // with DUP.
   if (session.attached) tally.sentUpTo = Math.min(tally.window, tally.tail)
   box.tally.set(tally)
 }
@@ -214,7 +215,8 @@ function release(txn: InboxTxn, box: InboxState, session: Session, sentUpTo: num
   txn.count.attached--
   const tally = box.tally.get()!
   tally.attached = false
-  // Keep the maximum: an earlier connection may have sent more than this one has resent.
+  // Never lower the sequence number up to which entries count as sent: an earlier connection may have sent more than
+  // this one has resent.
   tally.sentUpTo = Math.max(tally.sentUpTo, Math.min(sentUpTo, tally.window))
   tally.window = Math.max(tally.sentUpTo, tally.droppedTo)
   box.tally.set(tally)
@@ -281,7 +283,8 @@ function endSession(
   disarmExpiry(txn, box, session)
   const numbers = box.numbers.get()
   if (numbers !== null) {
-    // Keep the numbers of the wills that are being published until they are confirmed.
+    // Although the session ends, keep the deduplication numbers of wills that are still being published, until their
+    // publication is confirmed.
     const firing = numbersOf(box, incarnation).firing
     box.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

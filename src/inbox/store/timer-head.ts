@@ -4,7 +4,7 @@ import { damaged, RecordReader, RecordWriter } from './wire.ts'
 
 const NO_KEY = Buffer.alloc(0)
 
-/** The record at {@link timerHeadKey}. */
+/** The header record of a range's timer index, stored at {@link timerHeadKey}. */
 export interface IndexHead {
   /** The highest session incarnation assigned in this range. */
   incarnation: number
@@ -29,8 +29,8 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 }
 
 /**
- * Version 1 had no node records and no {@link IndexHead.sweeping}. Such an index is rebuilt, which also creates the
- * node records.
+ * Format version of the timer index's header. A version 1 index has no records for node fencing, so it is rebuilt,
+ * which creates them.
  */
 const HEAD_VERSION = 2
 const COMPLETE = 1

@@ -36,7 +36,7 @@ import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './t
 import type { InboxTxn } from './transaction.ts'
 import { asBuffer } from './wire.ts'
 
-/** Inboxes that one command adds to the index. */
+/** Number of inboxes that one command scans while the timer index is being rebuilt. */
 const INDEX_SLICE = 256
 
 const NO_KEY = Buffer.alloc(0)
@@ -65,7 +65,7 @@ export function isHere(txn: InboxTxn, start: Uint8Array): boolean {
   return within(start, txn.context.boundary)
 }
 
-/** Adds the next slice of inboxes to the index. */
+/** Adds the timers of the next batch of inboxes to the timer index that is being rebuilt. */
 export function indexSlice(txn: InboxTxn): 'done' {
   const head = readHead(txn)
   if (head.covered === null) return 'done'
@@ -125,7 +125,7 @@ function armAll(txn: InboxTxn, start: Buffer): void {
   }
 }
 
-/** Returns the commands that the leader must propose now: see `Coprocessor.due`. */
+/** Returns the commands that the range leader must propose now, such as those for due timers: see `Coprocessor.due`. */
 export function dueCommands(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[] {
   const index = findIndex(reader, boundary)
   if (index === null) return []
@@ -165,7 +165,8 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
  * yet.
  */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
-  // This runs 50 times per second under load. Try a cached point read first, because opening a cursor costs 0.1 ms.
+  // The timer index is looked up 50 times per second under load. Try a cached point read first, because opening a
+  // cursor costs 0.1 ms.
   const known = reader.get(timerHeadKey(start))
   if (known !== undefined) return { rangeStart: start ?? NO_KEY, head: decodeHead(known) }
   const cursor = reader.cursor()

@@ -67,7 +67,10 @@ class Slot<Value extends object> {
     return this.#value
   }
 
-  /** `value` may be the object that {@link get} returned, modified in place. */
+  /**
+   * Replaces the record and marks it for writing. `value` may be the object that {@link get} returned, modified in
+   * place.
+   */
   set(value: Value | null): void {
     this.#value = value
     this.#changed = true
@@ -86,7 +89,10 @@ export class InboxState {
   readonly key: Uint8Array
   readonly name: string
   readonly tally: Slot<QueueState>
-  /** For groups: a lower bound of the returned sequences, which lets scans in this batch skip dropped entries. */
+  /**
+   * For shared groups: no entry that awaits reassignment has a lower sequence number. It lets later scans in the same
+   * batch skip dropped entries.
+   */
   returnedFrom = 0
   /** Entries of the current incarnation that this batch wrote (null means deleted). Most batches never read them. */
   #entries: Map<number, Uint8Array | null> | null = null
@@ -135,7 +141,10 @@ export class InboxState {
     return sequenceKey(this.#entryStart, sequence)
   }
 
-  /** Records a write to an entry. Call {@link entryKey} with the same incarnation first. */
+  /**
+   * Remembers a write to a queue entry, so that later reads in the batch see it. Call {@link entryKey} with the same
+   * incarnation first.
+   */
   noteEntry(sequence: number, value: Uint8Array | null): void {
     this.#entries ??= new Map()
     this.#entries.set(sequence, value)
@@ -163,9 +172,9 @@ export class InboxTxn {
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /** The counters of the tenant whose inbox was last passed to {@link box}. */
+  /** The usage counters of the tenant whose inbox was most recently accessed through {@link box}. */
   count = noCount('' as TenantId)
-  /** The key prefix of that tenant. */
+  /** The key prefix of the most recently accessed tenant. */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
@@ -233,7 +242,10 @@ export class InboxTxn {
     this.#writes.push({ type: 'delete', key })
   }
 
-  /** Reads in this batch do not see the deletion, so use it only for keys that are never read again. */
+  /**
+   * Deletes a key range. Later reads in the same batch do not see the deletion, so use it only for keys that are never
+   * read again.
+   */
   deleteRange(start: Uint8Array, end: Uint8Array): void {
     this.#writes.push({ type: 'deleteRange', start, end })
   }
@@ -274,7 +286,7 @@ export class InboxTxn {
     return found.length > limit ? found.slice(0, limit) : found
   }
 
-  /** The last key that {@link scan} would find. */
+  /** Returns the last key within `bounds`, taking this batch's puts and deletes into account. */
   last(bounds: Bounds): Uint8Array | null {
     let last: Uint8Array | null = null
     for (const { key } of this.#written(bounds)) if (last === null || compareBytes(key, last) > 0) last = key
@@ -296,8 +308,8 @@ export class InboxTxn {
   }
 
   /**
-   * Returns this batch's puts within `bounds`. It checks prefixes first, because many commands each look for a few keys
-   * among many.
+   * Returns the keys within `bounds` that this batch has put. They are indexed by prefix, because a batch may write
+   * many keys and each command looks for only a few.
    */
   #written(bounds: Bounds): { key: Uint8Array; value: Uint8Array }[] {
     const found: { key: Uint8Array; value: Uint8Array }[] = []

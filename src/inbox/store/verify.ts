@@ -204,7 +204,7 @@ class Verifier {
     }
   }
 
-  /** `0x10 incarnation u64 | part | name`. */
+  /** Checks a key that belongs to one session incarnation. Its layout is `0x10 | incarnation u64 | part | name`. */
   #visitPart(records: InboxRecords, rest: Buffer, value: Uint8Array): void {
     demand(rest.length > 10, 'The key is truncated')
     records.incarnations.add(readU64(rest, 1))

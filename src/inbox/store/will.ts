@@ -88,7 +88,8 @@ export function settleWill(
   }
   box.will.set(null)
   if (decision !== 'fire') return
-  // The node that lost the connection has just authorized the will, so no second check is needed.
+  // If the connection was lost, its node has just authorized the will, so the user's permission need not be checked
+  // again.
   const user = given.moment === 'lost' ? null : box.session.get()!.user
   fire(txn, box, incarnation, { ...will, user })
 }
@@ -137,14 +138,18 @@ export function fired(txn: InboxTxn, box: InboxState, number: number): 'done' | 
   const numbers = box.numbers.get()
   if (numbers !== null) {
     numbers.firing = numbers.firing.filter((each) => each !== number)
-    // Without a session the numbers are no longer needed, because a later session starts above them.
+    // If the client id has no session and no will in flight, delete its publish counter. A later session starts
+    // counting at a higher number.
     const idle = numbers.firing.length === 0 && box.session.get() === null
     box.numbers.set(idle ? null : numbers)
   }
   return 'done'
 }
 
-/** Returns the client id's publish numbers. A new session starts at its incarnation, above all earlier numbers. */
+/**
+ * Returns the counters that number the client id's QoS 2 publishes and wills. A new session starts counting at its
+ * incarnation, which is above all earlier numbers.
+ */
 export function numbersOf(box: InboxState, incarnation: number): PublishNumbers {
   return box.numbers.get() ?? { next: incarnation, received: [], firing: [] }
 }

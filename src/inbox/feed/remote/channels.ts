@@ -1,7 +1,7 @@
 import { bytesCodec, CHANNEL, type Codec, type MessageChannel, type StreamChannel } from '../../../rpc/index.ts'
 
 export interface FeedRequest {
-  /** The stream's number. Watch requests carry it too, to identify their stream. */
+  /** Identifies the update stream between two nodes. Watch requests carry the same number to name their stream. */
   number: number
   /** The newest update format that the requesting node can read. */
   format: number
@@ -14,7 +14,10 @@ const REQUEST: Codec<FeedRequest> = {
   read: (source) => ({ number: source.readUIntBE(0, 6), format: source[6] ?? 1 }),
 }
 
-/** The stream of feed updates. A node with sessions opens one to each node that leads any of their ranges. */
+/**
+ * The RPC stream that carries session queue updates from a range leader to the nodes of the connected clients. Each
+ * such node opens one stream per leading node.
+ */
 export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
   type: 'stream',
   number: CHANNEL.inboxFeed,
@@ -25,8 +28,8 @@ export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
 }
 
 /**
- * Carries watch requests and forwarded QoS 0 messages. It is ordered with {@link FEED}, so a request never arrives
- * before its stream.
+ * The RPC channel for watch requests and forwarded QoS 0 messages. It is ordered with the update stream ({@link FEED}),
+ * so a request never arrives before its stream is open.
  */
 export const WATCH: MessageChannel<Uint8Array> = {
   type: 'message',

@@ -19,7 +19,10 @@ export type WatchRequest =
   /** Subscribes to the updates of a session's queue or, if `connection` is set, to that group member's assignments. */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
-  /** Entries up to this sequence are sent in full. For later ones, only the new tail is reported. */
+  /**
+   * Flow control: the leader sends queue entries up to this sequence number in full. For later entries it reports only
+   * the queue's last sequence number.
+   */
   | { type: 'limit'; name: string; upTo: number }
   | ForwardedQos0
 
@@ -36,14 +39,17 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * The group member that is to get it (empty for a session), and the queue entry that it must follow. Sent only when the gate
-   * `qos0-order` is open, because earlier releases cannot read it.
+   * The shared group member that is to get the QoS 0 message (empty for a session), and the queue entry that must be
+   * delivered first. Sent only when the feature gate `qos0-order` is open, because earlier releases cannot read it.
    */
   position?: { inbox: string; after: number }
 }
 
 export type FeedUpdate =
-  /** All updates are sent from now on. The feed must query the current state to learn of earlier ones. */
+  /**
+   * Confirms a watch: the leader sends every update of the inbox from now on. The receiver must query the queue state
+   * to learn of earlier updates.
+   */
   | { type: 'watching'; name: string; connection: string }
   /** No more updates follow, because the sending node does not lead the range. */
   | { type: 'lost'; name: string; connection: string }
@@ -69,7 +75,10 @@ export class WatchRequestWriter {
     return this.#empty ? 0 : this.#writer.length
   }
 
-  /** @param stream the number of the stream that the request belongs to, or 0 for none */
+  /**
+   * Appends a watch request to the batch.
+   * @param stream the number of the update stream that the request belongs to, or 0 for none
+   */
   write(stream: number, request: WatchRequest): void {
     const writer = this.#writer
     if (this.#empty) {
@@ -143,7 +152,7 @@ export class FeedUpdateWriter {
   #last: Uint8Array | null = null
   #empty = true
 
-  /** @param formatMax the newest format that the receiver supports */
+  /** @param formatMax the newest wire format version that the receiving node supports */
   constructor(formatMax = FEED_UPDATE_FORMAT) {
     this.#format = Math.min(formatMax, FEED_UPDATE_FORMAT)
   }
@@ -203,7 +212,7 @@ export class FeedUpdateWriter {
     this.#writer.text(name)
   }
 
-  /** Writes an entry. An empty value means that it has the same bytes as the previous entry. */
+  /** Writes a queue entry. If its bytes equal those of the previous entry, an empty value is written instead. */
   #entry(entry: FeedEntry): void {
     const { sequence, message } = entry
     const value = message === null ? RELEASED_VALUE : this.#cache.encode(message, entry)

@@ -15,7 +15,7 @@ export class Qos0Forwarder {
   readonly #refused: (letters: readonly ForwardedQos0[]) => void
   readonly #writers = new Map<HostId, { writer: WatchRequestWriter; letters: ForwardedQos0[] }>()
 
-  /** @param refused called with the messages that a link did not accept, which are lost */
+  /** @param refused called with the QoS 0 messages that are lost because the link to their node did not accept them */
   constructor(peers: Peers, refused: (letters: readonly ForwardedQos0[]) => void) {
     this.#peers = peers
     this.#refused = refused

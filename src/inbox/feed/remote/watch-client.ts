@@ -10,9 +10,12 @@ export interface WatchingFeed extends RunningFeed {
   readonly key: Uint8Array
   /** The connection id for a group member's feed, or '' for a session's own queue. */
   readonly watchedAs: string
-  /** True while another node sends this feed's updates, pushing entries up to the feed's limit. */
+  /** True if this feed gets its queue updates from a range leader on another node, instead of from a local replica. */
   remote: boolean
-  /** Called once all further updates are sure to arrive. The feed must then query the current state. */
+  /**
+   * Called once the subscription to queue updates is active. The feed must then query the queue state, to catch up on
+   * updates that it missed.
+   */
   resync(): void
 }
 
@@ -29,7 +32,7 @@ export interface FeedWatchClientOptions {
 /** A feed's subscription to updates from another node. */
 interface Watch {
   feed: WatchingFeed
-  /** Null while the feed has no source. */
+  /** The node that sends the feed's queue updates, or null while the range leader is being looked up. */
   source: Source | null
   finding: boolean
 }
@@ -46,7 +49,10 @@ interface Source {
 const CREDIT_BYTES = 4 * 1024 * 1024
 /** A stream is closed after this much silence. The leader sends a heartbeat every second. */
 const IDLE_MS = 4_000
-/** Delays before a feed without a source looks for the leader: the first attempt, and later ones. */
+/**
+ * Delay in ms before a feed that has lost its update stream looks up the range leader: for the first attempt, and for
+ * later ones.
+ */
 const FIND_MS = 50
 const FIND_AGAIN_MS = 500
 /** A batch of requests is sent before the end of the event loop turn once it reaches this size. */
@@ -100,7 +106,7 @@ export class FeedWatchClient {
     this.#write(source, { type: 'unwatch', name: feed.name, connection: feed.watchedAs })
   }
 
-  /** Allows the leader to push entries up to this sequence. */
+  /** Raises the flow control limit: the range leader may send the feed's queue entries up to this sequence number. */
   limit({ feed, upTo }: { feed: WatchingFeed; upTo: number }): void {
     const source = this.#watches.get(feed)?.source ?? null
     if (source !== null) this.#write(source, { type: 'limit', name: feed.name, upTo })

@@ -16,7 +16,7 @@ export interface FeedWatchServerOptions {
   passed: (letter: ForwardedQos0) => void
 }
 
-/** The effects that are forwarded to feeds on other nodes. */
+/** The state machine's notifications that are forwarded to feeds on other nodes. */
 export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
 
 /** One node's subscription to the updates of one inbox. */
@@ -39,9 +39,9 @@ const BEAT_MS = 1_000
 const WATCHES_MAX = 1_000_000
 
 /**
- * Sends the updates of the ranges that this node leads to the feeds on other nodes. A feed queries the current state
- * after it receives `watching`, so it misses nothing. If updates are skipped because the stream has no credit,
- * `watching` is sent again.
+ * Sends the queue updates of the ranges that this node leads to the feeds on other nodes. A feed queries the queue
+ * state after it receives the confirmation `watching`, so it misses nothing. If updates are skipped because the stream
+ * has no credit, `watching` is sent again.
  *
  * Hot path: an entry for a remote session is encoded once, into the chunk of the current event loop turn.
  */
@@ -64,12 +64,12 @@ export class FeedWatchServer {
     peers.handleMessages(WATCH, { received: (from, bytes) => this.#received(from, bytes) })
   }
 
-  /** Number of watches by other nodes. */
+  /** Number of subscriptions that other nodes have to this node's queue updates. */
   get watched(): number {
     return this.#count
   }
 
-  /** Forwards an applied effect to the nodes that watch its inbox. */
+  /** Forwards a change to an inbox, once it is applied, to the nodes that watch that inbox. */
   forward(effect: ForwardedEffect): void {
     const watches = this.#watches.get(effect.name)
     if (watches === undefined) return
@@ -208,14 +208,17 @@ export class FeedWatchServer {
   }
 }
 
-/** The update stream to one node. While it has no credit, it records only which watches have missed updates. */
+/**
+ * The stream of queue updates to one node. While flow control blocks the stream, updates are not buffered: it records
+ * only which watches have missed some.
+ */
 class Stream {
   readonly number: number
   readonly sink: StreamSink<Uint8Array>
   readonly watches = new Set<Watch>()
   readonly #peers: Peers
   readonly #writer: FeedUpdateWriter
-  /** For each inbox, the last entry that was above the feed's limit and therefore not pushed. */
+  /** For each inbox, the newest queue entry that was not sent because it is above the receiver's flow control limit. */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
@@ -235,7 +238,7 @@ class Stream {
     this.#wrote()
   }
 
-  /** Writes an update. Returns true if that pushed a queue entry. */
+  /** Writes an inbox update to the stream. Returns true if the update included a full queue entry. */
   tell(watch: Watch, effect: ForwardedEffect): boolean {
     if (this.#stalled) {
       this.#missed.add(watch)
@@ -315,8 +318,8 @@ class Stream {
   }
 
   /**
-   * Sends the buffered chunk. Without credit the stream stalls: the chunk is kept, and only `lost` and `watching` are
-   * added to it.
+   * Sends the buffered updates. If the stream has no flow control credit they stay buffered, and only the control
+   * messages `lost` and `watching` are added to them.
    */
   #send(): void {
     if (this.#ended) return
