@@ -29,7 +29,7 @@ const LAUNCHER =
     : `#!/bin/sh\n':' //; ${KEEP_VARIABLES} exec ${NODE} -- "$0" "$@"`
 
 const { output } = await build({
-  input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.js`])) },
+  input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])) },
   platform: 'node',
   external: [...WITH_BINARIES, ...UNUSED],
   plugins: [{ name: 'shared-shapes', transform: { filter: { id: /\.ts$/ }, handler: shareShapes } }],
@@ -72,5 +72,5 @@ function idOf(files) {
 /** Keeps a chunk at the path of its source, so that paths relative to a module still resolve. */
 function placeOf(module) {
   const path = relative('src', module)
-  return path.startsWith('..') ? 'shared/[name].js' : path.replace(/\.[jt]s$/, '.js')
+  return path.startsWith('..') ? 'shared/[name].js' : path.replace(/\.ts$/, '.js')
 }

@@ -19,20 +19,6 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['node'],
   ['cli'],
 ]
-/**
- * JavaScript files that TypeScript may import. They are plain JavaScript because worker threads load them without a
- * loader.
- */
-const PLAIN: readonly string[] = [
-  'src/base/io/sync-directory.js',
-  'src/kv/engine/disk/disk-space.js',
-  'src/kv/engine/disk/layout.js',
-  'src/kv/engine/lmdb/environment.js',
-  'src/kv/engine/lmdb/size-marker.js',
-  'src/kv/engine/lmdb/pages.js',
-  'src/kv/engine/lmdb/tree.js',
-  'src/kv/engine/rocksdb/layout.js',
-]
 /** Folders that others may import only through their index.ts. */
 const SERVICES = ['dist', 'inbox', 'retain']
 
@@ -93,8 +79,7 @@ export function checkImports(path: string, text: string): string[] {
   for (const specifier of importsOf(text)) {
     if (!specifier.startsWith('.')) continue
     const target = resolvePath(path, specifier)
-    if (!specifier.endsWith('.ts') && !PLAIN.includes(target))
-      problems.push(`${path}: imports "${specifier}" without .ts`)
+    if (!specifier.endsWith('.ts')) problems.push(`${path}: imports "${specifier}" without .ts`)
     if (!target.startsWith('src/')) problems.push(`${path}: imports ${target}, which is outside of src`)
     else problems.push(...checkDirection(path, target))
   }

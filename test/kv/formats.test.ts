@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { HostId } from '../../src/base/ids.ts'
 import type { CommandBatch } from '../../src/kv/client/transport.ts'
-import { encodeNumber, writesOf } from '../../src/kv/engine/disk/layout.js'
+import { encodeNumber, writesOf } from '../../src/kv/engine/disk/layout.ts'
 import { decodeCommands, encodeCommands } from '../../src/kv/meta/codec.ts'
 import type { MetaChange, MetaCommand, MetaQuery, MetaQueryResult, MetaResponse } from '../../src/kv/meta/index.ts'
 import {

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, expect, test } from 'vitest'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
-import { diskSpace } from '../../src/kv/engine/disk/disk-space.js'
+import { diskSpace } from '../../src/kv/engine/disk/disk-space.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 

@@ -16,7 +16,7 @@ import {
 import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
-import { syncDirectory } from '../../base/io/sync-directory.js'
+import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { dataDirectoryError } from './errors.ts'
 import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
 

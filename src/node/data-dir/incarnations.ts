@@ -1,7 +1,7 @@
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
-import { syncDirectory } from '../../base/io/sync-directory.js'
+import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { dataDirectoryError } from './errors.ts'
 
 const FILE = 'incarnation'

@@ -2,10 +2,10 @@ import { cpSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } f
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import type { Clock } from '../../../src/base/clock.ts'
-import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.js'
+import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
 import type { Cursor, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
-import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.js'
+import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { MEMORY, newFolder } from './disk-engine.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

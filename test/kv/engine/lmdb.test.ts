@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import type { Cursor, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
-import { CHUNK_BYTES } from '../../../src/kv/engine/lmdb/layout.js'
+import { CHUNK_BYTES } from '../../../src/kv/engine/lmdb/layout.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { engineContract } from './contract.ts'
 import { OpeningEngine } from './disk-engine.ts'

@@ -2,7 +2,7 @@ import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } f
 import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { BrokerError } from '../../../base/errors.ts'
-import { syncDirectory } from '../../../base/io/sync-directory.js'
+import { syncDirectory } from '../../../base/io/sync-directory.ts'
 import { type Address, type ClusterId, type ClusterIdentity, isAddress, type Persistent } from '../core/index.ts'
 
 const FORMAT = 1

@@ -2,9 +2,10 @@ import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import type { Batch } from '../engine.ts'
+import type { GroupWriteResult } from './storage-worker.ts'
 import type { Share } from './value-dedup.ts'
 import { type WriteGroup, WriteGroupPool } from './write-group.ts'
-import type { GroupWriteResult, Writer } from './writer.ts'
+import type { Writer } from './writer.ts'
 
 export interface GroupCommitOptions {
   writer: Writer

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { type Batch, FAMILIES, type Family, type Write } from '../engine.ts'
-import { BATCH_HEADER_BYTES, DELETE, DELETE_RANGE, OWN_PLACE, PUT, WRITE_HEADER_BYTES } from './layout.js'
+import { BATCH_HEADER_BYTES, DELETE, DELETE_RANGE, OWN_PLACE, PUT, WRITE_HEADER_BYTES } from './layout.ts'
 import { findShared, referenceTo, type Share, sharedKeyOf } from './value-dedup.ts'
 
 // Hot path: every stored byte is copied here once, at about 0.2 us per write (bench/micro/rocksdb.ts).
@@ -14,7 +14,7 @@ const KEPT_MAX = 2
 /** Keys and values up to this length are copied with a loop, which is faster than `set()`. */
 const LOOP_BYTES_MAX = 24
 
-/** A group of batches, serialized into one buffer for the storage worker. See `layout.js` for the format. */
+/** A group of batches, serialized into one buffer for the storage worker. See `layout.ts` for the format. */
 export class WriteGroup {
   bytes: Uint8Array
   used = 0

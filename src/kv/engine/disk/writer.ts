@@ -1,6 +1,8 @@
 import { once } from 'node:events'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { FAMILIES } from '../engine.ts'
+import { startWorker } from './start-worker.ts'
+import type { GroupWriteResult, Opened, Reply } from './storage-worker.ts'
 import type { WriteGroup } from './write-group.ts'
 
 /** The engine's interface to the storage worker. Only one group may be in flight. */
@@ -11,13 +13,6 @@ export interface Writer {
    */
   writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult>
   close(): Promise<void>
-}
-
-export interface GroupWriteResult {
-  /** The sequence number of the last durable batch. */
-  durable: number
-  /** The number of synced writes so far. */
-  syncs: number
 }
 
 export interface WriterSetup {
@@ -31,20 +26,6 @@ export interface WriterSetup {
 
 /** Called once when the disk or the worker fails, even if no write is pending. */
 export type OnFailure = (error: Error) => void
-
-/** The state of the database when the worker opened it. */
-export interface Opened {
-  /** The sequence number of the last batch in the database. */
-  number: number
-  /** The number of later batches that were durable but are lost. It is above 0 only with `acceptLoss`. */
-  lost: number
-}
-
-type Reply =
-  | ({ type: 'opened' } & Opened)
-  | ({ type: 'written' } & GroupWriteResult)
-  | { type: 'failed'; message: string }
-  | { type: 'closed' }
 
 /** The size of the shared buffer. A larger group is copied into its message instead. */
 const MAILBOX_BYTES = 4 * 1024 * 1024
@@ -66,9 +47,12 @@ export class WorkerWriter implements Writer {
   private constructor(setup: WriterSetup, onFailure: OnFailure) {
     this.#onFailure = onFailure
     const { worker, data, sidePath, acceptLoss } = setup
-    this.#worker = new Worker(worker, {
-      name: 'storage',
-      workerData: { ...data, sidePath, acceptLoss, families: FAMILIES, mailbox: this.#mailbox },
+    this.#worker = startWorker(worker, 'storage', {
+      sidePath,
+      acceptLoss,
+      families: FAMILIES,
+      mailbox: this.#mailbox,
+      ...data,
     })
     this.#worker.on('message', (reply: Reply) => this.#handleReply(reply))
     this.#worker.on('error', (error) => this.#fail(error))

@@ -3,7 +3,7 @@ import { assert } from '../../../base/assert.ts'
 import { compareBytes, earlierEnd, laterStart } from '../bytes.ts'
 import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
-import type { Tree, Walk } from './tree.js'
+import type { Tree, Walk } from './tree.ts'
 
 const NOTHING = new Uint8Array(0)
 

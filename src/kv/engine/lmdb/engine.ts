@@ -6,10 +6,11 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import { countFirst } from '../disk/count.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
-import { diskSpace } from '../disk/disk-space.js'
+import { diskSpace } from '../disk/disk-space.ts'
 import { openFailed, readFailed } from '../disk/errors.ts'
 import { GroupCommit } from '../disk/group-commit.ts'
-import { type Opened, WorkerWriter, type Writer } from '../disk/writer.ts'
+import type { Opened } from '../disk/storage-worker.ts'
+import { WorkerWriter, type Writer } from '../disk/writer.ts'
 import {
   type Batch,
   type Bounds,
@@ -20,10 +21,10 @@ import {
   type Family,
 } from '../engine.ts'
 import { LmdbCursor } from './cursor.ts'
-import { type Pages, readPages } from './pages.js'
+import { type Pages, readPages } from './pages.ts'
 import { loadEnvironment } from './platform.ts'
-import { refuseShortFile } from './size-marker.js'
-import type { Tree } from './tree.js'
+import { refuseShortFile } from './size-marker.ts'
+import type { Tree } from './tree.ts'
 
 export interface LmdbOptions {
   /**
@@ -191,7 +192,7 @@ export class LmdbEngine implements Engine {
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
-    // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.js`.
+    // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.ts`.
     if (!this.#commit.failed) await this.#environment.close()
   }
 

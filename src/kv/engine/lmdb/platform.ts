@@ -1,9 +1,9 @@
 import { BrokerError } from '../../../base/errors.ts'
 
 /** Loads LMDB. Throws STORAGE_FAILED if there is no working binary for this platform. */
-export async function loadEnvironment(): Promise<typeof import('./environment.js').openEnvironment> {
+export async function loadEnvironment(): Promise<typeof import('./environment.ts').openEnvironment> {
   try {
-    return (await import('./environment.js')).openEnvironment
+    return (await import('./environment.ts')).openEnvironment
   } catch (cause) {
     const [reason] = (cause as Error).message.split('\n', 1)
     const message =

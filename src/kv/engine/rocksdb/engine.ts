@@ -8,8 +8,9 @@ import type { HealthReason } from '../../../base/health.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { openFailed, readFailed } from '../disk/errors.ts'
 import { GroupCommit } from '../disk/group-commit.ts'
+import type { Opened } from '../disk/storage-worker.ts'
 import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
-import { type Opened, WorkerWriter, type Writer } from '../disk/writer.ts'
+import { WorkerWriter, type Writer } from '../disk/writer.ts'
 import {
   type Batch,
   type Bounds,
@@ -22,7 +23,7 @@ import {
 } from '../engine.ts'
 import { RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase } from './database.ts'
-import { OWN_FAMILY, STATE_VERSION } from './layout.js'
+import { OWN_FAMILY, STATE_VERSION } from './layout.ts'
 import { type FamilyFiles, Manifest } from './manifest.ts'
 import { loadBinding } from './platform.ts'
 import { Prefetcher } from './prefetcher.ts'

@@ -1,5 +1,6 @@
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { Fifo } from '../../../base/fifo.ts'
+import { startWorker } from '../disk/start-worker.ts'
 import type { Family, Scan } from '../engine.ts'
 
 /** Maximum number of queued scans. Further ones are not prefetched. */
@@ -29,7 +30,7 @@ export class Prefetcher {
     if (this.#ended || this.#waiting.length >= WAITING_MAX) return null
     this.#worker ??= this.#start()
     // Copy the keys, because posting a view would clone its whole underlying buffer.
-    this.#worker.postMessage({ ...scan, family, start: new Uint8Array(scan.start), end: new Uint8Array(scan.end) })
+    this.#worker.postMessage({ family, ...scan, start: new Uint8Array(scan.start), end: new Uint8Array(scan.end) })
     return new Promise((resolve) => this.#waiting.push(resolve))
   }
 
@@ -41,8 +42,7 @@ export class Prefetcher {
   }
 
   #start(): Worker {
-    const workerData = { handle: this.#handle }
-    const worker = new Worker(new URL('./prefetch-worker.js', import.meta.url), { name: 'prefetch', workerData })
+    const worker = startWorker(new URL('./prefetch-worker.js', import.meta.url), 'prefetch', { handle: this.#handle })
     worker.on('message', () => this.#waiting.shift()!())
     worker.on('error', (error) =>
       process.emitWarning(`Prefetch thread failed, so queues are read without prefetching: ${error.message}`),

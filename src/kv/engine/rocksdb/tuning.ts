@@ -1,7 +1,7 @@
 import type { ColumnOptions, OpenOptions } from 'rocksdb/binding.js'
 import { assert } from '../../../base/assert.ts'
 import type { Family } from '../engine.ts'
-import { OWN_FAMILY } from './layout.js'
+import { OWN_FAMILY } from './layout.ts'
 
 export interface TuningOptions {
   /**

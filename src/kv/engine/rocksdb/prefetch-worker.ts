@@ -1,23 +1,20 @@
-// @ts-check
 import { parentPort, workerData } from 'node:worker_threads'
-import binding from 'rocksdb/binding.js'
+import binding, { type Columns } from 'rocksdb/binding.js'
+import type { Scan } from '../engine.ts'
 
-/** @typedef {import('../engine.ts').Scan & { family: string }} Request */
+type Request = Scan & { family: string }
 
 /** The largest read-ahead of `cursor.ts`. A cursor may read this much beyond the requested keys. */
 const STEP_ROWS = 128
 const STEP_BYTES = 64 * 1024
 
 const database = binding.db_init(workerData.handle)
-const columns = /** @type {import('rocksdb/binding.js').Columns} */ (binding.db_open(database, {}, () => {}))
+const columns = binding.db_open(database, {}, () => {}) as Columns
 
-/**
- * Iterates over the keys, which loads their blocks into the cache.
- * @param {Request} request
- */
-function walk({ family, start, end, keysMax, bytesMax }) {
+/** Iterates over the keys, which loads their blocks into the cache. */
+function walk({ family, start, end, keysMax, bytesMax }: Request): void {
   const iterator = binding.iterator_init(database, {
-    column: /** @type {import('rocksdb/binding.js').Column} */ (columns[family]),
+    column: columns[family]!,
     keyEncoding: 'buffer',
     valueEncoding: 'buffer',
     fillCache: true,
@@ -30,7 +27,7 @@ function walk({ family, start, end, keysMax, bytesMax }) {
       const { rows, finished } = binding.iterator_nextv_sync(iterator, STEP_ROWS)
       if (finished || keys >= keysMax || bytes >= bytesMax) return
       keys += rows.length / 2
-      for (let at = 1; at < rows.length; at += 2) bytes += /** @type {Uint8Array} */ (rows[at]).length
+      for (let at = 1; at < rows.length; at += 2) bytes += rows[at]!.length
     }
   } finally {
     binding.iterator_close(iterator)
@@ -38,7 +35,7 @@ function walk({ family, start, end, keysMax, bytesMax }) {
 }
 
 // Each request gets one reply, in order. A null request ends the thread.
-parentPort?.on('message', (/** @type {Request | null} */ request) => {
+parentPort?.on('message', (request: Request | null) => {
   if (request === null) return parentPort?.close()
   try {
     walk(request)

@@ -1,4 +1,3 @@
-// @ts-check
 import { crc32 } from 'node:zlib'
 
 /**
@@ -32,10 +31,9 @@ const NODE_BYTES = 6
 
 /**
  * Returns the LMDB key for a key within a node.
- * @param {number} node
- * @param {Uint8Array} key at most CHUNK_BYTES long
+ * @param key at most CHUNK_BYTES long
  */
-export function placeOf(node, key) {
+export function placeOf(node: number, key: Uint8Array): Buffer {
   const start = prefixBytes(node)
   const place = Buffer.allocUnsafe(start + key.length)
   place[0] = node === ROOT ? 1 : 2
@@ -44,27 +42,17 @@ export function placeOf(node, key) {
   return place
 }
 
-/**
- * Returns the length of the prefix that a node's LMDB keys start with.
- * @param {number} node
- */
-export function prefixBytes(node) {
+/** Returns the length of the prefix that a node's LMDB keys start with. */
+export function prefixBytes(node: number): number {
   return node === ROOT ? 1 : 1 + NODE_BYTES
 }
 
-/**
- * Returns the exclusive upper bound of a node's LMDB keys.
- * @param {number} node
- */
-export function endOf(node) {
+/** Returns the exclusive upper bound of a node's LMDB keys. */
+export function endOf(node: number): Buffer {
   return node === ROOT ? Buffer.from([2]) : placeOf(node + 1, NOTHING)
 }
 
-/**
- * @param {Uint8Array} place
- * @param {Uint8Array} value
- */
-export function seal(place, value) {
+export function seal(place: Uint8Array, value: Uint8Array): Buffer {
   const bytes = Buffer.allocUnsafe(CRC_BYTES + value.length)
   bytes.set(value, CRC_BYTES)
   bytes.writeUInt32LE(crc32(value, crc32(place)))
@@ -73,32 +61,28 @@ export function seal(place, value) {
 
 /**
  * Verifies and strips a value's checksum. Throws on a mismatch.
- * @param {Uint8Array} place the LMDB key
- * @param {Uint8Array} bytes
- * @returns {Uint8Array} a view of the value
+ * @param place the LMDB key
+ * @returns a view of the value
  */
-export function unseal(place, bytes) {
+export function unseal(place: Uint8Array, bytes: Uint8Array): Uint8Array {
   const value = bytes.subarray(CRC_BYTES)
   const isWhole = bytes.length >= CRC_BYTES && viewOf(bytes).getUint32(0, true) === crc32(value, crc32(place))
   if (!isWhole) throw new Error(`the record at ${Buffer.from(place).toString('hex')} is damaged: checksum mismatch`)
   return value
 }
 
-/** @param {number} node */
-export function encodeNode(node) {
+export function encodeNode(node: number): Buffer {
   const bytes = Buffer.alloc(NODE_BYTES)
   bytes.writeUIntBE(node, 0, NODE_BYTES)
   return bytes
 }
 
-/** @param {Uint8Array} bytes */
-export function decodeNode(bytes) {
+export function decodeNode(bytes: Uint8Array): number {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readUIntBE(0, NODE_BYTES)
 }
 
 const NOTHING = new Uint8Array(0)
 
-/** @param {Uint8Array} bytes */
-function viewOf(bytes) {
+function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }

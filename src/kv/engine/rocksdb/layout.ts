@@ -1,5 +1,4 @@
-// @ts-check
-/** Constants shared by the RocksDB engine and its storage worker, in addition to those in `disk/layout.js`. */
+/** Constants shared by the RocksDB engine and its storage worker, in addition to those in `disk/layout.ts`. */
 
 /** The column family of the engine's internal keys. RocksDB requires one with this name. */
 export const OWN_FAMILY = 'default'

@@ -1,5 +1,3 @@
-// @ts-check
-// Plain JavaScript, because the storage threads load it without a TypeScript loader.
 import { closeSync, fsyncSync, openSync } from 'node:fs'
 
 /** Windows answers EPERM or EISDIR. Some network and shared-folder file systems answer EINVAL or ENOTSUP. */
@@ -8,15 +6,14 @@ const UNSUPPORTED = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP']
 /**
  * Makes the creation or renaming of a file in the directory durable. Does nothing on a system that cannot sync a
  * directory. Any other failure, such as EIO, is thrown.
- * @param {string} path
  */
-export function syncDirectory(path) {
-  let handle
+export function syncDirectory(path: string): void {
+  let handle: number | undefined
   try {
     handle = openSync(path, 'r')
     fsyncSync(handle)
   } catch (error) {
-    if (!UNSUPPORTED.includes(/** @type {NodeJS.ErrnoException} */ (error).code ?? '')) throw error
+    if (!UNSUPPORTED.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
   } finally {
     if (handle !== undefined) closeSync(handle)
   }

@@ -1,7 +1,6 @@
-// @ts-check
-
-import { DurableMarker } from './durable-marker.js'
-import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
+import type { MessagePort } from 'node:worker_threads'
+import { DurableMarker } from './durable-marker.ts'
+import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.ts'
 
 /**
  * The storage worker: the thread that writes groups of batches, because a synced write blocks until it is on disk.
@@ -10,60 +9,90 @@ import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
  * because the disk's content is unknown after a failed fsync, and a retry could falsely report success.
  */
 
-/** @typedef {{ sidePath: string, acceptLoss: boolean, mailbox: Uint8Array }} Setup */
-/**
- * Writes groups to a database. All methods block, and throw if the disk fails.
- * @typedef {object} BatchWriter
- * @property {number} syncs the number of synced writes so far
- * @property {boolean} [leavesDriveCache] its syncs reach the drive, but do not flush the drive's volatile cache
- * @property {(key: Uint8Array) => Uint8Array | undefined} getOwn reads one of the engine's internal keys
- * @property {(key: Uint8Array, value: Uint8Array) => void} putOwn durably writes an internal key
- * @property {() => void} resume completes a write that a crash interrupted
- * @property {(group: Uint8Array, first: number, sync: boolean) => void} writeGroup `first` numbers its first batch
- * @property {() => void} sync makes all earlier writes durable
- * @property {() => void} close
- */
-/**
- * The group's bytes are in the shared `mailbox` buffer or, if they do not fit, in `enclosed`.
- * @typedef {{ type: 'group', enclosed: Uint8Array | null, bytes: number, first: number, count: number, sync: boolean }}
- * Group
- */
-/** @typedef {Group | { type: 'close' }} Request */
-/**
- * @typedef {{ type: 'opened', number: number, lost: number }
- *   | { type: 'written', durable: number, syncs: number }
- *   | { type: 'failed', message: string } | { type: 'closed' }} Reply
- */
+export interface StorageWorkerData {
+  /** The path of the file that records the sequence number of the last durable batch. */
+  sidePath: string
+  acceptLoss: boolean
+  families: readonly string[]
+  /** The shared memory through which the main thread passes write batches to the storage worker. */
+  mailbox: Uint8Array
+}
+
+/** Writes groups of batches to a database. All methods block, and throw if the disk fails. */
+export interface BatchWriter {
+  /** The number of synced writes so far. */
+  readonly syncs: number
+  /** True if the database's syncs reach the drive, but do not flush the drive's volatile cache. */
+  readonly leavesDriveCache?: boolean
+  /** Reads one of the storage engine's internal keys, such as its format version. */
+  getOwn(key: Uint8Array): Uint8Array | undefined
+  /** Writes one of the storage engine's internal keys and syncs it to disk. */
+  putOwn(key: Uint8Array, value: Uint8Array): void
+  /** Completes a database write that a crash interrupted. */
+  resume(): void
+  /** Writes a group of batches. `first` is the sequence number of the group's first batch. */
+  writeGroup(group: Uint8Array, first: number, sync: boolean): void
+  /** Makes all earlier writes durable. */
+  sync(): void
+  close(): void
+}
+
+/** A request to write a group of batches. Their bytes are in shared memory or, if too large for it, in `enclosed`. */
+interface GroupRequest {
+  type: 'group'
+  enclosed: Uint8Array | null
+  bytes: number
+  first: number
+  count: number
+  sync: boolean
+}
+
+type Request = GroupRequest | { type: 'close' }
+
+/** The state of the database when the storage worker opened it. */
+export interface Opened {
+  /** The sequence number of the last batch in the database. */
+  number: number
+  /** The number of batches that were once durable but are missing from the database. Above 0 only with `acceptLoss`. */
+  lost: number
+}
+
+export interface GroupWriteResult {
+  /** The sequence number of the last durable batch. */
+  durable: number
+  /** The number of synced writes so far. */
+  syncs: number
+}
+
+export type Reply =
+  | ({ type: 'opened' } & Opened)
+  | ({ type: 'written' } & GroupWriteResult)
+  | { type: 'failed'; message: string }
+  | { type: 'closed' }
 
 /** The minimum interval between two syncs of the durable marker. */
 const MARKER_SYNC_MS = 100
 
 export class StorageWorker {
-  #port
-  #writer
-  #mailbox
-  #marker = /** @type {DurableMarker | null} */ (null)
+  readonly #port: MessagePort
+  readonly #writer: BatchWriter
+  readonly #mailbox: Uint8Array
+  #marker: DurableMarker | null = null
   #written = 0
   #durable = 0
   #markerSyncedMs = 0
-  #markerTimer = /** @type {NodeJS.Timeout | null} */ (null)
+  #markerTimer: NodeJS.Timeout | null = null
   #failed = false
 
-  /**
-   * @param {import('node:worker_threads').MessagePort} port
-   * @param {BatchWriter} writer
-   * @param {Setup} setup
-   */
-  constructor(port, writer, setup) {
+  constructor(port: MessagePort, writer: BatchWriter, setup: StorageWorkerData) {
     this.#port = port
     this.#writer = writer
     this.#mailbox = setup.mailbox
     this.#open(setup)
-    port.on('message', (request) => this.#handle(request))
+    port.on('message', (request: Request) => this.#handle(request))
   }
 
-  /** @param {Setup} setup */
-  #open({ sidePath, acceptLoss }) {
+  #open({ sidePath, acceptLoss }: StorageWorkerData): void {
     const format = this.#writer.getOwn(FORMAT_KEY)
     const number = decodeNumber(this.#writer.getOwn(NUMBER_KEY))
     if (format !== undefined && Buffer.from(format).readUInt32BE() > FORMAT) {
@@ -98,25 +127,22 @@ export class StorageWorker {
     this.#post({ type: 'opened', number, lost })
   }
 
-  /** @param {Request} request */
-  #handle(request) {
+  #handle(request: Request): void {
     this.#try(() => (request.type === 'group' ? this.#writeGroup(request) : this.#close()))
   }
 
-  /** @param {() => void} work */
-  #try(work) {
+  #try(work: () => void): void {
     if (this.#failed) return
     try {
       work()
     } catch (error) {
       this.#failed = true
       if (this.#markerTimer !== null) clearTimeout(this.#markerTimer)
-      this.#post({ type: 'failed', message: /** @type {Error} */ (error).message })
+      this.#post({ type: 'failed', message: (error as Error).message })
     }
   }
 
-  /** @param {Group} group */
-  #writeGroup({ enclosed, bytes, first, count, sync }) {
+  #writeGroup({ enclosed, bytes, first, count, sync }: GroupRequest): void {
     this.#writer.writeGroup(enclosed ?? this.#mailbox.subarray(0, bytes), first, sync)
     this.#written = first + count - 1
     if (sync) {
@@ -128,25 +154,25 @@ export class StorageWorker {
   }
 
   /** Call after the database has synced all that is written. */
-  #markDurable() {
+  #markDurable(): void {
     if (this.#writer.leavesDriveCache) this.#marker?.flushDriveCache()
     this.#durable = this.#written
   }
 
-  #scheduleMarkerSync() {
+  #scheduleMarkerSync(): void {
     const waitMs = this.#markerSyncedMs + MARKER_SYNC_MS - performance.now()
     if (waitMs <= 0) this.#syncMarker()
     else this.#markerTimer ??= setTimeout(() => this.#try(() => this.#syncMarker()), waitMs)
   }
 
-  #syncMarker() {
+  #syncMarker(): void {
     if (this.#markerTimer !== null) clearTimeout(this.#markerTimer)
     this.#markerTimer = null
     this.#markerSyncedMs = performance.now()
     this.#marker?.write(this.#durable)
   }
 
-  #close() {
+  #close(): void {
     if (this.#written > this.#durable) this.#writer.sync()
     this.#markDurable()
     this.#syncMarker()
@@ -156,8 +182,7 @@ export class StorageWorker {
     this.#port.close()
   }
 
-  /** @param {Reply} reply */
-  #post(reply) {
+  #post(reply: Reply): void {
     this.#port.postMessage(reply)
   }
 }

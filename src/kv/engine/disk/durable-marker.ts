@@ -1,8 +1,7 @@
-// @ts-check
 import { closeSync, existsSync, fdatasyncSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { syncDirectory } from '../../../base/io/sync-directory.js'
+import { syncDirectory } from '../../../base/io/sync-directory.ts'
 
 /** A slot is: batch number u64 LE | magic u32 | CRC-32 of the preceding bytes u32. */
 const SLOT_BYTES = 16
@@ -18,13 +17,12 @@ const MARK = 0x464d5131
  * The file has two slots, and the one synced last is never overwritten. The valid slot with the higher number counts.
  */
 export class DurableMarker {
-  #file
+  readonly #file: number
   #turn = 0
   /** The stored batch number, or null if neither slot is valid. */
-  number = /** @type {number | null} */ (null)
+  number: number | null = null
 
-  /** @param {string} path */
-  constructor(path) {
+  constructor(path: string) {
     const isNew = !existsSync(path)
     this.#file = openSync(path, isNew ? 'w+' : 'r+')
     if (isNew) syncDirectory(dirname(path))
@@ -36,21 +34,15 @@ export class DurableMarker {
     }
   }
 
-  /**
-   * Writes the number and blocks until it is on disk.
-   * @param {number} number
-   */
-  write(number) {
+  /** Writes the number and blocks until it is on disk. */
+  write(number: number): void {
     this.note(number)
     fdatasyncSync(this.#file)
     this.#turn = 1 - this.#turn
   }
 
-  /**
-   * Writes the number without syncing. It survives a process crash, but not a power loss.
-   * @param {number} number
-   */
-  note(number) {
+  /** Writes the number without syncing. It survives a process crash, but not a power loss. */
+  note(number: number): void {
     const slot = Buffer.alloc(SLOT_BYTES)
     slot.writeBigUInt64LE(BigInt(number), 0)
     slot.writeUInt32LE(MARK, 8)
@@ -63,19 +55,15 @@ export class DurableMarker {
    * On macOS, Node.js syncs with F_FULLFSYNC. That flushes the whole cache of the drive, including the writes to other
    * files that a plain fsync left there.
    */
-  flushDriveCache() {
+  flushDriveCache(): void {
     fsyncSync(this.#file)
   }
 
-  close() {
+  close(): void {
     closeSync(this.#file)
   }
 
-  /**
-   * @param {number} slot
-   * @returns {number | null}
-   */
-  #read(slot) {
+  #read(slot: number): number | null {
     const bytes = Buffer.alloc(SLOT_BYTES)
     if (readSync(this.#file, bytes, 0, SLOT_BYTES, slot * SLOT_DISTANCE) < SLOT_BYTES) return null
     if (bytes.readUInt32LE(8) !== MARK || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null

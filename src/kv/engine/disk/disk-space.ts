@@ -1,33 +1,32 @@
-// @ts-check
 import { spawnSync } from 'node:child_process'
 import { resolve } from 'node:path'
 
-/** @typedef {{ type: number, bsize: number, frsize?: number, blocks: number, bavail: number }} FileSystemStats */
+interface FileSystemStats {
+  type: number
+  bsize: number
+  frsize?: number
+  blocks: number
+  bavail: number
+}
 
 const DF_TIMEOUT_MS = 2_000
 
 /** Fragment sizes by file system type and `bsize`, so that `df` runs once per thread. */
-const fragmentSizes = /** @type {Map<string, number>} */ (new Map())
+const fragmentSizes = new Map<string, number>()
 
 /**
  * Converts the result of `statfs(path)` to bytes. `freeBytes` is what this user may still write.
  *
  * The block counts are in units of `frsize`, not `bsize`, which is the preferred I/O size. The two differ on some FUSE
  * and virtiofs mounts, where `bsize` overstates the free space many times over.
- * @param {string} path
- * @param {FileSystemStats} stats
  */
-export function diskSpace(path, stats) {
+export function diskSpace(path: string, stats: FileSystemStats): { freeBytes: number; totalBytes: number } {
   const unit = stats.frsize || fragmentSize(path, stats)
   return { freeBytes: stats.bavail * unit, totalBytes: stats.blocks * unit }
 }
 
-/**
- * For versions of Node.js that do not report `frsize`. Only Linux has two sizes in `statfs`.
- * @param {string} path
- * @param {FileSystemStats} stats
- */
-function fragmentSize(path, { type, bsize, blocks }) {
+/** For versions of Node.js that do not report `frsize`. Only Linux has two sizes in `statfs`. */
+function fragmentSize(path: string, { type, bsize, blocks }: FileSystemStats): number {
   if (process.platform !== 'linux') return bsize
   const key = `${type}:${bsize}`
   const size = fragmentSizes.get(key) ?? fragmentSizeFromDf(path, blocks) ?? bsize
@@ -38,10 +37,8 @@ function fragmentSize(path, { type, bsize, blocks }) {
 /**
  * Divides the total size that `df` prints by the block count. Rounding to a power of two absorbs a file system that
  * grows between the two readings. Returns null if `df` is missing or fails.
- * @param {string} path
- * @param {number} blocks
  */
-function fragmentSizeFromDf(path, blocks) {
+function fragmentSizeFromDf(path: string, blocks: number): number | null {
   const { stdout } = spawnSync('df', ['-Pk', resolve(path)], { encoding: 'utf8', timeout: DF_TIMEOUT_MS })
   const totalKib = Number(/\s(\d+)\s+\d+\s+-?\d+\s+\d+%/.exec(stdout ?? '')?.[1])
   return totalKib > 0 && blocks > 0 ? 2 ** Math.round(Math.log2((totalKib * 1024) / blocks)) : null

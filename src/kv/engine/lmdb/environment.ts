@@ -1,10 +1,18 @@
-// @ts-check
-import { open } from 'lmdb'
-import { OWN_FAMILY } from './layout.js'
-import { Tree } from './tree.js'
+import { type Database, open, type RootDatabase } from 'lmdb'
+import { OWN_FAMILY } from './layout.ts'
+import { Tree } from './tree.ts'
 
 /** Maximum number of concurrent read transactions. Cursors that share one count once. */
 const READERS_MAX = 4_096
+
+export interface Environment {
+  environment: RootDatabase
+  /** The LMDB database that holds the engine's internal keys. */
+  own: Database<Buffer, Buffer>
+  /** One LMDB database per column family, in the order of FAMILIES. */
+  databases: Database<Buffer, Buffer>[]
+  trees: Tree[]
+}
 
 /**
  * Opens or creates the LMDB environment. Threads of one process that open the same path share it.
@@ -12,11 +20,13 @@ const READERS_MAX = 4_096
  * A commit waits for two syncs: its data pages, then the meta page. `overlappingSync` is off because it would return
  * earlier. `mapBytes` is address space, not memory. It should be large, so that the map rarely has to grow during
  * reads.
- * @param {string} path the database directory
- * @param {{ mapBytes: number, families: readonly string[] }} options
+ * @param path the database directory
  */
-export function openEnvironment(path, { mapBytes, families }) {
-  const binary = /** @type {const} */ ({ keyEncoding: 'binary', encoding: 'binary', cache: false })
+export function openEnvironment(
+  path: string,
+  { mapBytes, families }: { mapBytes: number; families: readonly string[] },
+): Environment {
+  const binary = { keyEncoding: 'binary', encoding: 'binary', cache: false } as const
   const environment = open({
     path,
     noSubdir: false,
@@ -27,8 +37,7 @@ export function openEnvironment(path, { mapBytes, families }) {
     eventTurnBatching: false,
     ...binary,
   })
-  const database = (/** @type {string} */ name) =>
-    /** @type {import('lmdb').Database<Buffer, Buffer>} */ (environment.openDB({ name, ...binary }))
+  const database = (name: string) => environment.openDB<Buffer, Buffer>({ name, ...binary })
   const databases = families.map(database)
   return { environment, own: database(OWN_FAMILY), databases, trees: databases.map((each) => new Tree(each)) }
 }

@@ -1,4 +1,3 @@
-// @ts-check
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -8,18 +7,18 @@ import { join } from 'node:path'
  * not synced, so it may lag.
  */
 export class LengthFile {
-  #data
-  #file
+  readonly #data: number
+  readonly #file: number
   #noted = 0
 
-  /** @param {string} path the database directory */
-  constructor(path) {
+  /** @param path the database directory */
+  constructor(path: string) {
     this.#data = openSync(join(path, 'data.mdb'), 'r')
     const file = join(path, 'length')
     this.#file = openSync(file, existsSync(file) ? 'r+' : 'w+')
   }
 
-  note() {
+  note(): void {
     const { size } = fstatSync(this.#data)
     if (size === this.#noted) return
     const bytes = Buffer.alloc(8)
@@ -28,7 +27,7 @@ export class LengthFile {
     this.#noted = size
   }
 
-  close() {
+  close(): void {
     closeSync(this.#data)
     closeSync(this.#file)
   }
@@ -36,9 +35,9 @@ export class LengthFile {
 
 /**
  * Throws if the database file is truncated. Call it before LMDB opens the file.
- * @param {string} path the database directory
+ * @param path the database directory
  */
-export function refuseShortFile(path) {
+export function refuseShortFile(path: string): void {
   const file = join(path, 'data.mdb')
   if (!existsSync(file) || !existsSync(join(path, 'length'))) return
   const noted = readFileSync(join(path, 'length'))

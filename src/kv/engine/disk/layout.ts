@@ -1,9 +1,5 @@
-// @ts-check
 /**
  * The binary format in which an engine sends writes to its storage worker.
- *
- * Like everything that the worker loads, this is plain JavaScript: a worker thread starts without the test runner's
- * loader, and Node 20 cannot run TypeScript itself.
  *
  * A group is a sequence of batches. Numbers are little endian.
  *
@@ -27,39 +23,37 @@ export const FORMAT_KEY = Buffer.from('format')
 /** The key of the last batch's sequence number (u64 BE), which every write updates. */
 export const NUMBER_KEY = Buffer.from('number')
 
-/** @typedef {{ type: number, family: number, key: Uint8Array, value: Uint8Array }} Write */
+export interface Write {
+  type: number
+  family: number
+  key: Uint8Array
+  value: Uint8Array
+}
 
 /**
- * @param {number} number a whole number, at most 2^53
- * @returns {Buffer} as u64 BE
+ * @param number a whole number, at most 2^53
+ * @returns as u64 BE
  */
-export function encodeNumber(number) {
+export function encodeNumber(number: number): Buffer {
   const bytes = Buffer.allocUnsafe(8)
   bytes.writeBigUInt64BE(BigInt(number))
   return bytes
 }
 
 /**
- * @param {Uint8Array | undefined} bytes the output of {@link encodeNumber}
- * @returns {number} 0 if `bytes` is undefined
+ * @param bytes the output of {@link encodeNumber}
+ * @returns 0 if `bytes` is undefined
  */
-export function decodeNumber(bytes) {
+export function decodeNumber(bytes: Uint8Array | undefined): number {
   if (bytes === undefined) return 0
   return Number(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readBigUInt64BE())
 }
 
-/** @param {Uint8Array} bytes */
-export function viewOf(bytes) {
+export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-/**
- * @param {Uint8Array} bytes
- * @param {number} from
- * @param {number} to
- * @returns {Generator<Write>}
- */
-export function* writesOf(bytes, from, to) {
+export function* writesOf(bytes: Uint8Array, from: number, to: number): Generator<Write> {
   const view = viewOf(bytes)
   for (let at = from; at < to; ) {
     const write = readWrite(bytes, view, at)
@@ -69,12 +63,10 @@ export function* writesOf(bytes, from, to) {
 }
 
 /**
- * @param {Uint8Array} bytes
- * @param {DataView} view a view of the same bytes
- * @param {number} at
- * @returns {Write} its key and value are views, not copies
+ * @param view a view of the same bytes
+ * @returns its key and value are views, not copies
  */
-export function readWrite({ buffer, byteOffset }, view, at) {
+export function readWrite({ buffer, byteOffset }: Uint8Array, view: DataView, at: number): Write {
   const keyAt = at + WRITE_HEADER_BYTES
   const keyBytes = view.getUint32(at + 2, true)
   const valueBytes = view.getUint32(at + 6, true)

@@ -1,6 +1,5 @@
-// @ts-check
 import { statfsSync } from 'node:fs'
-import { diskSpace } from '../disk/disk-space.js'
+import { diskSpace } from '../disk/disk-space.ts'
 import {
   BATCH_HEADER_BYTES,
   DELETE,
@@ -9,37 +8,35 @@ import {
   NUMBER_KEY,
   PUT,
   viewOf,
+  type Write,
   writesOf,
-} from '../disk/layout.js'
-import { NODE_KEY } from './layout.js'
-import { readPages } from './pages.js'
-import { LengthFile } from './size-marker.js'
+} from '../disk/layout.ts'
+import type { BatchWriter } from '../disk/storage-worker.ts'
+import type { Environment } from './environment.ts'
+import { NODE_KEY } from './layout.ts'
+import { readPages } from './pages.ts'
+import { LengthFile } from './size-marker.ts'
+import type { Tree } from './tree.ts'
 
 /** The number of keys that a deleteRange collects and deletes per step. */
 const DELETES_PER_STEP = 1_000
 const MIB = 1024 * 1024
 
-/** @typedef {ReturnType<typeof import('./environment.js').openEnvironment>} Environment */
-
 /**
  * Writes groups of batches to LMDB. Each group is one transaction, which is durable on commit. That includes a
  * deleteRange of any size, whose keys are deleted one by one.
  */
-export class LmdbBatchWriter {
-  #environment
-  #own
-  #databases
-  #trees
-  #path
-  #length
-  #nextNode
+export class LmdbBatchWriter implements BatchWriter {
+  readonly #environment: Environment['environment']
+  readonly #own: Environment['own']
+  readonly #databases: Environment['databases']
+  readonly #trees: readonly Tree[]
+  readonly #path: string
+  readonly #length: LengthFile
+  #nextNode: number
   syncs = 0
 
-  /**
-   * @param {string} path
-   * @param {Environment} environment
-   */
-  constructor(path, { environment, own, databases, trees }) {
+  constructor(path: string, { environment, own, databases, trees }: Environment) {
     this.#path = path
     this.#length = new LengthFile(path)
     this.#environment = environment
@@ -50,36 +47,30 @@ export class LmdbBatchWriter {
     this.#nextNode = Math.max(1, decodeNumber(this.getOwn(NODE_KEY)))
   }
 
-  /** @param {Uint8Array} key */
-  getOwn(key) {
+  getOwn(key: Uint8Array): Uint8Array | undefined {
     return this.#own.get(Buffer.from(key))
   }
 
-  /**
-   * @param {Uint8Array} key
-   * @param {Uint8Array} value
-   */
-  putOwn(key, value) {
+  putOwn(key: Uint8Array, value: Uint8Array): void {
     this.#commit(() => this.#putOwn(key, value))
   }
 
   /** Nothing to recover, because transactions are atomic. */
-  resume() {}
+  resume(): void {}
 
   /** Nothing to sync, because every commit is durable. */
-  sync() {}
+  sync(): void {}
 
-  close() {
+  close(): void {
     this.#length.close()
     void this.#environment.close()
   }
 
   /**
    * Writes a group, and blocks until it is durable.
-   * @param {Uint8Array} group
-   * @param {number} first the sequence number of its first batch
+   * @param first the sequence number of its first batch
    */
-  writeGroup(group, first) {
+  writeGroup(group: Uint8Array, first: number): void {
     if (!this.#hasSpace(group.length)) throw new Error('no space left on device')
     const view = viewOf(group)
     this.#commit(() => {
@@ -98,32 +89,26 @@ export class LmdbBatchWriter {
   /**
    * Checks for free space before a write. When a write fails, LMDB 3.5.6 overflows the buffer of its error message,
    * which can crash the process later. The margin is large because a small write may rewrite many pages.
-   * @param {number} bytes the size of the group
+   * @param bytes the size of the group
    */
-  #hasSpace(bytes) {
+  #hasSpace(bytes: number): boolean {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)
     const { freeBytes } = diskSpace(this.#path, statfsSync(this.#path))
     return freeBytes >= needed || readPages(this.#environment, this.#databases).freeBytes >= needed
   }
 
-  /** @param {import('../disk/layout.js').Write} write */
-  #apply({ type, family, key, value }) {
-    const tree = /** @type {import('./tree.js').Tree} */ (this.#trees[family])
+  #apply({ type, family, key, value }: Write): void {
+    const tree = this.#trees[family]!
     if (type === PUT) tree.put(key, value, () => this.#nextNode++)
     else if (type === DELETE) tree.delete(key)
     else this.#deleteRange(tree, key, value)
   }
 
-  /**
-   * @param {import('./tree.js').Tree} tree
-   * @param {Uint8Array} start
-   * @param {Uint8Array} end
-   */
-  #deleteRange(tree, start, end) {
+  #deleteRange(tree: Tree, start: Uint8Array, end: Uint8Array): void {
     if (Buffer.compare(start, end) >= 0) return
     let left = true
     while (left) {
-      const keys = []
+      const keys: Uint8Array[] = []
       const walk = tree.walk({ start, end }, { values: false })
       for (let row = walk.next(); row !== null && keys.length < DELETES_PER_STEP; row = walk.next()) keys.push(row.key)
       walk.close()
@@ -132,16 +117,11 @@ export class LmdbBatchWriter {
     }
   }
 
-  /**
-   * @param {Uint8Array} key
-   * @param {Uint8Array} value
-   */
-  #putOwn(key, value) {
+  #putOwn(key: Uint8Array, value: Uint8Array): void {
     this.#own.putSync(Buffer.from(key), Buffer.from(value))
   }
 
-  /** @param {() => void} work */
-  #commit(work) {
+  #commit(work: () => void): void {
     this.#environment.transactionSync(work)
     this.#length.note()
     this.syncs++

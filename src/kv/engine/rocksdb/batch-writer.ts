@@ -1,5 +1,4 @@
-// @ts-check
-import binding from 'rocksdb/binding.js'
+import binding, { type Column, type Database } from 'rocksdb/binding.js'
 import {
   BATCH_HEADER_BYTES,
   DELETE,
@@ -11,19 +10,17 @@ import {
   readWrite,
   viewOf,
   WRITE_HEADER_BYTES,
+  type Write,
   writesOf,
-} from '../disk/layout.js'
-import { PENDING_KEY, STATE_VERSION } from './layout.js'
+} from '../disk/layout.ts'
+import type { BatchWriter } from '../disk/storage-worker.ts'
+import { PENDING_KEY, STATE_VERSION } from './layout.ts'
 
 /**
  * A deleteRange over at most this many keys becomes point deletes in the same atomic write. A larger one becomes a
  * range tombstone. Finding the keys costs about 3 us each, whereas every tombstone slightly slows all later reads.
  */
 const POINT_DELETES_MAX = 1_000
-
-/** @typedef {import('../disk/layout.js').Write} Write */
-/** @typedef {import('rocksdb/binding.js').Database} Database */
-/** @typedef {import('rocksdb/binding.js').Column} Column */
 
 /**
  * Writes groups of batches to RocksDB, with one atomic write and one fdatasync per group.
@@ -33,23 +30,19 @@ const POINT_DELETES_MAX = 1_000
  * deletes the record. After a crash, {@link resume} completes it. The steps need no sync, because the write-ahead log
  * always keeps a prefix of the writes and the record comes first.
  */
-export class RocksBatchWriter {
-  #database
-  #families
-  #own
-  #state
+export class RocksBatchWriter implements BatchWriter {
+  readonly #database: Database
+  readonly #families: readonly { column: Column }[]
+  readonly #own: { column: Column }
+  readonly #state: Int32Array
   /** Reused for every write, because allocating a new batch each time doubled memory use. */
-  #batch = binding.batch_init()
+  readonly #batch = binding.batch_init()
   syncs = 0
   /** The macOS binary is built without F_FULLFSYNC. */
-  leavesDriveCache = process.platform === 'darwin'
+  readonly leavesDriveCache = process.platform === 'darwin'
 
-  /**
-   * @param {Database} database
-   * @param {{ own: Column, families: readonly Column[] }} columns
-   * @param {Int32Array} state shared with readers
-   */
-  constructor(database, columns, state) {
+  /** @param state shared with readers */
+  constructor(database: Database, columns: { own: Column; families: readonly Column[] }, state: Int32Array) {
     this.#database = database
     this.#own = { column: columns.own }
     this.#families = columns.families.map((column) => ({ column }))
@@ -58,11 +51,9 @@ export class RocksBatchWriter {
 
   /**
    * Writes a group. Blocks until it is readable and, with `sync`, durable.
-   * @param {Uint8Array} group
-   * @param {number} first the sequence number of its first batch
-   * @param {boolean} sync
+   * @param first the sequence number of its first batch
    */
-  writeGroup(group, first, sync) {
+  writeGroup(group: Uint8Array, first: number, sync: boolean): void {
     const view = viewOf(group)
     let number = first
     let unwritten = 0
@@ -79,7 +70,7 @@ export class RocksBatchWriter {
   }
 
   /** Executes a batch that a crash left pending. */
-  resume() {
+  resume(): void {
     const pending = this.getOwn(PENDING_KEY)
     if (pending === undefined) return
     this.#execute(pending)
@@ -87,34 +78,23 @@ export class RocksBatchWriter {
   }
 
   /** Makes all earlier writes durable, by syncing a write that changes nothing. */
-  sync() {
+  sync(): void {
     binding.batch_del(this.#batch, PENDING_KEY, this.#own)
     this.#commit(true)
   }
 
-  /** @param {Uint8Array} key */
-  getOwn(key) {
-    return binding.db_get_many_sync(this.#database, [key], { ...this.#own, valueEncoding: 'buffer' })[0]
+  getOwn(key: Uint8Array): Uint8Array | undefined {
+    return binding.db_get_many_sync(this.#database, [key], { column: this.#own.column, valueEncoding: 'buffer' })[0]
   }
 
-  /**
-   * @param {Uint8Array} key
-   * @param {Uint8Array} value
-   */
-  putOwn(key, value) {
+  putOwn(key: Uint8Array, value: Uint8Array): void {
     binding.batch_put(this.#batch, key, value, this.#own)
     this.#commit(true)
   }
 
-  /**
-   * Returns the stored keys that each deleteRange of a batch covers, or null if one covers too many.
-   * @param {Uint8Array} group
-   * @param {number} from
-   * @param {number} to
-   * @returns {Uint8Array[][] | null}
-   */
-  #expand(group, from, to) {
-    const ranges = []
+  /** Returns the stored keys that each deleteRange of a batch covers, or null if one covers too many. */
+  #expand(group: Uint8Array, from: number, to: number): Uint8Array[][] | null {
+    const ranges: Uint8Array[][] = []
     for (const write of writesOf(group, from + BATCH_HEADER_BYTES, to)) {
       if (write.type !== DELETE_RANGE) continue
       const keys = this.#keysIn(write)
@@ -124,11 +104,8 @@ export class RocksBatchWriter {
     return ranges
   }
 
-  /**
-   * @param {Write} range
-   * @returns {Uint8Array[]} at most one more than {@link POINT_DELETES_MAX}
-   */
-  #keysIn({ family, key, value }) {
+  /** @returns at most one more than {@link POINT_DELETES_MAX} */
+  #keysIn({ family, key, value }: Write): Uint8Array[] {
     if (Buffer.compare(key, value) >= 0) return []
     const iterator = binding.iterator_init(this.#database, {
       column: this.#columnOf(family).column,
@@ -147,13 +124,15 @@ export class RocksBatchWriter {
 
   /**
    * Adds one batch of the group to the native batch.
-   * @param {Uint8Array} group
-   * @param {number} from
-   * @param {number} to
-   * @param {{ ranges: Uint8Array[][], unwritten: number }} context `unwritten` is the offset in the group of the first
+   * @param context `unwritten` is the offset in the group of the first
    *   batch that is not yet in the database
    */
-  #append(group, from, to, { ranges, unwritten }) {
+  #append(
+    group: Uint8Array,
+    from: number,
+    to: number,
+    { ranges, unwritten }: { ranges: Uint8Array[][]; unwritten: number },
+  ): void {
     const view = viewOf(group)
     let range = 0
     for (let at = from + BATCH_HEADER_BYTES; at < to; ) {
@@ -162,7 +141,7 @@ export class RocksBatchWriter {
       if (type === PUT) binding.batch_put(this.#batch, key, value, column)
       else if (type === DELETE) binding.batch_del(this.#batch, key, column)
       else {
-        for (const met of /** @type {Uint8Array[]} */ (ranges[range++])) binding.batch_del(this.#batch, met, column)
+        for (const met of ranges[range++]!) binding.batch_del(this.#batch, met, column)
         for (const put of earlierPuts(group, unwritten, at, { family, key, value })) {
           binding.batch_del(this.#batch, put, column)
         }
@@ -174,18 +153,14 @@ export class RocksBatchWriter {
   /**
    * Stores a batch as pending and executes it. Earlier batches of the group are written together with the pending
    * record.
-   * @param {Uint8Array} batch
-   * @param {number} number
-   * @param {boolean} sync
    */
-  #writePending(batch, number, sync) {
+  #writePending(batch: Uint8Array, number: number, sync: boolean): void {
     binding.batch_put(this.#batch, PENDING_KEY, batch, this.#own)
     this.#write(number, sync)
     this.#execute(batch)
   }
 
-  /** @param {Uint8Array} batch */
-  #execute(batch) {
+  #execute(batch: Uint8Array): void {
     Atomics.add(this.#state, STATE_VERSION, 1)
     try {
       for (const { type, family, key, value } of writesOf(batch, BATCH_HEADER_BYTES, batch.length)) {
@@ -194,7 +169,7 @@ export class RocksBatchWriter {
         else if (type === DELETE) binding.batch_del(this.#batch, key, column)
         else if (Buffer.compare(key, value) < 0) {
           this.#commit(false)
-          binding.db_clear(this.#database, { ...column, gte: key, lt: value })
+          binding.db_clear(this.#database, { column: column.column, gte: key, lt: value })
         }
       }
       binding.batch_del(this.#batch, PENDING_KEY, this.#own)
@@ -205,45 +180,39 @@ export class RocksBatchWriter {
     }
   }
 
-  /**
-   * @param {number} number the sequence number of the last batch in this write
-   * @param {boolean} sync
-   */
-  #write(number, sync) {
+  /** @param number the sequence number of the last batch in this write */
+  #write(number: number, sync: boolean): void {
     binding.batch_put(this.#batch, NUMBER_KEY, encodeNumber(number), this.#own)
     this.#commit(sync)
   }
 
   /** Does nothing, because the thread that opened the database closes it. */
-  close() {}
+  close(): void {}
 
-  /** @param {boolean} sync */
-  #commit(sync) {
+  #commit(sync: boolean): void {
     binding.batch_write(this.#database, this.#batch, { sync })
     binding.batch_clear(this.#batch)
     if (sync) this.syncs++
   }
 
-  /**
-   * @param {number} family
-   * @returns {{ column: Column }}
-   */
-  #columnOf(family) {
-    return family === OWN_PLACE ? this.#own : /** @type {{ column: Column }} */ (this.#families[family])
+  #columnOf(family: number): { column: Column } {
+    return family === OWN_PLACE ? this.#own : this.#families[family]!
   }
 }
 
-/** @type {Uint8Array[][]} */
-const NO_RANGES = []
+const NO_RANGES: Uint8Array[][] = []
 
 /**
  * Yields the keys within a deleteRange that earlier writes of the same group have put.
- * @param {Uint8Array} group
- * @param {number} from the offset of the first batch to search
- * @param {number} to the offset of the deleteRange
- * @param {Pick<Write, 'family' | 'key' | 'value'>} range
+ * @param from the offset of the first batch to search
+ * @param to the offset of the deleteRange
  */
-function* earlierPuts(group, from, to, range) {
+function* earlierPuts(
+  group: Uint8Array,
+  from: number,
+  to: number,
+  range: Pick<Write, 'family' | 'key' | 'value'>,
+): Generator<Uint8Array> {
   const view = viewOf(group)
   for (let at = from; at < to; ) {
     const end = Math.min(to, at + view.getUint32(at, true))
