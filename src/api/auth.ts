@@ -61,7 +61,10 @@ export class ApiAuthenticator {
     )
   }
 
-  /** Always compares with every token, so that the response time reveals nothing about them. */
+  /**
+   * Finds the caller that a bearer token belongs to. It always compares with every configured token, so that the
+   * response time reveals nothing about them.
+   */
   #find(token: string): ApiCaller | null {
     const digest = digestOf(token)
     let found: ApiCaller | null = null
@@ -116,7 +119,7 @@ function notAuthorized(message: string): BrokerError {
   return new BrokerError('NOT_AUTHORIZED', message)
 }
 
-/** Digests all have the same length, so comparing them does not leak the length of a token. */
+/** Hashes a token. Digests all have the same length, so comparing them does not leak the length of a token. */
 function digestOf(token: string): Buffer {
   return createHash('sha256').update(token).digest()
 }

@@ -123,7 +123,7 @@ function example({ method, token, body, needs = [] }: ExampleRequest, url: strin
   return `<pre>${html(parts.join(' '))}</pre>`
 }
 
-/** Returns sample JSON with every required field. */
+/** Returns a sample JSON value for a schema, with every required field. */
 function sample(name: string, given: Schema): string {
   const { type, enum: choices, required = [], properties = {}, items, minProperties } = given as Described
   if (type === 'array') return `[${sample(name, items ?? {})}]`

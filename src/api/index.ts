@@ -24,9 +24,12 @@ export type { EventSink } from './sse.ts'
 
 export interface ApiOptions {
   host: string
-  /** 0 picks a free port. */
+  /** The TCP port of the HTTP API. 0 picks a free port. */
   port: number
-  /** If empty, requests are not authenticated. The configuration allows that only on a loopback address. */
+  /**
+   * The accepted bearer tokens. If there are none, requests are not authenticated, which the configuration allows only
+   * on a loopback address.
+   */
   tokens: readonly ApiToken[]
   /** Paths of PEM files. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
@@ -45,15 +48,15 @@ export interface ApiOptions {
 export interface Api {
   /** The base URL, such as `http://127.0.0.1:8091`. */
   address: string
-  /** Certificate metrics, for the caller to add to the node's; null without TLS. */
+  /** Metrics of the HTTPS certificate, which the caller adds to the node's metrics; null without TLS. */
   metrics: MetricSource | null
   stop(): Promise<void>
 }
 
 const TOKEN_CHARS_MIN = 16
 /**
- * Delay before the lazily imported validator is preloaded. Waiting for the first request is unsafe, because an upgrade
- * may have replaced the installed files by then.
+ * Delay after start-up before the request validation library is imported. Waiting for the first request is unsafe,
+ * because an upgrade may have replaced the installed files by then.
  */
 const LOAD_MS = 1_000
 
@@ -113,11 +116,12 @@ function warnOfExposure({ host, tls, tokens, log }: ApiOptions): void {
 }
 
 function addProbes(server: FastifyInstance, { health }: ApiOptions, exposition: Exposition): void {
-  // The probes are unauthenticated, because load balancers and supervisors have no token.
+  // The health and readiness probes are unauthenticated, because load balancers and supervisors have no token.
   server.get('/healthz', guarded('anybody'), () => ({ status: 'ok' }))
   server.get('/readyz', guarded('anybody'), ({ query }, reply) => {
     const current = health()
-    // HAProxy's `disable-on-404` keeps a server's connections open on 404, and on no other status.
+    // A draining node can respond 404, the only status on which HAProxy (`disable-on-404`) sends no new clients but
+    // keeps existing connections open.
     const keepsClients = current.draining === true && (query as { draining?: unknown }).draining === '404'
     return reply.code(current.ready ? 200 : keepsClients ? 404 : 503).send(current)
   })

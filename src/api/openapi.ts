@@ -5,7 +5,7 @@ import { closed } from './validation.ts'
 /** A health or metrics endpoint outside `/api/v1`. */
 interface Probe {
   url: string
-  /** Null if no token is required. */
+  /** The API role that the endpoint requires, or null if it needs no token. */
   role: ApiRole | null
   summary: string
   content: Readonly<Record<string, { schema: Schema }>>

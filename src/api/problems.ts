@@ -45,9 +45,9 @@ export const PROBLEMS: Readonly<Record<ProblemCode, { status: number; title: str
 
 export const PROBLEM_TYPE = 'application/problem+json'
 
-/** Source: RFC 9457, Problem Details for HTTP APIs. */
+/** The body of an HTTP error response. Source: RFC 9457, Problem Details for HTTP APIs. */
 export interface Problem {
-  /** A link to the code's entry in the documentation. */
+  /** A link to the error code's entry in the API documentation. */
   type: string
   title: string
   status: number
@@ -78,7 +78,10 @@ const HTTP_FAILURES: Readonly<Record<string, ProblemCode>> = {
   FST_ERR_CTP_INVALID_MEDIA_TYPE: 'BODY_TYPE_UNKNOWN',
 }
 
-/** Converts an error to a problem. Returns null for an unexpected error, whose details must not reach the caller. */
+/**
+ * Converts an error to an RFC 9457 problem response. Returns null for an unexpected error, whose details must not reach
+ * the caller.
+ */
 export function problemOfError(error: unknown): Problem | null {
   if (error instanceof BrokerError || error instanceof HttpError) return problemOf(error.code, error.message)
   const { code = '', message, statusCode = 500 } = error as Error & { code?: string; statusCode?: number }

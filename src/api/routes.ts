@@ -53,7 +53,10 @@ interface RouteMetadata {
   params?: Readonly<Record<string, Schema>>
   /** Schemas of the query parameters. Any other parameter is rejected. */
   query?: Readonly<Record<string, Schema>>
-  /** The required query parameters. This only documents them: the handler rejects a request that lacks one. */
+  /**
+   * The names of the required query parameters, for the API documentation only. The route's handler must check that
+   * they are present.
+   */
   needs?: readonly string[]
   /**
    * Schema of the JSON body, validated before the handler runs. `bytes` accepts any content type as a Buffer. If

@@ -10,7 +10,7 @@ import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 import type { Streams } from './sse.ts'
 import { Validation } from './validation.ts'
 
-/** Fits the longest MQTT client id with every byte percent-encoded. */
+/** Maximum length of a URL path parameter. It fits the longest MQTT client id with every byte percent-encoded. */
 const PARAM_CHARS_MAX = 3 * 65_535
 const HEADER_BYTES_MAX = PARAM_CHARS_MAX + 16_384
 const BODY_BYTES_MAX = 65_536
@@ -45,7 +45,7 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     requestTimeout: 10_000,
     routerOptions: { maxParamLength: PARAM_CHARS_MAX },
     schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
-    // Otherwise the keep-alive connections of scrapers would delay shutdown.
+    // Close all connections on shutdown, because the keep-alive connections of metrics scrapers would delay it.
     forceCloseConnections: true,
     clientErrorHandler: rejectMalformedRequest,
     frameworkErrors: (error, _request, reply) => void sendProblem(reply, problemOfError(error)!),

@@ -24,7 +24,10 @@ type Begin = (sink: EventSink) => (() => void) | Promise<() => void>
 const STREAMS_MAX = 256
 /** Maximum bytes buffered for one slow client. */
 const WAITING_BYTES_MAX = 1_048_576
-/** Keeps streams alive through proxies, which typically close idle connections after 60 s. */
+/**
+ * The interval of heartbeats on an event stream. They keep it alive through proxies, which typically close idle
+ * connections after 60 s.
+ */
 const HEARTBEAT_MS = 15_000
 /** A client that leaves this many heartbeats unread is considered dead and is disconnected. */
 const UNREAD_HEARTBEATS_MAX = 4
@@ -33,7 +36,7 @@ const HEAD = {
   'content-type': 'text/event-stream',
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
-  // Otherwise nginx holds events back until its buffer is full.
+  // Without this header, an nginx proxy holds events back until its buffer is full.
   'x-accel-buffering': 'no',
 }
 

@@ -26,7 +26,8 @@ export async function loadCompilers(): Promise<Compilers> {
 /** Validates requests against the schemas of their route. */
 export class Validation {
   readonly #route: ApiRoute
-  // Compiled on the first request, because each takes milliseconds and there are many routes.
+  // The route's validators are compiled on its first request, because each takes milliseconds and there are many
+  // routes.
   #query: ValidateFunction | null = null
   #body: ValidateFunction | null = null
 
@@ -34,7 +35,7 @@ export class Validation {
     this.#route = route
   }
 
-  /** Rejects with INVALID_ARGUMENT and a message that says what is wrong and what is allowed. */
+  /** Validates a request. Rejects with INVALID_ARGUMENT and a message that says what is wrong and what is allowed. */
   async check({ params, query, body }: Pick<ApiRequest, 'params' | 'query' | 'body'>): Promise<void> {
     checkNames(params)
     const { ofJson, ofText } = compilers ?? (await loadCompilers())

@@ -4,7 +4,7 @@ import type { AclSubject } from './acl.ts'
 type Name = 'clientId' | 'user' | 'tenant'
 const NAMES: Readonly<Record<string, Name>> = { c: 'clientId', u: 'user', t: 'tenant' }
 
-/** One level of a pattern: a sequence of literal strings and placeholders. */
+/** One level of an ACL topic pattern: a sequence of literal strings and placeholders. */
 type Level = readonly (string | { readonly name: Name })[]
 
 /**
@@ -26,7 +26,10 @@ export class TopicTemplate {
     this.#fixed = names.length === 0 ? levels.map((level) => level.join('')).join('/') : null
   }
 
-  /** Returns the template, or an error text that completes the sentence "topic pattern ... ". */
+  /**
+   * Parses an ACL topic pattern. If it is invalid, returns an error text that completes the sentence "topic pattern ...
+   * ".
+   */
   static parse(text: string): TopicTemplate | string {
     const levels: Level[] = []
     for (const level of text.split('/')) {
@@ -41,7 +44,10 @@ export class TopicTemplate {
     return new TopicTemplate(levels)
   }
 
-  /** Substitutes one client's names. Returns null for an allow rule if a name is unsafe to substitute. */
+  /**
+   * Substitutes a client's id, user and tenant into the pattern. Returns null for an allow rule if one of them is
+   * unsafe to substitute.
+   */
   fill(subject: AclSubject, effect: 'allow' | 'deny'): string | null {
     if (this.#fixed !== null) return this.#fixed
     const filled: string[] = []

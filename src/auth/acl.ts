@@ -36,7 +36,7 @@ export interface AclSubject {
 }
 
 interface Entry {
-  /** Position in the order of the rules. */
+  /** The position of the rule in the ACL. The first matching rule wins. */
   order: number
   allow: boolean
   filter: string
@@ -112,7 +112,7 @@ export class ClientAcl {
     return this.#subscribe.decide(topic)
   }
 
-  /** A shared subscription is checked by the filter after its share name. */
+  /** A shared subscription is authorized by the topic filter that follows its share name. */
   subscribe(filter: string): boolean {
     if (!isShared(filter)) return this.#subscribe.decideFilter(filter)
     const shared = parseSharedFilter(filter)
@@ -125,7 +125,7 @@ export class ClientAcl {
  * that precede the entry found. That takes 0.6 us with 20 patterns (`bench/micro/permissions.ts`).
  */
 class Decisions {
-  /** The first entry for a filter without wildcards. */
+  /** For each topic filter without wildcards, the first ACL rule that names it. */
   readonly #literals = new Map<string, Entry>()
   readonly #patterns: Entry[] = []
   readonly #inOrder: readonly Entry[]

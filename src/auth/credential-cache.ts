@@ -36,7 +36,10 @@ export class CredentialCache {
     return this.#accepted.size + this.#refused.size
   }
 
-  /** Returns the cache key. The field lengths are included, so that different inputs never produce the same bytes. */
+  /**
+   * Returns the cache key for a password check. It includes the length of each field, so that different inputs never
+   * produce the same bytes.
+   */
   keyOf(user: string, stored: string, password: Uint8Array): string {
     return createHmac('sha256', this.#key)
       .update(`${user.length}:${stored.length}:${user}${stored}`)

@@ -15,19 +15,19 @@ import { NoAuth } from './none.ts'
 
 /** Selects the auth plugin and carries its options. */
 export interface AuthChoice {
-  /** `none`, `file`, `jwt`, `http`, or a module: see `plugin/loader.ts`. */
+  /** The auth plugin to use: `none`, `file`, `jwt`, `http`, or a module (see `plugin/loader.ts`). */
   auth: string
-  /** Needed with `auth: file`. */
+  /** The paths of the users and ACL files. Required with `auth: file`. */
   authFile?: { path: string | null; acl: string | null }
-  /** Needed with `auth: jwt`. */
+  /** The token verification options. Required with `auth: jwt`. */
   authJwt?: JwtOptions
-  /** Needed with `auth: http`. */
+  /** The webhook options. Required with `auth: http`. */
   authHttp?: AuthHttpOptions
   /** The directory against which relative paths are resolved. */
   folder: string
   /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
-  /** See {@link FileAuthOptions.certificateUsers}. */
+  /** False if no listener takes user names from client certificates. See {@link FileAuthOptions.certificateUsers}. */
   certificateUsers?: boolean
   hashesMax?: number
   /** Used for requests to JWKS endpoints and webhooks. */
@@ -38,12 +38,13 @@ export interface AuthChoice {
 
 export interface ChosenAuth {
   plugin: AuthPlugin
-  /** True for the built-in plugins. */
+  /** True for the built-in auth plugins, whose permission checks never throw. */
   trusted: boolean
 }
 
 /**
- * The fraction of the plugin deadline that a webhook call gets. It times out first, so that the real cause is reported.
+ * The fraction of the plugin call timeout that an auth webhook request may take. The request thus times out first, and
+ * its more specific error is reported.
  */
 const CALL_SHARE = 0.9
 

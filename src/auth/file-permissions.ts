@@ -3,7 +3,7 @@ import type { AclSubject, ClientAcl } from './acl.ts'
 
 /** The current rules of the users file. Every reload creates a new object. */
 export interface FileRules {
-  /** False if the user is no longer in the file. Everything is then denied. */
+  /** False if the user is no longer in the users file. The client is then denied everything. */
   admits(subject: FileSubject): boolean
   /** True if no rule can deny this user anything. */
   permitsAll(subject: FileSubject): boolean

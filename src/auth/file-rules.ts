@@ -10,7 +10,10 @@ const SHARED_MAX = 10_000
 /** An immutable snapshot of the users and ACL files. A reload creates a new one. */
 export class FileRuleSet implements FileRules {
   readonly users: ReadonlyMap<string, FileUser>
-  /** A dummy hash that is checked for unknown users. It costs as much as the most expensive real one. */
+  /**
+   * A dummy password hash that is checked for unknown users, so that timing does not reveal which users exist. It costs
+   * as much as the most expensive real one.
+   */
   readonly decoy: StoredPassword
   readonly #anonymous: boolean
   readonly #acl: AclIndex | null

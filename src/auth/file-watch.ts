@@ -29,7 +29,8 @@ export class FileWatch {
         watcher.on('error', () => watcher.close())
         this.#watchers.push(watcher)
       } catch {
-        // The watch limit is reached, or this file system has no notifications. Polling is sufficient.
+        // The directory cannot be watched: the watch limit is reached, or the file system has no notifications. Polling
+        // is sufficient.
       }
     }
     const poll = (): void => {

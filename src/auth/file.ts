@@ -36,9 +36,15 @@ export interface FileAuthOptions {
 }
 
 const HASHES_MAX = 2
-/** About ten seconds of hashing, which is as long as a client waits for its CONNACK. */
+/**
+ * The default length of the password hash queue: about ten seconds of hashing, which is as long as a client waits for
+ * its CONNACK.
+ */
 const HASHES_WAITING_MAX = 256
-/** Shorter than the default timeout for plugin calls; see `node/plugins.ts`. */
+/**
+ * Maximum time that a password hash may be queued. It is shorter than the default timeout for plugin calls; see
+ * `node/plugins.ts`.
+ */
 const HASH_WAIT_MS_MAX = 4_000
 const POLL_MS = 5_000
 /** A file that is modified in place is read only after it has been unchanged for this long. */
@@ -60,7 +66,9 @@ export class FileAuth implements AuthPlugin, MetricSource {
   readonly pool: HashPool
   readonly cache = new CredentialCache(CACHE_OPTIONS)
   readonly #options: FileAuthOptions
-  /** Shared with every connection's permissions. Each reload replaces `rules`. */
+  /**
+   * Holds the current users and ACL, and is shared with every connection's permissions. Each reload replaces `rules`.
+   */
   readonly #current: { rules: FileRuleSet } = { rules: FileRuleSet.empty() }
   /** Password checks in flight, by credential, so that clients with the same user name and password share one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
@@ -126,7 +134,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * A user without a password in the file is assumed to have authenticated by certificate, if any listener allows that.
+   * Authorizes the will of an offline client. A user without a password in the file is assumed to have authenticated by
+   * certificate, if any listener allows that.
    */
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     const hasPassword = (this.#current.rules.users.get(userKey(tenant, user))?.password ?? null) !== null
@@ -174,12 +183,13 @@ export class FileAuth implements AuthPlugin, MetricSource {
     if (known === 'refused') return BAD_CREDENTIALS
     let check = this.#checks.get(key)
     if (check === undefined) {
-      // All unknown user names share one queue, so that guessing names does not delay real tenants.
+      // Password hashes for all unknown user names share one queue, so that guessing names does not delay the logins of
+      // real tenants.
       check = this.pool
         .run(users.has(id) ? subject.tenant : '', () => rules.verify(stored, password))
         .then((right) => {
           this.cache.remember(key, right, this.#options.clock.monotonic())
-          // The file may have been reloaded during the hash, so check that the stored password is still the same.
+          // The users file may have been reloaded during the hash, so check that the stored password is still the same.
           return right && this.#current.rules.users.get(id)?.password?.text === stored.text
         })
         .finally(() => this.#checks.delete(key))
@@ -239,7 +249,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const { path, aclPath } = this.#options
     const text = await readText(path)
     const users = parseUsersFile(text, path)
-    // A truncated YAML file would pass for an empty mosquitto file, which has no rules to restrict certificate users.
+    // A YAML users file that was truncated to nothing would parse as an empty mosquitto password file. That has no ACL,
+    // so certificate users would be allowed everything.
     if (this.#hasInlineRules && users.users.size === 0 && isLineFormat(text, path)) {
       throw new BrokerError(
         'CONFIG_INVALID',

@@ -6,7 +6,7 @@
  * published to it. That makes `/#` overlap `+`, which errs towards denying.
  */
 
-/** True when every name that `inner` matches is matched by `outer` too. */
+/** True if the topic filter `outer` matches every topic that the filter `inner` matches. */
 export function filterCovers(outer: string, inner: string): boolean {
   if (startsWithDollar(inner) && startsWithWildcard(outer)) return false
   const o = outer.split('/')
@@ -14,7 +14,7 @@ export function filterCovers(outer: string, inner: string): boolean {
   for (let at = 0; ; at++) {
     const level = o[at]
     if (level === '#') return true
-    // `inner` has no more levels, so `outer` must have none either.
+    // The filter `inner` has no more levels, so `outer` covers it only if it has none either.
     if (at === i.length) return at === o.length
     if (i[at] === '#') return at === 0 && level === '+' && o[1] === '#'
     if (at === o.length) return false
@@ -22,7 +22,7 @@ export function filterCovers(outer: string, inner: string): boolean {
   }
 }
 
-/** True when at least one name is matched by both. */
+/** True if at least one topic is matched by both filters. */
 export function filtersOverlap(a: string, b: string): boolean {
   if (startsWithDollar(a) && startsWithWildcard(b)) return false
   if (startsWithDollar(b) && startsWithWildcard(a)) return false

@@ -60,7 +60,7 @@ interface DisconnectRecord {
  */
 export class FlapGuard {
   readonly #options: FlappingOptions
-  /** Keyed by tenant and client id, in the order of their last abnormal disconnect. */
+  /** The disconnect history by tenant and client id, ordered by each client's last abnormal disconnect. */
   readonly #records = new Map<string, DisconnectRecord>()
 
   constructor(options: FlappingOptions) {

@@ -31,7 +31,10 @@ export interface GuardedAuthOptions extends GuardOptions {
  */
 export class GuardedAuth implements AuthPlugin, MetricSource {
   readonly name: string
-  /** Absent if the plugin does not implement it. Clients then get 0x8C (bad authentication method). */
+  /**
+   * Handles MQTT 5 enhanced authentication. Absent if the plugin does not implement it: clients then get 0x8C (bad
+   * authentication method).
+   */
   readonly authenticateExtended?: (request: ExtendedAuthRequest) => Promise<ExtendedAuthResult>
   readonly #plugin: AuthPlugin
   readonly #guard: PluginGuard
@@ -62,7 +65,10 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
     return this.#guarded(request, answer)
   }
 
-  /** Returns true if the plugin throws, so that a plugin failure does not lose a will. */
+  /**
+   * Authorizes the will of an offline client. Returns true if the plugin throws, so that a plugin failure does not lose
+   * a will.
+   */
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean {
     const ask = () => this.#plugin.mayPublishWill?.(client, will) !== false
     return this.#guard.callSync('mayPublishWill', client, ask, true)
@@ -92,7 +98,7 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
     return this.#trusted ? answer : this.#guarded(request, answer)
   }
 
-  /** Returns the result with its permissions wrapped so that they cannot throw. */
+  /** Returns the authentication result with its permissions wrapped so that they cannot throw. */
   #guarded<Result extends AuthResult | ExtendedAuthResult>(request: AuthRequest, result: Result): Result {
     if (result.result !== 'accepted') return result
     const { identity } = result
@@ -121,7 +127,10 @@ class GuardedPermissions implements Permissions {
     return this.#guard.callSync('atHand', this.#asker, () => this.#permissions.atHand === true, false)
   }
 
-  /** False if the plugin throws, so that a plugin failure does not disconnect clients. */
+  /**
+   * Whether the client's credentials were revoked. False if the plugin throws, so that a plugin failure does not
+   * disconnect clients.
+   */
   get revoked(): boolean {
     return this.#guard.callSync('revoked', this.#asker, () => this.#permissions.revoked === true, false)
   }

@@ -3,11 +3,11 @@ import { BrokerError } from '../base/errors.ts'
 
 export interface HashPoolOptions {
   clock: Clock
-  /** Maximum concurrent hashes. Each needs memory and a thread of libuv's pool, which file I/O also uses. */
+  /** Maximum concurrent password hashes. Each needs memory and a thread of libuv's pool, which file I/O also uses. */
   runningMax: number
-  /** Maximum queued hashes. */
+  /** Maximum queued password hashes. */
   waitingMax: number
-  /** A hash that was queued for longer is rejected, because its client has timed out or left. */
+  /** A password hash that was queued for longer than this is rejected, because its client has timed out or left. */
   waitMsMax: number
 }
 
@@ -75,7 +75,10 @@ export class HashPool {
     this.waiting++
   }
 
-  /** Rejects the newest job of the owner with the longest queue. Returns false if that is `owner` itself. */
+  /**
+   * Makes room in the full queue by rejecting the newest password hash of the tenant with the most queued. Returns
+   * false if that tenant is `owner` itself.
+   */
   #evictForOwner(owner: string): boolean {
     let longest = owner
     let length = this.#queues.get(owner)?.length ?? 0

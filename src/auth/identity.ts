@@ -7,7 +7,10 @@ export type CertificateField = 'cn' | 'o' | 'ou' | 'none'
 /** Which fields of a verified client certificate a listener uses as the tenant and the user. */
 export interface CertificateMapping {
   tenantFrom: CertificateField
-  /** Unless this is `none`, the certificate alone identifies the client, and the user name and password are ignored. */
+  /**
+   * The certificate field that holds the user name. Unless it is `none`, the certificate alone identifies the client,
+   * and the user name and password in CONNECT are ignored.
+   */
   userFrom: CertificateField
 }
 
@@ -67,6 +70,7 @@ function readField(
   field: Exclude<CertificateField, 'none'>,
 ): string | null {
   const value = field === 'cn' ? certificate.commonName : certificate.subject[field === 'o' ? 'O' : 'OU']
-  // Node.js returns an array if the subject repeats a field. That is ambiguous, so it counts as missing.
+  // Node.js returns an array if the certificate's subject repeats a field. That is ambiguous, so the field counts as
+  // missing.
   return typeof value === 'string' && value !== '' ? value : null
 }

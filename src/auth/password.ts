@@ -16,13 +16,16 @@ export type StoredPassword = { readonly text: string; readonly salt: Buffer; rea
   | { readonly kind: 'sha512' }
 )
 
-/** Cost of new hashes: 32 MiB and about 100 ms of one core. Source: RFC 7914; OWASP's table starts here. */
+/**
+ * The scrypt parameters for new password hashes, which take 32 MiB and about 100 ms of one core. Source: RFC 7914 and
+ * OWASP's password storage recommendations.
+ */
 const SCRYPT = { log2Cost: 15, blockSize: 8, parallel: 1 }
 const SALT_BYTES = 16
 /** mosquitto 2.0 rejects a password file with any other salt length. */
 const MOSQUITTO_SALT_BYTES = 12
 const HASH_BYTES = 32
-/** Limits the memory that a stored hash can make one login use. */
+/** Maximum memory for checking one password. A stored scrypt hash whose parameters need more is rejected. */
 const SCRYPT_BYTES_MAX = 256 * 1024 * 1024
 const PBKDF2_ITERATIONS = 210_000
 const PBKDF2_ITERATIONS_MAX = 10_000_000
@@ -59,7 +62,7 @@ function decode(salt: string, hash: string): { salt: Buffer; hash: Buffer } | nu
   const base64 = /^[A-Za-z0-9+/]+={0,2}$/
   if (!base64.test(salt) || !base64.test(hash)) return null
   const decoded = { salt: Buffer.from(salt, 'base64'), hash: Buffer.from(hash, 'base64') }
-  // A short hash could match a wrong password by chance.
+  // Reject a stored hash of less than 16 bytes, because it could match a wrong password by chance.
   return decoded.hash.length >= 16 && decoded.hash.length <= 128 ? decoded : null
 }
 

@@ -6,7 +6,10 @@ import { ALL_PERMISSIONS } from './none.ts'
 const ACTIONS = ['publish', 'subscribe', 'both'] as const
 type Action = (typeof ACTIONS)[number]
 
-/** Maximum number of topic patterns in one grant. Every publish to a new topic is checked against all of them. */
+/**
+ * Maximum topic patterns in the permissions that a JWT or webhook grants to one client. Every publish to a new topic is
+ * checked against all of them.
+ */
 const PATTERNS_MAX = 1_000
 
 /**

@@ -45,7 +45,7 @@ export async function deleteUser(file: string, user: UserName): Promise<boolean>
     if (!existed) return text
     if (!isLineFormat(text, file)) return deleteInYaml(text, tenant, user.user)
     const rest = setInLines(text, tenant, user.user, null)
-    // A running node would reject an empty YAML file, and keep the deleted user.
+    // Never leave a YAML users file empty: a running node would refuse to reload it, and so keep the deleted user.
     return isLineFormat(rest, file) ? rest : `${rest}${NEW_FILE}`
   })
   return existed
@@ -62,7 +62,8 @@ function setInYaml(text: string, tenant: string, name: string, hash: string): st
   const users = usersOf(document)
   const entry = users.items.find((item) => isUser(item, tenant, name)) as YAMLMap | undefined
   const old = entry?.get('password', true)
-  // Replace only the hash. Serializing the document would keep its comments but not its white space.
+  // Replace only the password hash in the text. Serializing the YAML document would keep its comments but not its white
+  // space.
   if (isScalar(old) && old.range) return `${text.slice(0, old.range[0])}"${hash}"${text.slice(old.range[1])}`
   if (entry) entry.set('password', hash)
   else
@@ -92,7 +93,7 @@ function isUser(item: unknown, tenant: string, name: string): boolean {
   return found.user === name && found.tenant === tenant
 }
 
-/** True if the user can be written without a tenant. */
+/** True if the user can be written to the users file without a tenant name. */
 function isPlain(tenant: string, name: string): boolean {
   return tenant === DEFAULT_TENANT && !name.includes('/')
 }

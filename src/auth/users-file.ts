@@ -9,18 +9,18 @@ import { parseStoredPassword, type StoredPassword } from './password.ts'
 
 /** The validated content of a users file. */
 export interface UsersFile {
-  /** By {@link userKey}. */
+  /** The users, keyed by {@link userKey} (tenant and user name). */
   users: Map<string, FileUser>
   /** Whether clients without a user name are accepted, as user '' of the default tenant. */
   anonymous: boolean
-  /** Null if there is no ACL. Every accepted client may then do everything within its tenant. */
+  /** The ACL, or null if there is none. Every accepted client may then do everything within its tenant. */
   acl: Acl | null
 }
 
 export interface FileUser {
   tenant: string
   name: string
-  /** Null if the user can authenticate only by certificate. */
+  /** The password hash, or null if the user can authenticate only by certificate. */
   password: StoredPassword | null
   /** A superuser bypasses the ACL within its tenant. */
   superuser: boolean
@@ -96,7 +96,7 @@ function parseLines(text: string, file: string): UsersFile {
     const fail = (problem: string) => invalid(file, index + 1, problem)
     if (colon < 1) throw fail('expected "user:hash" or "tenant/user:hash"')
     if (line.includes('\uFFFD')) throw fail('the text is not valid UTF-8; save the file as UTF-8')
-    // As in mosquitto, white space around the name is not part of it.
+    // As in mosquitto, white space around a user name is not part of it.
     const { tenant, user } = splitUserName(line.slice(0, colon).trim())
     addUser(users, { tenant, name: user, hash: line.slice(colon + 1).trim(), superuser: false }, fail)
   }
@@ -219,7 +219,7 @@ class Reader {
   text(path: Path): string {
     const value = this.#at(path)
     if (typeof value === 'string' && /\$\{\w+\}/.test(value)) {
-      // A deny rule with such a placeholder would silently match nothing.
+      // Reject `${...}`, which is not expanded in this file: a deny rule that contains it would silently match nothing.
       throw this.error(path, `\${...} is not expanded in this file; topic patterns take %c, %u and %t`)
     }
     if (typeof value === 'string') return value
@@ -234,7 +234,10 @@ class Reader {
     return value.map((_, index) => this.text([...path, index]))
   }
 
-  /** @param words further spellings of false and true */
+  /**
+   * Returns the boolean at `path`.
+   * @param words further spellings of false and true
+   */
   flag(path: Path, words?: readonly [no: string, yes: string]): boolean {
     const value = readBoolean(this.#at(path))
     if (value !== undefined) return value

@@ -8,8 +8,8 @@ import { type NodeFlags, type Target, targetOf } from './target.ts'
 /** Timeout for requests that a node answers from its local state. */
 const HTTP_MS_MAX = 5_000
 /**
- * Longer than the node's own timeout for a range, so that the user gets the node's error, which says what is wrong with
- * the range and whether the change was applied.
+ * The default timeout of an API request. It is longer than the node's own timeout for a range, so that the user gets
+ * the node's error, which says what is wrong with the range and whether the change was applied.
  */
 const RESPONSE_MS_MAX = 15_000
 
@@ -88,7 +88,7 @@ function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent
   return openHttp(api + path, { method, headers, body: body === undefined ? null : JSON.stringify(body), signal, cert })
 }
 
-/** Returns null if the text is not JSON. */
+/** Parses JSON. Returns null if the text is not JSON. */
 function parsed(text: string): unknown {
   try {
     return JSON.parse(text)

@@ -16,10 +16,13 @@ export function withNode(command: Command): Command {
     .option('--ca <file>', 'with --api: CA certificates to trust instead of the system store')
 }
 
-/** There is no option for the token itself, because other users of the machine can see command lines. */
+/**
+ * The `--token-file` option. There is no option for the API token itself, because other users of the machine can see
+ * command lines.
+ */
 export const TOKEN_FILE = ['--token-file <file>', 'read the API token from a file (also FLOCKMQ_API_TOKEN)'] as const
 
-/** The option of commands that can refresh their output. */
+/** The `--watch` option of commands that can refresh their output. */
 export const WATCH = ['--watch', 'refresh every second until Ctrl-C'] as const
 
 export function collect(value: string, previous: string[] = []): string[] {

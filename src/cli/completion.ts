@@ -23,7 +23,10 @@ function commandPathsOf(command: Command, path: string): CommandPath[] {
   return [{ path, command }, ...below]
 }
 
-/** The script builds the command path from the typed words that name a subcommand, and skips options between them. */
+/**
+ * Generates the bash completion script. The script finds the current subcommand from the words typed so far, skipping
+ * options.
+ */
 function bashScript(commandPaths: readonly CommandPath[]): string {
   const paths = commandPaths.filter(({ path }) => path !== '').map(({ path }) => quote(path))
   const words = commandPaths.map(

@@ -13,8 +13,9 @@ const UNITS = new Map<string, OptionUnit>([
 ])
 
 /**
- * Makes flags and arguments read their values as the configuration does. The placeholder decides: `<file>` expands `~`,
- * `<seconds>` takes `1m30s`, `<count>` takes `10k`. Choices ignore letter case. Call it after all commands are added.
+ * Makes command-line flags and arguments accept the same value formats as the configuration. The placeholder in the
+ * help text selects the format: `<file>` expands `~`, `<seconds>` takes `1m30s`, `<count>` takes `10k`. Choices ignore
+ * letter case. Call it after all commands are added.
  */
 export function normalizeFlagValues(command: Command): void {
   for (const option of command.options) {

@@ -8,7 +8,7 @@ export interface HttpRequest {
   method: string
   headers: Record<string, string>
   body: string | null
-  /** Also aborts reading the response. */
+  /** Aborts the request, including the reading of its response. */
   signal: AbortSignal
   /** PEM file with the node's certificate, or with its CA. */
   cert: string | null
@@ -30,7 +30,10 @@ export function openHttp(url: string, { cert, body, ...options }: HttpRequest): 
   })
 }
 
-/** URL parsing would remove the segments `.` and `..`, which are valid client ids, and so address another resource. */
+/**
+ * Returns the path of a URL as written. URL parsing would remove the segments `.` and `..`, which are valid client ids,
+ * and so address another resource.
+ */
 function rawPath(url: string): string {
   const path = url.replace(/^https?:\/\/[^/]*/, '')
   return path.replace(/^[^?]*/, (segments) =>

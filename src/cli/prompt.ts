@@ -41,7 +41,7 @@ async function readUntilEnter(input: NodeJS.ReadStream): Promise<string> {
       settle()
     }
     input.on('data', onData)
-    // An earlier prompt pauses the stream, and adding a listener does not resume it.
+    // Resume standard input explicitly: an earlier prompt paused it, and adding a listener does not resume it.
     input.resume()
   })
 }

@@ -21,7 +21,7 @@ export interface TenantEndpoint {
   path: string
 }
 
-/** Returns null if the command should connect over MQTT instead of the API. */
+/** Returns the node and API path for `pub` or `sub`, or null if the command should connect over MQTT instead. */
 export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoint | null> {
   if (flags.api === undefined && (flags.url !== undefined || apiUrlOf(flags) === null)) return null
   const wrong = MQTT_ONLY_FLAGS.find((name) => flags[name] !== undefined)
@@ -33,7 +33,10 @@ export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoi
   )
 }
 
-/** Resolves with the PUBACK reason code. An error response fails the command. */
+/**
+ * Publishes one message over the HTTP API and resolves with the PUBACK reason code. An error response fails the
+ * command.
+ */
 export async function publishOverApi({ target, path }: TenantEndpoint, body: MessageInput): Promise<number> {
   const request = { to: 'publish', path: `${path}/publish`, method: 'POST', body } as const
   return (await apiRequestTo<PublishResult>(target, request)).reasonCode

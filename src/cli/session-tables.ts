@@ -4,7 +4,10 @@ import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
 
 const NUMERIC_COLUMNS = new Set(['SUBS', 'QUEUED', 'BYTES', 'IN FLIGHT'])
 
-/** @param nowMs wall clock, ms since 1970 */
+/**
+ * Formats the table of sessions.
+ * @param nowMs the current Unix time in ms
+ */
 export function formatSessions({ sessions, next, silent }: SessionList, nowMs: number): string {
   const header = ['CLIENT', 'STATE', 'SINCE', 'NODE', 'USER', 'ADDRESS', 'MQTT', 'SUBS', 'QUEUED', 'BYTES', 'IN FLIGHT']
   const rows = sessions.map((session) => {
@@ -29,7 +32,10 @@ export function formatUnreachableNodes(silent: SessionList['silent']): string {
   return silent.map(({ node, error }) => formatLine(`node ${node} did not respond: ${error}`)).join('')
 }
 
-/** @param nowMs wall clock, ms since 1970 */
+/**
+ * Formats the details of one session.
+ * @param nowMs the current Unix time in ms
+ */
 export function formatSession(session: SessionInfo, nowMs: number): string {
   const { client, state, node, user, address, protocol, persistent, keepAliveSeconds, expirySeconds } = session
   const { queuedMessages, queuedBytes, inFlight, bytesIn, bytesOut, lost } = session

@@ -9,7 +9,10 @@ import { apiTokenOfEnvironment, apiUrlOfEnvironment, type ConfigFlags, loadFlags
 
 /** The flags that select the target node. */
 export interface NodeFlags extends ConfigFlags {
-  /** API URL. `pub` and `sub` also allow a bare `--api` (true), which selects the node as the other commands do. */
+  /**
+   * The URL of the node's HTTP API. `pub` and `sub` also accept `--api` without a URL (true), which uses the API of the
+   * local node.
+   */
   api?: string | true
   tokenFile?: string
   ca?: string
@@ -19,7 +22,7 @@ export interface NodeFlags extends ConfigFlags {
 export interface Target {
   /** API URL without a trailing slash. Empty while the node is starting. */
   api: string
-  /** Null if the node was selected by URL. */
+  /** The node's process id, or null if the node was selected by URL. */
   pid: number | null
   token: string | null
   /** PEM file to trust instead of the system's certificates. */

@@ -3,7 +3,7 @@ import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import { parseYaml } from '../base/io/yaml-document.ts'
 import type { Path } from './keys.ts'
 
-/** A parsed configuration file. References to variables are still in its values. */
+/** A parsed configuration file. References such as `${NAME}` in its values are not expanded yet. */
 export interface ConfigFile {
   content: unknown
   /** The location of a key, such as `my.yml:12`. */
@@ -15,7 +15,7 @@ export interface ConfigFile {
 const FILE_BYTES_MAX = 64 * 1024 * 1024
 const MOSQUITTO_LINE =
   /^(listener|port|bind_address|allow_anonymous|password_file|acl_file|persistence\w*|log_dest|pid_file|include_dir|per_listener_settings|connection|cafile|certfile|keyfile)[ \t]+[^\s:=]/m
-/** Unicode noncharacters, which stand for the braces of a reference while YAML is parsed. */
+/** Unicode noncharacters that temporarily replace the braces of `${NAME}` references while the YAML is parsed. */
 const OPEN = '\uFDD0'
 const CLOSE = '\uFDD1'
 
@@ -39,7 +39,7 @@ export function readConfigFile(file: string): ConfigFile | string[] {
     Scalar: (_key, node) => {
       const { value, source = '' } = node
       if (typeof value === 'string') node.value = value.replaceAll(OPEN, '{').replaceAll(CLOSE, '}')
-      // A secret or name made of digits would lose leading zeros, or precision, as a number.
+      // Keep the digits as written: a secret or name would lose leading zeros, or precision, as a number.
       else if (typeof value === 'number' && /^\d+$/.test(source) && String(value) !== source) node.value = source
     },
   })
@@ -47,7 +47,8 @@ export function readConfigFile(file: string): ConfigFile | string[] {
   try {
     content = document.toJS()
   } catch (error) {
-    // Aliases that grow without bound are found only here.
+    // Excessive expansion of YAML aliases is detected only when the document is converted to values, not when it is
+    // parsed.
     return [`${file}: not valid YAML: ${(error as Error).message}`]
   }
   return {
@@ -65,10 +66,13 @@ export function readConfigFile(file: string): ConfigFile | string[] {
   }
 }
 
-/** Lets a reference stand unquoted in a flow collection, as in `seeds: [${A}, ${B}]`, where YAML reserves braces. */
+/**
+ * Replaces the braces of `${NAME}` references, so that they can stand unquoted in YAML such as `seeds: [${A}, ${B}]`,
+ * where braces are reserved.
+ */
 function hideBraces(text: string): string {
   const innermost = /\$\{([^{}\n'"]*)\}/g
   const hide = (input: string) => input.replaceAll(innermost, (_match, inner: string) => `$${OPEN}${inner}${CLOSE}`)
-  // Two passes cover a reference in the default of another one. Deeper nesting needs quotes.
+  // Two passes handle one level of nesting, as in `${A:-${B}}`. Deeper nesting needs quotes.
   return hide(hide(text))
 }

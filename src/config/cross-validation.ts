@@ -150,7 +150,10 @@ function isHost(host: string): boolean {
   return isIP(host) !== 0 || /^[\p{L}\p{N}_.-]+$/u.test(host)
 }
 
-/** An invalid host is reported by {@link checkHosts} only. */
+/**
+ * True if the host is not a loopback address. An invalid host gives false, because {@link checkHosts} already reports
+ * it.
+ */
 function isExposed(host: string): boolean {
   return isHost(host) && !isLoopback(host)
 }

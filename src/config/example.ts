@@ -64,7 +64,10 @@ function exampleTable({ table, path, defaults, given }: Section, indent: string)
   })
 }
 
-/** Renders a map option. Its first default entry lists every option, and the others list only their own defaults. */
+/**
+ * Renders an option with named entries, such as the listeners. Its first default entry lists every key, and the others
+ * list only their own defaults.
+ */
 function exampleMap(spec: MapOption, path: Path, indent: string): string[] {
   const names = Object.keys(spec.default)
   const entry = { table: spec.entries, path, given: {} }

@@ -50,7 +50,10 @@ export interface LoadedConfig {
 
 export interface InspectedConfig extends LoadedConfig {
   problems: string[]
-  /** False if the file could not be parsed or `node.data` is invalid: `config` then names a directory that was not meant. */
+  /**
+   * False if the file could not be parsed or `node.data` is invalid. The data directory in `config` is then only a
+   * fallback, not the one that the user intended.
+   */
   knowsDataDirectory: boolean
 }
 
@@ -75,7 +78,10 @@ export function loadConfig(request: ConfigRequest): LoadedConfig {
   return { config, origins, hidden, warnings }
 }
 
-/** Like {@link loadConfig}, but returns the problems. Keys with an invalid value keep that of the layer below. */
+/**
+ * Like {@link loadConfig}, but returns the problems instead of throwing. A key with an invalid value falls back to the
+ * source with the next lower precedence.
+ */
 export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const { environment, settings, only } = request
   const layers = new Layers(INPUT_ROOT, environment)
@@ -100,8 +106,8 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
 }
 
 /**
- * A rule that reads a section with an invalid value would report a consequence as a cause. Returns a filter that keeps only
- * the messages that name no such section.
+ * Returns a filter that drops cross-option errors about configuration sections that already have an invalid value,
+ * since those errors may only be a consequence of it.
  */
 function independentOf(problems: readonly string[]): (message: string) => boolean {
   const sections = problems.map((problem) => /^\w*/.exec(problem)![0])
@@ -110,8 +116,9 @@ function independentOf(problems: readonly string[]): (message: string) => boolea
 }
 
 /**
- * Earlier releases expanded nothing, so they stored `~/flock` under a directory named `~`. A node that has its data in such a
- * directory keeps using it: starting with an empty one would lose every session. Returns the warning, if any.
+ * Earlier releases did not expand paths, so with `node.data: ~/flock` they stored data under a directory literally
+ * named `~`. A node that has its data in such a directory keeps using it: starting with an empty one would lose every
+ * session. Returns the warning, if any.
  */
 function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
   if (typeof written !== 'string' || written === node.data) return []
@@ -154,7 +161,7 @@ const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = { tcp: 1883, tls: 
 function complete(config: Config, machine: Machine): Config {
   config.node.name ??= [...machine.hostName].slice(0, 64).join('')
   for (const address of [config.api, config.cluster, config.rpc, ...Object.values(config.mqtt.listeners)]) {
-    // An IPv6 address may be written as in a URL.
+    // Remove the brackets from an IPv6 address that is written as in a URL, such as `[::1]`.
     address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
   }
   config.rpc.host ??= config.cluster.host

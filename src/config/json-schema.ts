@@ -2,11 +2,11 @@ import type { GroupOption, OptionSpec, OptionTable, OptionUnit } from '../base/o
 import { INPUT_ROOT } from './input-schema.ts'
 import { isSecret } from './secrets.ts'
 
-/** A value with a reference, whose type is known only after expansion. */
+/** The schema of a value that contains a `${...}` reference, whose type is known only after expansion. */
 const REFERENCE = { type: 'string', pattern: '\\$\\{.+\\}' }
 const BOOLEAN_WORDS = ['true', 'false', 'yes', 'no', 'on', 'off', '1', '0']
 
-/** The schema as JSON Schema (draft 2020-12), for editors that complete and check YAML. */
+/** Returns the configuration schema as JSON Schema (draft 2020-12), for editors that complete and check YAML. */
 export function jsonSchema(): object {
   return {
     $schema: 'https://json-schema.org/draft/2020-12/schema',
@@ -64,7 +64,7 @@ function ofOption(spec: OptionSpec): object {
   }
 }
 
-/** JSON Schema patterns have no flag for ignoring letter case. */
+/** Returns a pattern that matches the words in any letter case, because JSON Schema patterns have no flag for that. */
 function anyCase(words: readonly (string | number)[]): object {
   const either = (letter: string) => `[${letter.toLowerCase()}${letter.toUpperCase()}]`
   return { type: 'string', pattern: `^(${words.map((word) => String(word).replaceAll(/[a-z]/gi, either)).join('|')})$` }

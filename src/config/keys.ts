@@ -15,7 +15,10 @@ export interface FoundOption {
 export interface Naming {
   joiner: string
   normal(name: string): string
-  /** The name of a new map entry that was written as `text`. */
+  /**
+   * Converts a name that the user chose for a map entry, such as a listener, from this source's spelling to the one in
+   * the configuration.
+   */
   entryName(text: string): string
 }
 
@@ -32,8 +35,8 @@ export function isScalar(spec: OptionSpec): spec is ScalarOption {
 }
 
 /**
- * Finds the option that `words` refer to, or returns null. A name may itself contain the separator, so every way of
- * joining the leading words is tried. `known` returns the existing entries of a map.
+ * Finds the configuration option for a key that was split into `words`, or returns null. A name may itself contain the
+ * separator, so every way of joining the leading words is tried. `known` returns the existing entries of a map.
  */
 export function findOption(
   table: OptionTable,
@@ -98,14 +101,17 @@ export function describeUnknown(root: GroupOption, words: readonly string[]): st
   return `unknown key${hint} (keys of ${place.length === 0 ? 'the top level' : join(place)}: ${keysOf(table)})`
 }
 
-/** The keys of a table, for error messages. The `File` variants of secrets are left out. */
+/**
+ * Lists the keys of a configuration section, for error messages. Keys such as `tokenFile`, which read a secret from a
+ * file, are left out.
+ */
 export function keysOf(table: OptionTable): string {
   return Object.keys(table)
     .filter((name) => !isSecretFile(table[name]!))
     .join(', ')
 }
 
-/** Explains a key that starts with a known name and continues with something that is not YAML. */
+/** Returns a hint for an unknown key that looks like a YAML syntax mistake, such as `api.port` or `port:8091`. */
 function syntaxHint(table: OptionTable, word: string): string | null {
   const [, name = '', separator] = /^(\w+)([.:=\s])/.exec(word) ?? []
   if (!Object.hasOwn(table, name)) return null
@@ -115,7 +121,7 @@ function syntaxHint(table: OptionTable, word: string): string | null {
 
 function nearestKey(root: GroupOption, table: OptionTable, place: Path, word: string | undefined): string | null {
   if (word === undefined) return null
-  // The right name at the wrong level is a better guess than a similar name at this level.
+  // When suggesting a key, prefer the same name in another section to a similar name in this section.
   const named = (paths: Path[]) => paths.filter((path) => ENVIRONMENT.normal(path.at(-1)!) === ENVIRONMENT.normal(word))
   const below = named(listKeys(table, place))
   const own = below.find((path) => path.length === place.length + 1)

@@ -21,11 +21,14 @@ interface Given extends Origin {
   /** The key as it was written: `api.tokenFile` for an `api.token` that is read from a file. */
   written: string
   raw: unknown
-  /** Called only for the layer that wins, so that an overridden variable or secret file need not exist. */
+  /**
+   * Reads the value. It is called only for the source with the highest precedence, so that an overridden variable or
+   * secret file need not exist.
+   */
   read(): ReadValue
 }
 
-/** What {@link Layers.build} produces. Keys are dotted. */
+/** The merged configuration that {@link Layers.build} produces. Keys are dotted paths, such as `api.port`. */
 export interface Built {
   values: Record<string, unknown>
   origins: Map<string, Source>
@@ -33,7 +36,9 @@ export interface Built {
   changed: Set<string>
   /** Keys that are not secrets, but whose value came from a file. */
   hidden: Set<string>
-  /** Problems with variables and secret files, by key. These keys have their default. */
+  /**
+   * Problems with environment variables and secret files, by configuration key. These keys fall back to their default.
+   */
   unresolved: Map<string, string>
 }
 
@@ -44,14 +49,14 @@ export interface Built {
 export class Layers {
   readonly warnings: string[] = []
   readonly #problems: string[] = []
-  /** The variable behind each "unknown key" problem of the environment. */
+  /** For each "unknown key" error from the environment, the name of the variable that caused it. */
   readonly #unknownVariables = new Map<string, string>()
-  /** Variables that values refer to with `${...}`. */
+  /** The environment variables that configuration values refer to with `${...}`. */
   readonly #referenced = new Set<string>()
   readonly #root: GroupOption
   readonly #environment: Environment
   readonly #given = new Map<string, Given>()
-  /** Names of map entries, by the map's path. */
+  /** The names that the user gave to entries such as listeners, by the path of their section. */
   readonly #entries = new Map<string, Set<string>>()
 
   /** @param root includes the `File` key of every secret */
@@ -60,17 +65,19 @@ export class Layers {
     this.#environment = environment
   }
 
-  /** A prefixed variable that a value refers to need not name a key, so it is not reported. */
+  /**
+   * Returns all errors. A `FLOCKMQ_` variable that names no key is not an error if a value refers to it with `${...}`.
+   */
   problems(): string[] {
     return this.#problems.filter((problem) => !this.#referenced.has(this.#unknownVariables.get(problem) ?? ''))
   }
 
-  /** Adds the problems of a layer that could not be read. */
+  /** Records the errors of a configuration source that could not be read. */
   reject(problems: readonly string[]): void {
     this.#problems.push(...problems)
   }
 
-  /** The winning value of a key as it was written, before any expansion. */
+  /** Returns a key's value from the source with the highest precedence, as it was written, before any expansion. */
   rawValue(key: string): unknown {
     return this.#given.get(key)?.raw
   }
@@ -84,7 +91,7 @@ export class Layers {
   addSetting(text: string): void {
     const equals = text.indexOf('=')
     if (equals <= 0) {
-      // Only a known key is repeated: the rest may be a secret that lost its key.
+      // The error quotes the `--set` argument only if it starts with a known key: anything else may be a secret.
       const key = /^[\w.-]*/.exec(text)![0]
       const shown = Object.hasOwn(this.#root.options, key.split('.')[0]!) ? ` ${key}` : ''
       this.#problems.push(`--set${shown}: must be KEY=VALUE, such as --set api.port=8091`)
@@ -103,7 +110,8 @@ export class Layers {
     const found = findOption(this.#root.options, words, ENVIRONMENT, (path) => this.#names(this.#mapAt(path), path))
     const place = `environment ${prefix}${name}`
     if (found) {
-      // A generated secret may contain any characters, so it is a reference only if it is nothing else.
+      // A generated secret may contain any characters, so it is expanded only if its whole value is one `${...}`
+      // reference.
       const isLiteral = isSecret(found.spec) && !/^\$\{[A-Za-z_]\w*(:?[-?].*|:.+)?\}$/.test(text)
       const raw = isLiteral ? text.replaceAll('${', () => '$${') : text
       this.#assign(found.path, found.spec, raw, { source: 'env', place })
@@ -308,7 +316,7 @@ export class Layers {
     return result
   }
 
-  /** The value of the layer that wins; null if there is none or it cannot be read. */
+  /** Returns a key's value from the source with the highest precedence; null if there is none or it cannot be read. */
   #chosen(key: string, built: Built): OptionScalar {
     const given = this.#given.get(key)
     if (given === undefined) return null

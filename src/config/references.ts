@@ -11,7 +11,7 @@ export class UnresolvedReference extends Error {
 
 export interface Expanded {
   text: string
-  /** The variables that contributed their value. */
+  /** The environment variables that were substituted into the value. */
   variables: string[]
   /** True if a part came from a file, so that the result must be treated as a secret. */
   fromFile: boolean
@@ -95,14 +95,14 @@ function systemHome(): string {
     const home = homedir()
     if (home !== '') return home
   } catch {
-    // A container may run as a user that has no entry in /etc/passwd.
+    // The home directory is unknown: a container may run as a user that has no entry in /etc/passwd.
   }
   throw new UnresolvedReference('~ cannot be expanded: HOME is not set; write the full path')
 }
 
 /** The content of a secret file, without surrounding white space. Throws {@link UnresolvedReference}. */
 export function readSecretFile(path: string): string {
-  // Text that does not look like a path may be the secret itself, written under the wrong key.
+  // Errors quote the path only if it looks like one. Other text may be the secret itself, written under the wrong key.
   const file = /^(\.{0,2}\/[\w.-]+\/|\.{1,2}\/)|\.[a-z]{3,6}$/.test(path) ? `the file "${path}"` : 'the file'
   let text: string
   try {
@@ -111,7 +111,8 @@ export function readSecretFile(path: string): string {
     throw new UnresolvedReference(`cannot read ${file}: ${describeFileError(error)}`)
   }
   if (text === '') throw new UnresolvedReference(`${file} is empty`)
-  // Decoding would map every invalid byte to one character, and so weaken a binary key.
+  // Reject a secret file that is not UTF-8: decoding maps every invalid byte to the same character, which would weaken
+  // a binary key.
   if (text.includes('\uFFFD'))
     throw new UnresolvedReference(`${file} is not UTF-8 text; write the secret as hex or base64`)
   return text

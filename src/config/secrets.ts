@@ -6,9 +6,12 @@ export function isSecret(spec: OptionSpec): boolean {
   return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
 }
 
-/** An input-only key, such as `tokenFile`. The built configuration holds only the secret that it sets. */
+/**
+ * A key such as `tokenFile`, which reads a secret from a file. The loaded configuration holds only the secret, not this
+ * key.
+ */
 interface SecretFileOption extends StringOption {
-  /** The name of the secret in the same table. */
+  /** The name of the secret option that this key sets, such as `token` for `tokenFile`. */
   readonly secretName: string
 }
 

@@ -4,11 +4,13 @@ import { type Environment, expandHome, expandReferences, readSecretFile, Unresol
 import { isSecret, isSecretFile, maskUrl } from './secrets.ts'
 
 export type ReadValue =
-  /** `hidden`: the value came from a file and must not be printed. */
+  /** A valid value. `hidden` is true if it came from a file and must not be printed. */
   | { kind: 'value'; value: OptionScalar; hidden: boolean }
-  /** An empty default, `${NAME:-}`, applied: the key counts as not given. */
+  /** The value was `${NAME:-}` and the variable is unset, so the key counts as not given. */
   | { kind: 'absent' }
-  /** `unresolved`: it depends on a variable or file that is not available to this process. */
+  /**
+   * An unusable value. `unresolved` means that it depends on a variable or file that is not available to this process.
+   */
   | { kind: 'invalid' | 'unresolved'; problem: string }
 
 /** Turns what the user wrote into the value of an option: expands references, parses, then expands `~` in paths. */
@@ -44,7 +46,7 @@ function unresolved(error: unknown): ReadValue {
 function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environment): ReadValue {
   const variables = new Set<string>()
   let hidden = false
-  /** Returns undefined for an empty default. */
+  /** Expands the references in one item. Returns undefined if it is `${NAME:-}` and the variable is unset. */
   const expand = (item: unknown): unknown => {
     if (typeof item !== 'string' || !item.includes('${')) return item
     const result = expandReferences(item, environment)
@@ -76,7 +78,10 @@ function withHome(spec: ScalarOption, value: OptionScalar, environment: Environm
   return value
 }
 
-/** Mappings and text of several lines are not shown, because a wrongly indented secret may be in them. */
+/**
+ * Describes a value for an error message. Mappings and text of several lines are not shown, because a wrongly indented
+ * secret may be in them.
+ */
 function describeValue(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map((item) => (Array.isArray(item) ? 'a list' : describeValue(item)))}]`
   if (typeof value === 'string' && /\n./.test(value)) return 'text of several lines'

@@ -2,7 +2,7 @@ import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 
-/** A random hex string of this length has 64 bits. */
+/** Secrets shorter than this cause a warning. A random hex string of this length has 64 bits. */
 const SECRET_LENGTH_MIN = 16
 
 /** Keys, or groups of keys, that are not read under the current configuration, and why. */
@@ -106,7 +106,7 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     if (plugins.auth === 'jwt' || plugins.auth === 'http') {
       unused.push([under(key, 'tls.userFromCert'), `with plugins.auth: ${plugins.auth}, which names the user itself`])
     }
-    // A webhook or a module is given the certificate, and may use it.
+    // An auth webhook or plugin module receives the client certificate and may use it, so neither causes this warning.
     const ignoresCertificate = ['none', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
     if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([
@@ -126,7 +126,7 @@ function isWebSocket({ type }: ListenerConfig): boolean {
   return type === 'ws' || type === 'wss'
 }
 
-/** The name and the port of a listener do not select its type, although they often suggest one. */
+/** Warns if a listener's name or port suggests a type, such as TLS or WebSocket, that it is not configured with. */
 function checkListeners(listeners: [string, ListenerConfig][]): string[] {
   if (listeners.length === 0) return ['mqtt.listeners: none is enabled, so no client can connect to this node']
   return listeners.flatMap(([name, listener]) => {
@@ -158,7 +158,7 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
   const unusedFor = (own: Partial<TenantSettings>) => ineffectiveSettings(effective(own), mqtt.limits)
   const all = Object.values(tenants)
   const warnings = Object.entries(tenants).flatMap(([tenant, own]) => {
-    // A setting under `default` has an effect as long as one tenant that inherits it uses it.
+    // A setting under `tenants.default` has an effect as long as at least one tenant inherits and uses it.
     const isUsedByOther = (name: keyof TenantSettings) =>
       tenant === 'default' && all.some((other) => other[name] === undefined && !unusedFor(other).has(name))
     return [...unusedFor(own)]

@@ -13,7 +13,10 @@ interface EventSpec {
   readonly sentence: string
   /** The possible values of `detail.reason`. Absent if events of this type have no reason. */
   readonly reasons?: readonly string[]
-  /** Emitted for every message. Hot paths check `EventBus.messages` before they build such an event. */
+  /**
+   * True if the event is emitted for every message. Hot paths check `EventBus.messages` before they build such an
+   * event.
+   */
   readonly perMessage?: true
   /** The other fields that `detail` may have. */
   readonly detail?: { readonly [field: string]: 'string' | 'number' | 'boolean' }
@@ -44,14 +47,17 @@ const TOPIC_AND_QOS = { topic: 'string', qos: 'number' } as const
 const FILTER = { filter: 'string', qos: 'number' } as const
 /** The packet identifier links all events about one in-flight message to one client. */
 const PACKET_ID = { packetId: 'number' } as const
-/** `receiver` is the kind of the route's target: node, inbox, group or plugin. */
+/** The event fields of a subscription route. `receiver` is the kind of its target: node, inbox, group or plugin. */
 const ROUTE = { filter: 'string', receiver: 'string' } as const
 const CONNECTION = { address: 'string', listener: 'string', protocol: 'number', user: 'string' } as const
-/** `initiator` is `client` (it sent DISCONNECT), `network` (the transport was lost) or `broker`. */
+/**
+ * The event fields of a closed connection. `initiator` is `client` (it sent DISCONNECT), `network` (the transport was
+ * lost) or `broker`.
+ */
 const CLOSE = { initiator: 'string', message: 'string' } as const
 
 export const EVENTS = {
-  // Connections
+  // Connection events
   'client.connected': {
     level: 'debug',
     sentence: 'Client connected',
@@ -94,7 +100,7 @@ export const EVENTS = {
     detail: { banSeconds: 'number', disconnects: 'number' },
   },
 
-  // Sessions
+  // Session events
   'session.started': { level: 'debug', sentence: 'Session started', detail: { expirySeconds: 'number' } },
   'session.resumed': {
     level: 'debug',
@@ -107,7 +113,7 @@ export const EVENTS = {
     reasons: ['disconnected', 'expired', 'clean-start', 'removed'],
   },
 
-  // Inbound messages
+  // Events about messages from publishers
   'publish.acknowledged': {
     level: 'debug',
     sentence: 'QoS 1 or 2 publish acknowledged (PUBACK or PUBREC)',
@@ -141,7 +147,7 @@ export const EVENTS = {
     detail: { ...TOPIC_AND_QOS, message: 'string' },
   },
 
-  // Outbound messages
+  // Events about messages to subscribers
   'deliver.sent': {
     level: 'debug',
     sentence: 'Message sent to a subscriber',
@@ -172,13 +178,13 @@ export const EVENTS = {
     detail: { ...TOPIC_AND_QOS, message: 'string', count: 'number' },
   },
   'message.dropped': {
-    level: 'debug', // The log shows totals instead: see DropCounters
+    level: 'debug', // Dropped messages are logged as periodic totals, not one by one: see DropCounters.
     sentence: 'Message dropped',
     reasons: DROP_REASONS,
     detail: { ...TOPIC_AND_QOS, count: 'number' },
   },
 
-  // Subscriptions
+  // Subscription events
   'subscribe.acknowledged': { level: 'debug', sentence: 'Subscription added', detail: FILTER },
   'subscribe.denied': { level: 'info', sentence: 'Subscription not authorized', detail: FILTER },
   'subscribe.failed': {
@@ -201,7 +207,7 @@ export const EVENTS = {
     detail: { ...ROUTE, message: 'string' },
   },
 
-  // Retained messages
+  // Retained message events
   'retain.stored': {
     level: 'debug',
     sentence: 'Retained message stored',
@@ -224,7 +230,7 @@ export const EVENTS = {
     detail: { topic: 'string', message: 'string' },
   },
 
-  // The broker itself
+  // Events about tenant quotas and plugins
   'tenant.quota': {
     level: 'warn',
     sentence: 'Tenant quota exceeded',

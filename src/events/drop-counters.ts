@@ -2,7 +2,7 @@ import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { DROP_REASONS, type DropReason } from './catalogue.ts'
 
-/** The label shared by all tenants beyond the limit. It is not a valid tenant name. */
+/** The metric label shared by all tenants beyond the maximum number of labels. It is not a valid tenant name. */
 export const OTHER_TENANTS = '(other)'
 
 /**
@@ -14,7 +14,7 @@ export const OTHER_TENANTS = '(other)'
 export class DropCounters implements MetricSource {
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, Float64Array>()
-  /** Caches the last tenant, because drops come in bursts. */
+  /** The tenant of the last dropped message, cached to save a lookup because drops come in bursts. */
   #lastTenant: string | null = null
   #lastCounts: Float64Array = new Float64Array(DROP_REASONS.length)
 

@@ -120,7 +120,8 @@ export class EventBus implements MetricSource {
     } catch (error) {
       const count = (this.#failures.get(plugin.name) ?? 0) + 1
       this.#failures.set(plugin.name, count)
-      // Log only when the count is a power of two, because a broken plugin throws on every event.
+      // Log a plugin's exception only when its failure count is a power of two, because a broken plugin throws on every
+      // event.
       if ((count & (count - 1)) !== 0) return
       this.#logger.warn({ plugin: plugin.name, type: event.type, count, err: error }, 'Event plugin threw an exception')
     }

@@ -7,9 +7,12 @@ import type { DropCounters } from './drop-counters.ts'
 export interface EventLogOptions {
   logger: Logger
   clock: Clock
-  /** The least important level that is written. */
+  /** The minimum level of the events that are logged. */
   level: EventLevel
-  /** Lines per period for one event type, reason and tenant. The rest are counted, and the count is logged at its end. */
+  /**
+   * Maximum log lines per period for one event type, reason and tenant. Further events are counted, and the count is
+   * logged when the period ends.
+   */
   linesMax: number
   periodMs: number
 }
@@ -19,21 +22,27 @@ interface Window {
   suppressed: number
 }
 
-/** The lines of one event type and reason in the current period. */
+/** Counts the log lines of one event type and reason in the current rate limit period. */
 interface Cause {
   type: EventType
   reason: string | undefined
   written: number
   byTenant: Map<string, Window>
-  /** Events of tenants beyond {@link TENANTS_MAX}. */
+  /** The number of events not logged because their tenants exceeded the {@link TENANTS_MAX} that are tracked. */
   suppressedOfOthers: number
 }
 
-/** Tenants tracked per cause and period. The limit is needed because a refused client can claim any tenant. */
+/**
+ * Maximum tenants for which log lines are counted, per event type, reason and period. The limit is needed because a
+ * refused client can claim any tenant.
+ */
 const TENANTS_MAX = 100
-/** After this many times `linesMax` lines for one cause, a tenant only gets its first line of the period. */
+/**
+ * Once one event type and reason has produced this many times `linesMax` log lines in a period, each tenant gets only
+ * one line for it.
+ */
 const FULL_WINDOWS_MAX = 5
-/** Longer text is cut: a client id, user name or topic can have 65,535 bytes. */
+/** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */
 const TEXT_CHARACTERS_MAX = 256
 const LOGIN_FAILURES: readonly unknown[] = ['bad-credentials', 'not-authorized', 'auth-method', 'auth-aborted']
 
@@ -49,7 +58,7 @@ const LEVELS: readonly EventLevel[] = ['debug', 'info', 'warn']
  */
 export class EventLog implements EventPlugin {
   readonly name = 'log'
-  /** The event bus reads these when the log is added to it. */
+  /** The event types to log. The event bus reads them when this listener is added. */
   types: readonly EventType[]
   readonly #options: EventLogOptions
   readonly #drops: DropCounters
@@ -65,7 +74,10 @@ export class EventLog implements EventPlugin {
     this.types = typesFrom(options.level)
   }
 
-  /** Sets the minimum level. The caller must then add the log to the event bus again. */
+  /**
+   * Sets the minimum level of logged events. The caller must then add this listener to the event bus again, so that the
+   * bus reads the new event types.
+   */
   setLevel(level: EventLevel): void {
     this.#level = level
     this.types = typesFrom(level)
@@ -94,13 +106,13 @@ export class EventLog implements EventPlugin {
     const fields: Record<string, unknown> = { event: type, tenant, clientId: shortened(clientId), reasonCode }
     for (const [name, value] of Object.entries(event.detail)) {
       if (name === 'claimedTenant') continue
-      // `message` is the broker's own text, and has a limit of its own.
+      // Shorten text that clients supply. The field `message` is written by the broker and already has a length limit.
       fields[name] = typeof value === 'string' && name !== 'message' ? shortened(value) : value
     }
     this.#options.logger[level](fields, messageOf(event))
   }
 
-  /** Counts an event. Returns false if its line is suppressed. */
+  /** Counts an event against the log rate limit. Returns false if its line is suppressed. */
   #admits(type: EventType, reason: string | undefined, tenant: string): boolean {
     const { linesMax } = this.#options
     const key = `${type} ${reason}`
@@ -141,8 +153,8 @@ export class EventLog implements EventPlugin {
   }
 
   /**
-   * Logs the drops of the last period. Only the highest counts get their own line, because there may be thousands of
-   * tenants.
+   * Logs the messages dropped in the last period. Only the highest counts get their own line, because there may be
+   * thousands of tenants.
    */
   #writeDrops(): void {
     const { logger, linesMax } = this.#options
@@ -186,7 +198,7 @@ function typesFrom(level: EventLevel): EventType[] {
   const types = Object.keys(EVENTS) as EventType[]
   return types.filter((type) => {
     if (type === 'message.dropped' || 'perMessage' in EVENTS[type]) return false
-    // The level of a disconnect depends on its initiator.
+    // A disconnect is logged at `info` if the broker caused it, and otherwise at `debug`.
     return type === 'client.disconnected' || LEVELS.indexOf(EVENTS[type].level) >= least
   })
 }

@@ -14,7 +14,7 @@ export class CircuitBreaker {
   rejectedTotal = 0
   readonly #failuresMax: number
   readonly #openMs: number
-  /** The subjects of the current run of failures, at most `failuresMax`. */
+  /** The distinct subjects, such as users, whose calls have failed since the last success; at most `failuresMax`. */
   readonly #failing = new Set<string>()
   #failuresInARow = 0
   #openUntilMs = 0

@@ -45,7 +45,7 @@ export interface AuthPlugin {
 export interface AuthRequest {
   protocol: 3 | 4 | 5
   clientId: string
-  /** Null if the client sent no user name. */
+  /** The user name from CONNECT, or null if the client sent none. */
   username: string | null
   password: Uint8Array | null
   address: string
@@ -57,7 +57,7 @@ export interface AuthRequest {
 
 export interface AwayClient {
   tenant: TenantId
-  /** See {@link Identity.user}. */
+  /** The client's user name. See {@link Identity.user}. */
   user: string
   clientId: string
 }
@@ -123,7 +123,10 @@ export interface Permissions {
 export interface ExtendedAuthRequest extends AuthRequest {
   method: string
   data: Uint8Array | null
-  /** The same object for all steps of one exchange. The plugin can keep its state in it. */
+  /**
+   * An object that stays the same for all steps of one enhanced authentication exchange. The plugin can keep its state
+   * in it.
+   */
   exchange: object
   reauthentication: boolean
 }
@@ -198,7 +201,10 @@ export interface BalancerPlugin {
 export interface BrokerAccess {
   /** Publishes a QoS 0 message. Resolves with the number of receivers. */
   publish(tenant: TenantId, topic: string, payload: Uint8Array): Promise<number>
-  /** Adds or removes a route to a receiver of a sub-broker; the higher incarnation wins. */
+  /**
+   * Subscribes or unsubscribes a receiver of a sub-broker plugin. Of two changes to the same route, the one with the
+   * higher `incarnation` wins.
+   */
   route(route: ReceiverRoute & { op: 'add' | 'remove' }): Promise<void>
 }
 
@@ -208,7 +214,7 @@ export interface ReceiverRoute {
   filter: string
   broker: string
   receiver: string
-  /** Orders changes to the same route. The default is higher than any incarnation used so far. */
+  /** A version number that orders changes to the same route. The default is higher than any used so far. */
   incarnation?: number
 }
 
@@ -235,7 +241,9 @@ export interface SubBrokerPlugin {
   stop?(): Promise<void>
 }
 
-/** Manages the routes of one sub-broker. Routes survive restarts, and adding one twice is harmless. */
+/**
+ * Manages the subscriptions (routes) of one sub-broker plugin. They survive restarts, and adding one twice is harmless.
+ */
 export interface Receivers {
   add(tenant: string, filter: string, receiver: string): Promise<void>
   remove(tenant: string, filter: string, receiver: string): Promise<void>
@@ -246,7 +254,7 @@ export interface Delivery {
   /** The filter and the receiver of the route that matched. */
   filter: string
   receiver: string
-  /** Shared with other receivers: do not modify it. */
+  /** The message to deliver. The object is shared with other receivers: do not modify it. */
   message: Message
 }
 

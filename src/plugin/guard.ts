@@ -31,11 +31,11 @@ export class RequestDeclined extends Error {}
 export interface PluginCaller {
   tenant: TenantId
   clientId: string
-  /** The circuit breaker keeps failures apart by user, or by client id if there is no user. */
+  /** The client's user name. The circuit breaker tracks failures per user, or per client id if there is no user. */
   user?: string | null
 }
 
-/** The default for {@link GuardOptions.deadlineMs}. */
+/** The default timeout of a plugin call. */
 export const DEADLINE_MS = 5_000
 const PENDING_MAX = 10_000
 const FAILURES_MAX = 20
@@ -86,7 +86,7 @@ export class PluginGuard implements MetricSource {
     }
   }
 
-  /** Like {@link ask}, for plugin functions that must be synchronous. Returns `onFailure` if the plugin throws. */
+  /** Like {@link call}, for plugin functions that must be synchronous. Returns `onFailure` if the plugin throws. */
   callSync<Answer>(call: string, asker: PluginCaller, ask: () => Answer, onFailure: Answer): Answer {
     this.#callsTotal++
     try {

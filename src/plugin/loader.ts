@@ -50,7 +50,7 @@ export async function loadPlugin<Plugin>(
   return named(exported, specifier) as Plugin
 }
 
-/** Gives a plugin that has no name its module specifier as the name. */
+/** Uses the module specifier as the plugin's name if the plugin has none. */
 function named(plugin: { name?: unknown }, specifier: string): object {
   if (typeof plugin.name === 'string' && plugin.name !== '') return plugin
   return Object.defineProperty(plugin, 'name', { value: specifier })

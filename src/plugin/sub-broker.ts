@@ -11,20 +11,26 @@ const BATCH_MAX = 500
 const WAITING_MAX = 50_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 
-/** Delay before `start()` is retried, doubled each time. It can fail while the cluster is still forming. */
+/**
+ * Delay before a failed `start()` of the plugin is retried, doubled each time. It can fail while the cluster is still
+ * forming.
+ */
 const START_PAUSE_MS = 1_000
 const START_PAUSE_MS_MAX = 60_000
 
 const RESULTS: readonly unknown[] = ['ok', 'no-receiver', 'overloaded', 'failed'] satisfies DeliveryResult[]
 
-/** A message for one sub-broker receiver, with the incarnation of the route that matched it. */
+/** A message for one receiver of a sub-broker plugin, with the version (incarnation) of the route that matched it. */
 export interface RoutedDelivery extends Delivery {
   incarnation: number
 }
 
 interface Waiting {
   delivery: RoutedDelivery
-  /** Null if the publisher does not wait for the result. A failure is then counted as a dropped message. */
+  /**
+   * Reports the result of the delivery. Null if the publisher does not wait for it: a failure is then counted as a
+   * dropped message.
+   */
   done: ((error: Error | null) => void) | null
 }
 
@@ -73,7 +79,10 @@ export class SubBrokerDispatcher implements MetricSource {
     }
   }
 
-  /** @param done called once with the result; null if the publisher does not wait */
+  /**
+   * Queues a message for the plugin.
+   * @param done called once with the result; null if the publisher does not wait
+   */
   deliver(delivery: RoutedDelivery, done: ((error: Error | null) => void) | null): void {
     const waits = done !== null && this.#plugin.acknowledges ? done : null
     if (waits === null) done?.(null)
@@ -83,7 +92,7 @@ export class SubBrokerDispatcher implements MetricSource {
     }
     this.#waiting.push(waiting)
     this.#waitingBytes += delivery.message.payload.length
-    // Deferred, so that the other messages of this event loop iteration join the batch.
+    // Defer the call to the plugin, so that the other messages of this event loop iteration join the batch.
     this.#working ??= new Promise((resolve) => setImmediate(resolve)).then(() => this.#work())
   }
 
@@ -142,7 +151,8 @@ export class SubBrokerDispatcher implements MetricSource {
   }
 
   /**
-   * Removes the route of a receiver that no longer exists. The incarnation protects a route that was added again since.
+   * Removes the route of a receiver that no longer exists. The removal carries the route's version, so it does not
+   * affect a route that was added again since.
    */
   #removeRoute({ tenant, filter, receiver, incarnation }: RoutedDelivery): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }

@@ -57,7 +57,7 @@ export class InfluxPush implements MetricSource {
   #stopped = false
   #stopPeriod: () => void = () => {}
   #stopPause: () => void = () => {}
-  /** The delay that the last response asked for. */
+  /** The retry delay that the last InfluxDB response requested with `Retry-After`. */
   #retryAfterMs = 0
 
   constructor(parts: InfluxParts) {
@@ -148,7 +148,7 @@ export class InfluxPush implements MetricSource {
         isRedirect(status) ? `responded with ${describeStatus(status)}` : `responded with status ${status}: ${excerpt}`,
       )
       if (outcome === 'retry') return false
-      this.#lost += lines // a retry would be rejected too
+      this.#lost += lines // InfluxDB would reject a retry too, so the lines count as lost.
       return true
     } catch (error) {
       const timedOut = error instanceof BrokerError && error.code === 'TIMEOUT'

@@ -44,7 +44,7 @@ export class LineWriter implements MetricSink {
   }
 
   #add(name: string, fields: string, value: number, labels: MetricLabels | undefined): void {
-    if (!Number.isFinite(value)) return // the protocol cannot represent NaN or infinity
+    if (!Number.isFinite(value)) return // The InfluxDB line protocol cannot represent NaN or infinity.
     this.#text += `${name}${this.#tags}${tagsOf(labels)} ${fields}${this.#end}`
     if (++this.#lines >= LINES_MAX) this.#finishBatch()
   }
@@ -66,6 +66,7 @@ function tagsOf(labels: MetricLabels | undefined): string {
 
 function escaped(value: string): string {
   if (!/[,= \\\n]/.test(value)) return value
-  // Line breaks cannot be escaped and become spaces. A trailing backslash would escape the separator after it.
+  // The line protocol cannot escape line breaks, so they become spaces. A trailing backslash would escape the separator
+  // after it.
   return value.replaceAll('\n', ' ').replaceAll(/[,= ]/g, '\\$&').replace(/\\$/, '\\ ')
 }

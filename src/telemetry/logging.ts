@@ -52,7 +52,10 @@ export function formatPretty(record: Record<string, unknown>): string {
   return `${escapeText(line)}${trace}\n`
 }
 
-/** A stack repeats the error's message, whose line feeds could forge log lines. */
+/**
+ * Formats a stack trace for the log. It must be sanitized, because it repeats the error's message, whose line feeds
+ * could forge log lines.
+ */
 function formatStack(stack: string, message: string): string {
   return escapeLines(stack.replace(message, escapeText))
 }

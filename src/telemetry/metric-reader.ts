@@ -2,8 +2,9 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 /**
- * Bounds of the time spent reading metrics per event loop turn. Within them, a slice lasts as long as all other work in
- * the previous turn. A scrape then adds little latency under light load and is not starved under heavy load.
+ * Minimum and maximum time spent reading metrics per event loop iteration. Between these bounds, reading gets as much
+ * time as all other work took in the previous iteration. A scrape then adds little latency under light load and is not
+ * starved under heavy load.
  */
 const SLICE_MS_MIN = 0.1
 const SLICE_MS_MAX = 2

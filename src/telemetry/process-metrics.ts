@@ -21,11 +21,11 @@ function openFiles(): Gauge {
     registers: [],
     async collect() {
       try {
-        // Since Linux 6.2, the directory's size is the descriptor count. Older kernels need a listing, which itself
-        // opens one.
+        // Since Linux 6.2, the size of /proc/self/fd is the number of open file descriptors. On older kernels the
+        // directory must be listed, which itself opens one.
         this.set((await stat(DESCRIPTORS)).size || (await readdir(DESCRIPTORS)).length - 1)
       } catch {
-        // No descriptor is left to read the directory with, so keep the previous value.
+        // The process has no file descriptor left to count the open ones with, so the metric keeps its previous value.
       }
     },
   })

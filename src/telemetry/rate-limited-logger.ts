@@ -2,14 +2,17 @@ import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
 
 const WINDOW_MS = 10_000
-/** Maximum warnings of one kind per window. */
+/** Maximum warnings with the same text, tenant, listener and reason that are logged per rate limit window. */
 const LINES_MAX = 10
-/** Above this many kinds, further ones are distinguished by their text only. */
+/**
+ * Maximum distinct warnings that are rate limited separately. Further ones are grouped by their text only, regardless
+ * of tenant, listener and reason.
+ */
 const KINDS_MAX = 100
 
 interface Window {
   sinceMs: number
-  /** Warnings in the window, written or not. */
+  /** The number of warnings in the current rate limit window, whether logged or suppressed. */
   count: number
 }
 

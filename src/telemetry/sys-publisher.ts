@@ -86,7 +86,8 @@ export class SysPublisher {
   }
 
   /**
-   * Collects statistics by node id, skipping nodes that do not respond. Returns null if another node is the publisher.
+   * Collects the statistics of all nodes by node id, skipping nodes that do not respond. Returns null if another node
+   * publishes the `$SYS` topics.
    */
   async #collect(): Promise<Map<string, NodeStats> | null> {
     const alive = this.#parts.members().filter(({ state }) => state === 'alive' || state === 'suspect')

@@ -45,7 +45,7 @@ export function trafficTopics(figures: NodeStats): Record<string, string> {
  */
 export class SysTopics {
   readonly #loads = new Map<string, number>()
-  /** The previous sample, by node id. */
+  /** The previous statistics of each node, by node id. */
   #before: ReadonlyMap<string, NodeStats> = new Map()
   #beforeMs: number | null = null
   #connectionsMax = 0

@@ -3,9 +3,9 @@ import { OTHER_TENANTS } from '../events/index.ts'
 import type { InboxUsage, InboxUsageByTenant } from '../inbox/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 
-/** Maximum tenants with their own label value, the same limit as for the traffic metrics. */
+/** Maximum tenants that get their own label value in the storage metrics. The traffic metrics have the same limit. */
 const TENANTS_MAX = 1_000
-/** Tenants collected per step, which takes about 0.1 ms. */
+/** The number of tenants whose metrics are collected in one step of a scrape, which takes about 0.1 ms. */
 const PORTION = 32
 
 /** Returns per-tenant session metrics for the inbox ranges that this node leads. */

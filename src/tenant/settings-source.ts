@@ -24,7 +24,10 @@ export interface SettingsSourceOptions {
 export const SETTING_SOURCES = ['default', 'configured-for-all', 'set-for-all', 'configured', 'set', 'plugin'] as const
 export type SettingSource = (typeof SETTING_SOURCES)[number]
 
-/** The overrides from each source. A source without any may be absent. */
+/**
+ * The tenant setting overrides from each source, such as the configuration or the API. A source without any may be
+ * absent.
+ */
 export type SettingLayers = { readonly [Source in SettingSource]?: Partial<TenantSettings> }
 
 /** Called when the settings of a tenant change. */
@@ -150,7 +153,8 @@ export class SettingsSource {
     const base = this.#common()
     if (!sameSettings(base, before)) this.#base = base
     for (const [tenant, settings] of this.#byTenant) {
-      // Most tenants have no overrides. Merging and comparing 100,000 of them would block the event loop.
+      // Skip tenants without overrides, which are the majority. Merging and comparing the settings of 100,000 tenants
+      // would block the event loop.
       if (settings !== before || this.#hasOwn(tenant)) this.#refreshOne(tenant)
       else if (this.#base !== before) this.#replace(tenant, this.#base)
     }
@@ -240,7 +244,7 @@ export class SettingsSource {
   }
 }
 
-/** Merges the layers. The source with the highest precedence wins. */
+/** Merges the tenant settings of all sources. The source with the highest precedence wins. */
 function mergeLayers(layers: SettingLayers): TenantSettings {
   return Object.assign({}, ...SETTING_SOURCES.map((source) => layers[source]))
 }

@@ -16,7 +16,10 @@ export type TenantSettings = OptionValues<typeof SETTINGS>
 
 const NAMES = Object.keys(SETTINGS) as (keyof TenantSettings)[]
 
-/** The defaults of {@link SETTINGS}, in their order: every settings object has this shape. */
+/**
+ * Returns the default tenant settings. Their key order is that of {@link SETTINGS}, so that all settings objects have
+ * the same V8 shape.
+ */
 export function defaultSettings(): TenantSettings {
   const entries = NAMES.map((name) => [name, SETTINGS[name].default])
   return Object.fromEntries(entries) as unknown as TenantSettings
@@ -54,7 +57,7 @@ export function parseSettings(overrides: Readonly<Record<string, unknown>>): {
   return { settings: settings as Partial<TenantSettings>, errors }
 }
 
-/** True when both hold the same values. */
+/** True if both settings objects hold the same values. */
 export function sameSettings(a: TenantSettings, b: TenantSettings): boolean {
   return NAMES.every((name) => a[name] === b[name])
 }

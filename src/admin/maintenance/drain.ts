@@ -12,7 +12,7 @@ export interface DrainInfo {
   draining: boolean
   /** Clients still connected to the node. */
   connections: number
-  /** Ranges that the node still leads and could hand over. */
+  /** The number of ranges whose Raft leadership the draining node has yet to transfer. */
   leaders: number
   /** Ranges (at most 10) that lose their quorum if this node and all other drained nodes stop. Absent from older nodes. */
   quorumAtRisk?: string[] | undefined
@@ -22,7 +22,7 @@ export interface DrainOptions {
   control: AdminRpc
   names: NodeNames
   keeper: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
-  /** Null if this node serves no MQTT clients. */
+  /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
   mover: Redirector | null
   connections(): number
   quorumAtRisk?(): string[]
@@ -30,7 +30,7 @@ export interface DrainOptions {
   announce(draining: boolean): void
   /** Returns the redirect targets for all clients of a node, or null if no other node can take them. */
   placesFor(node: HostId): Promise<RedirectRequest['to'] | null>
-  /** The default number of clients to disconnect per second. */
+  /** The default number of clients that a draining node disconnects per second. */
   perSecond: number
   log: Logger
 }

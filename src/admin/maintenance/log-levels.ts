@@ -23,7 +23,7 @@ export interface LogLevelOptions {
   names: NodeNames
   log: LeveledLogger
   configured: LogLevel
-  /** Called on every change, so that the node can stop generating events that would not be logged. */
+  /** Called whenever the log level changes, so that the node can stop generating events that would not be logged. */
   changed(level: LogLevel): void
 }
 
@@ -59,7 +59,10 @@ export class LogLevels {
     return { nodes: nodes.sort((a, b) => (a.node < b.node ? -1 : 1)), silent }
   }
 
-  /** @param set the new level, null for the configured one, or undefined to only read it */
+  /**
+   * Changes or reads this node's log level.
+   * @param set the new level, null for the configured one, or undefined to only read it
+   */
   #handleRequest(set: unknown): object {
     const { log, configured, changed } = this.#options
     if (set !== undefined) {
@@ -70,7 +73,7 @@ export class LogLevels {
           'Cannot change the log level: this node does not support that level; see `flockmq log-level --help`',
         )
       if (level !== log.level) {
-        // Logged as an error so that the change appears in the log at every level.
+        // A log level change is logged as an error, so that it appears in the log at every level.
         log.error({ from: log.level, to: level }, 'Log level changed by an operator')
         log.level = level
         changed(level)

@@ -25,7 +25,7 @@ export interface MessageInput {
   responseTopic?: string
   correlationData?: string
   correlationDataBase64?: string
-  /** A property name that occurs more than once has a list of values. */
+  /** MQTT 5 user properties by name. A name that occurs more than once has a list of values. */
   userProperties?: Readonly<Record<string, string | readonly string[]>>
   clientId?: string
 }
@@ -139,7 +139,7 @@ function bytesOf(name: string, text: string | undefined, base64: string | undefi
 }
 
 function checkText(name: string, value: string): string {
-  if (value.includes('\0')) throw invalidMessage(`"${name}" contains U+0000`) // [MQTT-1.5.4-2]
+  if (value.includes('\0')) throw invalidMessage(`"${name}" contains U+0000`) // An MQTT string must not contain U+0000 [MQTT-1.5.4-2].
   if (value.length * 3 <= FIELD_BYTES_MAX || Buffer.byteLength(value) <= FIELD_BYTES_MAX) return value
   throw invalidMessage(`"${name}" is over ${FIELD_BYTES_MAX} bytes`)
 }
@@ -157,7 +157,7 @@ export function quote(value: string): string {
 export interface MessageOutput extends MessageInput {
   qos: QoS
   retain: boolean
-  /** The payload size. */
+  /** The payload size in bytes. */
   bytes: number
   /** When the broker accepted the message, in ISO 8601. */
   time: string

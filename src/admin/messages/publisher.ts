@@ -15,7 +15,7 @@ const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
 
-/** The rate quotas that apply to every publish. Those on the next line also apply to a retained one. */
+/** The tenant rate quotas that apply to every publish. {@link RETAIN_RATES} also apply to a retained one. */
 const PUBLISH_RATES: readonly RateName[] = [
   'inboundMessagesPerSecond',
   'inboundBytesPerSecond',
@@ -36,7 +36,7 @@ export interface PublisherParts {
 
 /** The result of a publish, as a PUBACK would report it. */
 export interface PublishResult {
-  /** 0, or 16 if no subscriber matched. */
+  /** The PUBACK reason code: 0, or 16 if no subscriber matched. */
   reasonCode: number
   reason: string
 }
@@ -56,7 +56,10 @@ export class ApiPublisher {
     this.#parts = parts
   }
 
-  /** @param payload the raw payload, or null to take it from `given` */
+  /**
+   * Publishes one message for an HTTP API caller.
+   * @param payload the raw payload, or null to take it from `given`
+   */
   async publish(tenant: TenantId, given: MessageInput, payload: Uint8Array | null = null): Promise<PublishResult> {
     const message = this.accept(tenant, given, payload)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES

@@ -8,10 +8,10 @@ import type { Retain, RetainLimits, RetainResult } from '../../retain/index.ts'
 import { type MessageInput, type MessageOutput, quote, showMessage } from './dto.ts'
 import type { ApiPublisher } from './publisher.ts'
 
-/** Maximum bytes per page. A larger message gets a page of its own. */
+/** Maximum bytes per page of retained messages. A larger message gets a page of its own. */
 const PAGE_BYTES = 1024 * 1024
 export const PAGE_MESSAGES_MAX = 500
-/** Deleting a message needs no capacity, so no quota applies. */
+/** Deleting a retained message uses no storage, so no tenant quota applies. */
 const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
 
 export interface RetainedParts {
@@ -89,7 +89,10 @@ export class RetainedAdmin {
     return { messages: page.messages, next: page.next === null ? null : Buffer.from(page.next).toString('base64url') }
   }
 
-  /** Deletes each message using its own timestamp, so that a newer message on the same topic survives. */
+  /**
+   * Deletes retained messages. Each delete carries the timestamp of its message, so that a newer message on the same
+   * topic survives.
+   */
   async #clear(tenant: TenantId, messages: readonly Message[]): Promise<number> {
     const { retain, events } = this.#parts
     const results = await Promise.all(

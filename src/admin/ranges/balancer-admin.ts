@@ -24,12 +24,12 @@ import type { NodeNames } from '../node-names.ts'
 
 export interface BalancerAdminOptions {
   meta: MetaRanges
-  /** Returns this node's copy of the meta range, which may lag. */
+  /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
   replication: Replication
   /** Returns the effective balancer rules. */
   rules(): Rules
-  /** Returns the view of the whole cluster that a dry run plans with. */
+  /** Returns the state of all nodes and ranges, from which a dry run of the balancers computes its plan. */
   landscape(): ClusterState
   names: NodeNames
   /** Returns the wall-clock time in milliseconds. */
@@ -40,7 +40,9 @@ export interface RuleInfo {
   name: string
   value: string
   source: 'default' | 'configuration' | 'set'
-  /** The configured or default value, which applies when the rule is not set through the API. */
+  /**
+   * The rule's value from the configuration or the defaults, which applies when the rule is not set through the API.
+   */
   otherwise: string
 }
 
@@ -53,7 +55,7 @@ export interface BalancerInfo {
 export interface PlanItem {
   balancer: BalancerName
   range: string
-  /** The node whose store executes the action. */
+  /** The node that executes the planned balancer action. */
   node: string
   id: string
   action: Action['type']
@@ -67,13 +69,13 @@ export interface BalancerList {
   rules: RuleInfo[]
 }
 
-/** Services whose rules can be set. */
+/** The services for which balancer rules, such as the replica count, can be set. */
 const SERVICES = ['cluster', 'dist', 'inbox', 'retain'] as const
-/** The meta service has a single range, so any key routes to it. */
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
 const VALUE_CHARS_MAX = 16_384
 
-/** Shows the balancers and their plan, and changes their rules. */
+/** Shows the range balancers and their planned actions, and changes their rules. */
 export class BalancerAdmin {
   readonly #options: BalancerAdminOptions
 
@@ -142,7 +144,7 @@ export class BalancerAdmin {
       replication,
       textsOf(state()).filter(([other]) => other !== name),
     )
-    // Read from the leader, because this node's copy may not have the rule yet.
+    // Read the rule from the leader of the metadata range, because this node's copy may not have it yet.
     const response = await meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
     const current = response.type === 'setting' ? response.setting : null
     if (current !== null) await this.#write(name, null, current.version)

@@ -23,9 +23,12 @@ export interface DecommissionerOptions {
   /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
   unreachable?(): Promise<readonly string[]>
   rules(): Rules
-  /** Returns the number of replicas on this store. */
+  /** Returns the number of range replicas on this node. */
   held(): number
-  /** Whether this node leads the meta range. That leader finishes the decommission of dead nodes. */
+  /**
+   * Whether this node leads the range that stores the cluster metadata. That leader finishes the decommission of dead
+   * nodes.
+   */
   leadsMeta(): boolean
   /** Called once this node has been removed from the cluster, to stop it permanently. */
   depart(): void
@@ -37,14 +40,20 @@ export interface DecommissionInfo {
   node: string
   id: HostId
   state: 'member' | 'leaving' | 'gone'
-  /** The plan, with node names in its texts. Null once the node has been removed. */
+  /** The decommission plan, with node names instead of ids in its texts. Null once the node has been removed. */
   plan: DecommissionPlan | null
 }
 
 const CHECK_MS = 1_000
-/** Range reports lag, so a node is removed only after this many consecutive checks have found it empty. */
+/**
+ * Gossiped reports of replica locations lag, so a node is removed only after this many consecutive checks have found no
+ * replica on it.
+ */
 const EMPTY_CHECKS = 5
-/** At this member count, members that gossip has forgotten are removed to free slots for new nodes. */
+/**
+ * Once the cluster metadata lists this many members, long-dead ones that gossip no longer lists are removed to free
+ * slots for new nodes.
+ */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
 /**
  * How long a member must be absent from gossip before it is removed. Gossip itself keeps dead nodes for a day. This
@@ -57,12 +66,12 @@ const FORGOTTEN_MS = 3_600_000
  */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
-/** How long to wait for an election, or for the local copy of the meta range to apply a write, and how often to check. */
+/** How long a decommission waits for an election, or for a write to reach the local copy of the cluster metadata. */
 const WAIT_MS_MAX = 5_000
 const WAIT_POLL_MS = 100
 /** Maximum ranges that an error message lists. */
 const LISTED_MAX = 5
-/** The meta service has a single range, so any key routes to it. */
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
 
 /**
@@ -99,7 +108,8 @@ export class Decommissioner {
     const { state, names } = this.#options
     if (state().gone.has(nameOrId))
       return { node: names.of(nameOrId), id: nameOrId as HostId, state: 'gone', plan: null }
-    // Look in the meta range first: gossip forgets long-dead nodes that replica sets may still name.
+    // Look up the node in the cluster metadata first: gossip forgets long-dead nodes that may still be listed as
+    // replicas.
     const id = state().members.has(nameOrId) ? (nameOrId as HostId) : names.find(nameOrId)
     if (state().gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
     const leaving = state().members.get(id)?.leaving === true
@@ -121,7 +131,8 @@ export class Decommissioner {
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
-    // Concurrent decommissions each passed the check without the other. The one that was committed later now sees both.
+    // Two concurrent decommissions may each have passed the safety check without seeing the other. Check again after
+    // the commit, when the later one sees both.
     await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }
@@ -137,7 +148,10 @@ export class Decommissioner {
     return { ...info, state: 'member' }
   }
 
-  /** A range also has no leader for a moment during an election or a handover, which is no reason to refuse. */
+  /**
+   * Plans the decommission after waiting briefly for leaderless ranges: an election or a leadership transfer is no
+   * reason to refuse it.
+   */
   async #afterElections(nameOrId: string, unreachable: readonly string[]): Promise<DecommissionInfo> {
     await this.#waitWhile(() => {
       const { plan } = this.info(nameOrId, unreachable)
@@ -243,7 +257,8 @@ export class Decommissioner {
     const stores = landscape.stores.map((store) =>
       unreachable.includes(store.id) ? { ...store, alive: false } : store,
     )
-    // After `recover`, a lost node is still a member, but neither gossip nor any range names it.
+    // After `flockmq recover`, a lost node is still listed in the cluster metadata, but no longer in gossip or in any
+    // replica set.
     if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
     return decommissionPlan({ ...landscape, stores }, clock.now(), rules(), host)
   }
@@ -275,7 +290,8 @@ function forgottenStore(id: string): StoreView {
 /** Returns why the node must not be decommissioned now, or null. `yes` accepts the warnings, but never a refusal. */
 export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): string | null {
   if (plan === null) return null
-  // The CLI also passes plans from nodes of an older release, which have no `restart`.
+  // A node of an older release returns a decommission plan without the field `restart`, and the CLI passes such plans
+  // here.
   const { refused, warnings, restart = [] } = plan
   if (refused.length === 0) {
     return warnings.length === 0 || yes ? null : `Decommissioning ${node} requires --yes: ${listed(warnings)}`

@@ -12,19 +12,19 @@ export interface GateInfo {
 }
 
 export interface GateList {
-  /** If true, no gate opens even when all nodes support its feature. */
+  /** If true, no new feature is enabled even when all nodes support it, so that an upgrade can be rolled back. */
   held: boolean
   gates: GateInfo[]
 }
 
 export interface FeatureGateAdminOptions {
   meta: Pick<MetaRanges, 'mutate'>
-  /** Returns this node's copy of the meta range, which may lag. */
+  /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
   names: Pick<NodeNames, 'of'>
 }
 
-/** The meta service has a single range, so any key routes to it. */
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
 
 /**
@@ -50,7 +50,10 @@ export class FeatureGateAdmin {
     return { held: state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null, gates }
   }
 
-  /** Sets or releases the hold. Without it, a gate opens permanently as soon as all nodes support its feature. */
+  /**
+   * Holds the closed feature gates closed, or releases them. A released gate opens permanently as soon as all nodes
+   * support its feature.
+   */
   async hold(held: boolean): Promise<{ held: boolean }> {
     const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }
     const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })

@@ -21,8 +21,8 @@ export interface RangeAdminOptions {
   /** Returns a split key that divides the range's bytes about evenly, or null if there is none. */
   middleOf(range: RangeDescriptor): Promise<Uint8Array | null>
   /**
-   * Whether a node needs a learner of the range even without a vote, because it matches publishes against the range's
-   * routes.
+   * Whether a node must keep a non-voting replica of the range, because it matches publishes against the subscriptions
+   * stored there.
    */
   needsCopy(range: RangeDescriptor, store: HostId): boolean
   /** Calls every node and returns those that do not respond. */
@@ -44,14 +44,14 @@ export type RangeOperation =
   | { type: 'merge' }
 
 export interface RangeOperationResult {
-  /** False if the operation is still running in the background. */
+  /** False if the range operation is still running in the background. */
   done: boolean
   message: string
 }
 
 const OPERATION_REQUEST = 'act'
 const DEADLINE_MS = 60_000
-/** A move that takes longer than this continues in the background, and the caller gets `done: false`. */
+/** A replica move that takes longer than this continues in the background, and the caller gets `done: false`. */
 const MOVE_WAIT_MS_MAX = 20_000
 const POLL_MS = 100
 /** A replica that lags by at most this many entries counts as caught up. */
@@ -80,7 +80,10 @@ export class RangeAdmin {
     return (await control.request(leader, { ask: OPERATION_REQUEST, range, act }, DEADLINE_MS)) as RangeOperationResult
   }
 
-  /** Moving a vote to a node that cannot cast it may cost the range its quorum. */
+  /**
+   * Rejects a replica move to an unreachable or departing node, because a voter on such a node may cost the range its
+   * quorum.
+   */
   async #checkTarget(range: string, to: HostId): Promise<void> {
     const { names, unreachable, isLeaving } = this.#options
     const refuse = (why: string) =>
@@ -198,7 +201,8 @@ export class RangeAdmin {
     for (;;) {
       const { lag, lastIndex } = this.#leaderStats(id)
       const behind = lag[to] ?? null
-      // An empty replica lags by the whole log, and must not count as caught up just because the log is short.
+      // A new, empty replica must not count as caught up just because the whole Raft log is shorter than the allowed
+      // lag.
       if (behind !== null && behind <= CAUGHT_UP && behind < lastIndex) break
       if (clock.monotonic() > untilMs)
         throw new BrokerError('TIMEOUT', `The new replica of range "${id}" did not catch up in time`)

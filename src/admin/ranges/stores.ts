@@ -7,7 +7,7 @@ export interface StoreInfo {
   /** Null if the node has no zone. */
   zone: string | null
   alive: boolean
-  /** Set if it is not alive because its node was stopped cleanly. */
+  /** Set if the node is down because it was stopped cleanly, rather than because it failed. */
   stopped?: true
   /** The disk is almost full, so the store accepts only writes that free space. */
   full: boolean

@@ -5,9 +5,9 @@ import type { RangeStats } from '../../kv/store/health/metrics.ts'
 
 /** Selects a page of ranges: those whose id sorts after `after`, in id order. */
 export interface RangeQuery {
-  /** Null for all services. */
+  /** The service whose ranges are listed, or null for all services. */
   service: string | null
-  /** Null for all ranges. */
+  /** The id of the one range to list, or null for all ranges. */
   id: string | null
   after: string
   limit: number
@@ -58,7 +58,7 @@ export interface ReplicaInfo {
   /** The replica's id in its Raft group. */
   replica: number
   kind: 'voter' | 'learner'
-  /** Null if the node did not respond or has not initialized the replica yet. */
+  /** The replica's Raft role. Null if its node did not respond or has not initialized the replica yet. */
   role: RangeStats['role'] | null
   commit: number | null
   applied: number | null
@@ -105,9 +105,9 @@ export function pageOf(stats: readonly RangeStats[], query: RangeQuery): Replica
 }
 
 /**
- * Merges the pages of all nodes. The result ends where the shortest incomplete page ends, so that no range is shown
- * without a replica that is merely on its node's next page. `heard` holds the leaders' gossiped reports, which also
- * cover ranges whose nodes do not respond.
+ * Merges the pages of replica reports from all nodes. The result ends at the earliest end of any page that has a
+ * successor, so that no range is shown without a replica that is merely on its node's next page. `heard` holds the
+ * leaders' gossiped reports, which also cover ranges whose nodes do not respond.
  */
 export function mergePages(
   pages: ReadonlyMap<string, ReplicaReportPage>,

@@ -14,7 +14,7 @@ export interface NodeLoad {
   reference: string | null
 }
 
-/** One node's part of the plan. The caller chooses the rate. */
+/** The connections that one node must move in a rebalance, and their targets. The caller chooses the rate. */
 export interface Move extends Omit<RedirectRequest, 'perSecond'> {
   from: HostId
 }
@@ -50,7 +50,8 @@ export function planDrainTargets(nodes: readonly NodeLoad[], from: HostId): Redi
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Every target gets a count of at least 1, because clients that connect during the drain are redirected too.
+    // Every redirect target gets a share of at least one client, because clients that connect during the drain are
+    // redirected too.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }

@@ -13,7 +13,7 @@ export interface RebalanceOptions {
   members(): readonly Member[]
   connections(): number
   health(): Health
-  /** Null if this node serves no MQTT clients. */
+  /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
   mover: Redirector | null
   /** This node's `mqtt.rebalance` configuration. */
   settings: RebalanceSettings
@@ -38,13 +38,13 @@ interface LoadReport {
 }
 
 export interface RebalanceNode extends Pick<Member, 'name' | 'id'> {
-  /** Null if the node did not respond. */
+  /** The node's number of client connections, or null if it did not respond. */
   connections: number | null
-  /** Progress of the node's current move. */
+  /** How many connections the node has moved in the current rebalance, and how many remain. */
   moving: { left: number; moved: number }
   /** Connections that the plan moves off this node. */
   excess: number
-  /** Why the node does not take part, or null if it does. */
+  /** Why the node does not take part in the rebalance, or null if it does. */
   error: string | null
 }
 
@@ -111,7 +111,7 @@ export class Rebalance {
     return info
   }
 
-  /** Stops the moves on all nodes. */
+  /** Cancels the connection rebalance on all nodes. */
   async cancel(): Promise<RebalanceInfo> {
     const { info } = await this.#plan({ spreadPercent: null, perSecond: null })
     const none = { count: 0, keep: 0, to: [] }
@@ -144,7 +144,10 @@ export class Rebalance {
     return { info: { nodes, spreadPercent, perSecond }, moves }
   }
 
-  /** Queries all nodes with the `mqtt` role. `loads` covers only those that can take part. */
+  /**
+   * Fetches the connection counts of all nodes with the `mqtt` role. `loads` covers only those that can take part in a
+   * rebalance.
+   */
   async #loads() {
     const serving = this.#options.members().filter(({ state, roles }) => state !== 'left' && roles.includes('mqtt'))
     const reports = await Promise.all(serving.map((member) => this.#queryNode(member)))
@@ -224,7 +227,9 @@ export class Rebalance {
     this.#stopTimer = this.#options.clock.after(this.#waitMs, () => void this.#autoRebalance())
   }
 
-  /** Runs one automatic check, which moves only this node's own excess. */
+  /**
+   * Runs one automatic rebalance check. If this node has too many connections, it moves its own excess to other nodes.
+   */
   async #autoRebalance(): Promise<void> {
     const { mover, log, settings } = this.#options
     try {

@@ -17,17 +17,17 @@ export interface ExplainOptions {
   /** Null if this node has no route table. Requests are then forwarded to a node that has one. */
   dist: Dist | null
   inbox: Inbox
-  /** Returns the leaders' gossiped reports on the inbox ranges. */
+  /** Returns the gossiped reports of the leaders of the ranges that store persistent sessions. */
   heard(): readonly ReportedRange[]
 }
 
-/** The context shared by all receivers of one explanation. */
+/** The data needed to describe each subscriber that matches the explained topic. */
 interface Context {
   tenant: TenantId
   ranges: readonly ReportedRange[]
 }
 
-/** The size and location of an inbox queue. */
+/** The size and location of the message queue of a persistent session or shared subscription. */
 interface Queue {
   queuedMessages: number | null
   queuedBytes: number | null
@@ -45,7 +45,9 @@ export type Receiver =
   | ({ kind: 'group'; filter: string; group: string; ordered: boolean; members: GroupPart[] } & Queue)
   | { kind: 'plugin'; filter: string; broker: string; receiver: string }
 
-/** A group's members on one node or, if `node` is null, its persistent members, which share a queue. */
+/**
+ * The members of a shared subscription on one node or, if `node` is null, its persistent members, which share a queue.
+ */
 interface GroupPart {
   node: string | null
   members: number | null
@@ -53,9 +55,12 @@ interface GroupPart {
 
 export interface Explanation {
   topic: string
-  /** The node whose route table was used. */
+  /** The node whose copy of the subscriptions was searched. */
   node: string
-  /** False if the node has no match lease. Subscriptions may then be missing, and QoS 1 and 2 publishes wait. */
+  /**
+   * False if the node has no lease that confirms its copy of the subscriptions is current. Subscriptions may then be
+   * missing, and QoS 1 and 2 publishes wait.
+   */
   complete: boolean
   receivers: Receiver[]
   /** The number of receivers omitted from the list. */
@@ -63,7 +68,7 @@ export interface Explanation {
   silent: UnreachableNode[]
 }
 
-/** Maximum receivers of each kind, and maximum filters per receiver. */
+/** Maximum subscribers of each kind that `flockmq explain` lists, and maximum filters per subscriber. */
 const RECEIVERS_MAX = 100
 const CLIENTS_MAX = 20
 const HEAD_MS = 1_000

@@ -34,7 +34,7 @@ export interface SessionRpcResponses {
   'session-end': { ended: boolean }
   'session-filters': { page: FilterPage | null }
   'session-subscribe': { reasonCode: number | null }
-  /** One entry per filter, in request order. */
+  /** The local subscribers of each requested topic filter, in request order. */
   subscribers: { subscribers: { total: number; clients: string[] }[] }
   'session-unsubscribe': { existed: boolean | null }
 }

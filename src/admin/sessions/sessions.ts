@@ -19,7 +19,7 @@ export interface SessionQuery {
   after: string
   prefix: string
   limit: number
-  /** Null for both states. */
+  /** Lists only online or only offline sessions. Null lists both. */
   state: 'online' | 'offline' | null
   /** Node name or id, or null for all nodes. */
   node: string | null
@@ -45,9 +45,9 @@ export interface Expired {
   next: string | null
 }
 
-/** Maximum sessions that one call checks, so that it responds in time. */
+/** Maximum sessions that one request to expire idle sessions checks, so that it responds in time. */
 const EXPIRE_MAX = 2_000
-/** Sessions checked and deleted concurrently. */
+/** The number of idle sessions that are checked and deleted concurrently. */
 const EXPIRE_SLICE = 200
 /** Timeout of an operation on a client's node, which may have to wait for ranges and unresponsive nodes. */
 const WORK_MS_MAX = 12_000
@@ -160,8 +160,8 @@ export class SessionAdmin {
   }
 
   /**
-   * Adds the inbox state of connected persistent sessions. If a range has no quorum, only the queue sizes remain
-   * unknown.
+   * Adds the stored state, such as the queue size, of connected persistent sessions. If a range has no quorum, only the
+   * queue sizes remain unknown.
    */
   async #addHeads(tenant: TenantId, known: readonly CollectedSession[]): Promise<void> {
     const stored = known.filter(({ open }) => open!.persistent)

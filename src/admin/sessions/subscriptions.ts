@@ -10,12 +10,12 @@ import { pageOfFilters } from './rpc-handlers.ts'
 import { keyOf, type SessionAdmin, sessionNotFound } from './sessions.ts'
 
 export interface SubscriptionInfo {
-  /** Includes the `$share/...` prefix of a shared subscription. */
+  /** The topic filter, including the `$share/...` prefix of a shared subscription. */
   filter: string
   qos: number
   noLocal: boolean
   retainAsPublished: boolean
-  /** 0 means none. */
+  /** The MQTT 5 Subscription Identifier. 0 means none. */
   subscriptionId: number
 }
 
@@ -31,7 +31,10 @@ export interface SubscriptionsOptions {
   clock: Clock
 }
 
-/** Retries cover the moment during a connect or disconnect when the inbox shows a connection that no node reports. */
+/**
+ * Attempts at a subscription change. During a connect or disconnect, the stored session may briefly be marked as
+ * connected although no node reports the client.
+ */
 const ATTEMPTS = 5
 const RETRY_MS = 100
 

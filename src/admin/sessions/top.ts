@@ -7,11 +7,11 @@ import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
 type OnNode<Item> = Item & { node: string }
 
 export interface Top {
-  /** The sampling time. All values are per second, except queue sizes. */
+  /** The length of the traffic sample in seconds. All sampled values are per second, except queue sizes. */
   seconds: number
   clients: OnNode<BusyClient>[]
   slow: OnNode<BusyClient>[]
-  /** Summed over all nodes. */
+  /** The busiest tenants, with their traffic summed over all nodes. */
   tenants: BusyTenant[]
   silent: UnreachableNode[]
 }

@@ -12,13 +12,16 @@ export interface TraceFilter {
 }
 
 export interface TracedEvent extends Omit<BrokerEvent, 'tenant'> {
-  /** Increases by one per event on a node. It starts from the current time, so it also increases across a restart. */
+  /**
+   * The event's sequence number on its node. Numbering starts from the current time, so that it also increases across a
+   * restart.
+   */
   sequence: number
 }
 
 const EVENTS_MAX = 5_000
 const BYTES_MAX = 2 * 1024 * 1024
-/** Maximum clients that an address trace follows. */
+/** Maximum clients that a trace of one IP address follows. */
 export const CLIENTS_MAX = 1_000
 /** Estimated memory per event, excluding its strings. */
 const EVENT_BYTES = 200
@@ -48,7 +51,8 @@ export class Trace implements EventPlugin {
     if (tenant !== this.#tenant || !this.#matches(event)) return
     this.#events.push({ sequence: ++this.#sequence, ...event })
     this.#bytes += bytesOf(event)
-    // Drop the older half at once, because shifting the array for every event would cost more than recording it.
+    // When the trace buffer is full, drop its older half, because shifting the array for every event would cost more
+    // than recording it.
     if (this.#events.length <= EVENTS_MAX && this.#bytes <= BYTES_MAX) return
     this.#events = this.#events.slice(Math.ceil(this.#events.length / 2))
     this.#bytes = this.#events.reduce((sum, each) => sum + bytesOf(each), 0)

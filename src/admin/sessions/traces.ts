@@ -13,7 +13,7 @@ import { CLIENTS_MAX, Trace, type TracedEvent, type TraceFilter } from './trace.
 export interface TracesOptions {
   control: AdminRpc
   everywhere: ClusterBroadcast
-  /** Null if this node serves no MQTT clients. */
+  /** The connected clients of this node, or null if it serves no MQTT clients. */
   sessions: OpenSessions | null
   events: EventBus
   clock: Clock
@@ -27,20 +27,20 @@ export interface TraceInfo extends TraceFilter {
 }
 
 export interface TraceList {
-  /** Sorted by end time. */
+  /** The tenant's traces, sorted by end time. */
   traces: TraceInfo[]
   silent: UnreachableNode[]
 }
 
 export interface TraceEventOutput extends Omit<TracedEvent, 'timeMs' | 'sequence'> {
-  /** ISO 8601. */
+  /** When the event occurred, in ISO 8601. */
   time: string
   node: string
 }
 
 export interface TracePage extends TraceInfo {
   events: TraceEventOutput[]
-  /** Events that were evicted before they were read. */
+  /** The number of events that were evicted from the trace buffer before they were read. */
   lost: number
   /**
    * The `after` value for the next read. Null once the trace has ended and the responding nodes have no more events.
@@ -66,7 +66,7 @@ interface Running {
 
 /** One node's response to a trace read. */
 interface NodeEvents {
-  /** Null if the node does not know the trace. */
+  /** The trace's definition, or null if the node does not know the trace. */
   info: TraceInfo | null
   events: TracedEvent[]
   lost: number
@@ -161,7 +161,10 @@ export class Traces {
     throw noTrace(id, silent)
   }
 
-  /** Between nodes `until` is in cluster time. The caller gets it in wall-clock time. */
+  /**
+   * Converts a trace's end time from the cluster clock, which nodes use among themselves, to wall-clock time for the
+   * API caller.
+   */
   #withWallClock(info: TraceInfo): TraceInfo {
     return { ...info, until: new Date(toWallMs(this.#options.clock, Date.parse(info.until))).toISOString() }
   }
@@ -197,8 +200,8 @@ export class Traces {
   }
 
   /**
-   * Deletes the earliest-ending trace of the tenant with the most traces. Returns false if that tenant is the
-   * requester.
+   * Makes room for a new trace by deleting the earliest-ending trace of the tenant with the most traces. Returns false
+   * if that tenant is the requester.
    */
   #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)
@@ -240,7 +243,7 @@ function readCursor(text: string): Cursor {
     const cursor: unknown = JSON.parse(Buffer.from(text, 'base64url').toString())
     if (Object.values(cursor as Cursor).every(Number.isSafeInteger)) return { ...(cursor as Cursor) }
   } catch {
-    // Falls through to the error below.
+    // An unparsable cursor is reported by the error below.
   }
   throw new BrokerError('INVALID_ARGUMENT', '"after" must be the `next` cursor of a previous response')
 }

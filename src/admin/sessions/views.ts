@@ -14,15 +14,17 @@ export interface SessionInfo {
   address: string
   /** The MQTT version. */
   protocol: string
-  /** ISO 8601. Null if the client is offline or its node did not respond. */
+  /** When the client connected, in ISO 8601. Null if the client is offline or its node did not respond. */
   connectedAt: string | null
-  /** ISO 8601. Null while the client is connected. */
+  /** When the client disconnected, in ISO 8601. Null while the client is connected. */
   disconnectedAt: string | null
   /** Whether the subscriptions and queue outlive the connection. */
   persistent: boolean
-  /** 0 means no keep-alive. Null if the client is offline or its node did not respond. */
+  /** The keep-alive interval; 0 means none. Null if the client is offline or its node did not respond. */
   keepAliveSeconds: number | null
-  /** 0 means that the session ends with the connection, 4294967295 that it never expires. */
+  /**
+   * The Session Expiry Interval. 0 means that the session ends with the connection, 4294967295 that it never expires.
+   */
   expirySeconds: number
   subscriptions: number
   /** Messages queued for the client, including those in flight. Null if currently unknown. */
@@ -65,9 +67,9 @@ export interface Pages {
 }
 
 /**
- * Merges the pages of all nodes and the inbox service. The result ends where the shortest incomplete page ends, so that
- * no client is skipped or shown with partial data. The cursor is a client id, so clients that connect or disconnect
- * between pages do not cause others to be repeated or skipped.
+ * Merges the pages of connected clients from all nodes with the page of stored sessions. The result ends at the
+ * earliest end of any page that has a successor, so that no client is skipped or shown with partial data. The cursor is
+ * a client id, so clients that connect or disconnect between pages do not cause others to be repeated or skipped.
  */
 export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
   const known = new Map<string, CollectedSession>()
@@ -90,9 +92,9 @@ export function mergePages({ open, stored }: Pages, limit: number): { known: Col
 export interface TenantInfo {
   tenant: string
   connections: number
-  /** Persistent sessions, online or offline. */
+  /** The number of persistent sessions, online or offline. */
   sessions: number
-  /** Retained messages. */
+  /** The number of retained messages. */
   retained: number
   /** Whether the tenant has its own settings, from a configuration file or the API. */
   configured: boolean
@@ -129,7 +131,7 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
   return { tenants: tenants.slice(0, limit), next: tenants[limit - 1]!.tenant }
 }
 
-/** Returns the smallest page end, or null if every page is complete. */
+/** Returns the smallest last key among the pages that have a successor, or null if none has one. */
 function earliest(ends: readonly (string | null)[]): string | null {
   return ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null
 }
@@ -154,8 +156,8 @@ export function sessionOf(
 ): SessionInfo {
   if (open === null) return storedSession(head!, nameOf, clock)
   const { user, address, protocol, persistent, keepAliveSeconds, expirySeconds, subscriptions, inFlight } = open
-  // A message stays in the inbox until it is acknowledged, so the inbox count includes those buffered at the
-  // connection.
+  // A message stays in the session's stored queue until it is acknowledged, so that queue's count includes the messages
+  // buffered at the connection.
   const queued = persistent ? head : null
   return {
     client,

@@ -11,9 +11,9 @@ export interface QuotaInfo {
   /** The resource. Its limit is the setting with this name plus `Max`. */
   name: Resource
   kind: 'total' | 'rate'
-  /** Null if the ranges that count this resource do not respond. */
+  /** The tenant's usage of the resource, or null if the ranges that count it do not respond. */
   used: number | null
-  /** Null if unlimited. */
+  /** The tenant's quota for the resource, or null if it is unlimited. */
   limit: number | null
 }
 
@@ -60,7 +60,7 @@ export class QuotaAdmin {
       const used = answers.reduce((sum, { answer }) => sum + (answer[name] ?? 0), 0)
       return { name, kind: RESOURCES[name], used: Math.round(used), limit: limit === Infinity ? null : limit }
     })
-    // Retained usage is counted by the retain ranges, not by the nodes.
+    // The usage of retained messages comes from the ranges that store them, not from the nodes' usage reports.
     const kept = new Map<Resource, number | null>([
       ['retainTopics', retained.topics],
       ['retainBytes', retained.bytes],

@@ -5,8 +5,8 @@ import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/
 import type { QuotaReport, Quotas } from '../../tenant/index.ts'
 
 /**
- * Usage reports share the Raft link with heartbeats. Late reports give nodes wrong quota shares, so they must not queue
- * behind message deliveries.
+ * Tenant usage reports travel on the RPC link that carries Raft heartbeats, so that they do not queue behind message
+ * deliveries. Late reports would give nodes wrong shares of a quota.
  */
 const QUOTAS: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -16,7 +16,7 @@ const QUOTAS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
-/** Maximum tenants per message, which usually keeps it under 64 KiB. */
+/** Maximum tenants per usage report message, which usually keeps it under 64 KiB. */
 const TENANTS_MAX = 250
 
 export interface QuotaExchangeOptions {
@@ -60,12 +60,12 @@ export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchange
 }
 
 interface UsageMessage {
-  /** True if this starts a full report: tenants that the report omits have no relevant usage. */
+  /** True if this message starts a full usage report: tenants that the report omits have no relevant usage. */
   whole: boolean
   report: QuotaReport
 }
 
-/** Splits a report into one or more messages. Those after the first are incremental. */
+/** Splits a tenant usage report into one or more messages. Each message after the first adds to the earlier ones. */
 export function encodeUsageMessages(report: QuotaReport, whole: boolean): Uint8Array[] {
   const tenants = Object.entries(report)
   const messages: Uint8Array[] = []
@@ -77,7 +77,7 @@ export function encodeUsageMessages(report: QuotaReport, whole: boolean): Uint8A
   return messages
 }
 
-/** Returns null if the message is malformed. */
+/** Decodes a tenant usage message from another node. Returns null if it is malformed. */
 export function decodeUsageMessage(bytes: Uint8Array): UsageMessage | null {
   try {
     const { whole, report } = JSON.parse(Buffer.from(bytes).toString()) as UsageMessage

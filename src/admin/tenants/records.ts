@@ -5,8 +5,8 @@ import type { TenantSettings } from '../../plugin/index.ts'
 import { parseSettings, type SettingsSource } from '../../tenant/index.ts'
 
 /**
- * Settings sections of the `meta` range. The first has one record per tenant, the second one record of defaults for all
- * tenants.
+ * The sections of the cluster metadata that store tenant settings. The first has one record per tenant, the second one
+ * record of defaults for all tenants.
  */
 export const TENANT_SECTION = 'tenants'
 export const COMMON_SECTION = 'tenants-common'
@@ -42,8 +42,8 @@ export function decodeSettings(record: Pick<Setting, 'value'> | null): {
 }
 
 /**
- * Applies stored tenant settings as soon as they reach this node's meta replica. Returns a function that stops
- * watching.
+ * Applies stored tenant settings as soon as they reach this node's copy of the cluster metadata. Returns a function
+ * that stops watching.
  */
 export function followRecords(
   meta: Pick<MetaObserver, 'watch'>,

@@ -17,7 +17,7 @@ import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './reco
 
 export interface SettingsAdminOptions {
   meta: MetaRanges
-  /** Returns this node's copy of the meta range, which may lag. */
+  /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
   settings: Pick<SettingsSource, 'layers'>
   /** The limits of this node. Other nodes may be configured differently. */
@@ -35,7 +35,7 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
 }
 
 export interface SettingList {
-  /** Null for the defaults of all tenants. */
+  /** The tenant whose settings are listed, or null for the defaults of all tenants. */
   tenant: TenantId | null
   /** Version of the stored record, or 0 if there is none. See {@link SettingsChange.version}. */
   version: number
@@ -47,17 +47,17 @@ export interface SettingList {
 export interface SettingsChange {
   /** New values by setting name. Null unsets a setting, so that the inherited value applies. */
   settings: Readonly<Record<string, unknown>>
-  /** If not null, the change applies only if this is still the current version. */
+  /** If not null, the change applies only if the stored settings still have this version. */
   version: number | null
   /** The caller's name, for the log. */
   by: string
 }
 
-/** The meta service has a single range, so any key routes to it. */
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
 /**
- * Maximum size of all tenant records together. It is half the capacity of the `meta` range, so that balancer rules
- * always fit.
+ * Maximum size of the stored settings of all tenants together. It is half the capacity of the cluster metadata, which
+ * must also have room for balancer rules.
  */
 const BYTES_MAX = 8 * 2 ** 20
 const TENANTS_MAX = 50_000
@@ -82,7 +82,8 @@ export class SettingsAdmin {
   async change(tenant: TenantId | null, { settings, version, by }: SettingsChange): Promise<SettingList> {
     const { set, unset } = parseChanges(settings)
     let record = this.#localRecord(tenant)
-    // The caller may have read a newer version from another node, so check with the leader.
+    // The caller may have read a newer version of the settings from another node, so check it with the leader of the
+    // metadata range.
     if (version !== null && version !== versionOf(record)) record = await this.#read(tenant)
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       if (version !== null && version !== versionOf(record)) throw versionConflict(tenant, version, versionOf(record))
@@ -111,7 +112,7 @@ export class SettingsAdmin {
     value: Uint8Array | null,
   ): Promise<{ version: number } | { conflict: Setting | null }> {
     if (record === null && value === null) {
-      // Read from the leader, because this node's copy may not have the record yet.
+      // Read the settings from the leader of the metadata range, because this node's copy may not have them yet.
       const current = await this.#read(tenant)
       return current === null ? { version: 0 } : { conflict: current }
     }

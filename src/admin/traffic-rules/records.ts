@@ -3,14 +3,16 @@ import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { ServiceDirectory, TrafficRule } from '../../rpc/index.ts'
 
-/** The settings section of the `meta` range that holds one record per rule, named by its prefix. */
+/**
+ * The section of the cluster metadata that holds one record per traffic rule, named by the rule's tenant name prefix.
+ */
 export const TRAFFIC_SECTION = 'traffic'
 
 export function encodeRule({ tag, otherwise }: TrafficRule): Uint8Array {
   return new TextEncoder().encode(JSON.stringify({ tag, otherwise }))
 }
 
-/** Returns null if this version cannot parse the rule. */
+/** Decodes a stored traffic rule. Returns null if this version cannot parse it. */
 export function decodeRule({ name, value }: Setting): TrafficRule | null {
   try {
     const { tag, otherwise } = JSON.parse(new TextDecoder().decode(value)) as Partial<TrafficRule>
@@ -21,7 +23,7 @@ export function decodeRule({ name, value }: Setting): TrafficRule | null {
   }
 }
 
-/** Applies stored traffic rules as soon as they reach this node's meta replica. */
+/** Applies stored traffic rules as soon as they reach this node's copy of the cluster metadata. */
 export function followRules(meta: Pick<MetaObserver, 'watch'>, directory: ServiceDirectory, log: Logger): void {
   meta.watch((change) => {
     if (change.type === 'setting-removed' && change.section === TRAFFIC_SECTION) return directory.unset(change.name)

@@ -24,7 +24,7 @@ export interface TrafficList {
   rules: TrafficRuleInfo[]
 }
 
-/** The meta service has a single range, so any key routes to it. */
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
 const RULES_MAX = 1_000
 
@@ -61,7 +61,7 @@ export class TrafficRulesAdmin {
   async remove(prefix: string, by: string): Promise<{ prefix: string }> {
     checkPrefix(prefix)
     const { meta, log } = this.#options
-    // Read from the leader, because this node's copy may not have the rule yet.
+    // Read the rule from the leader of the metadata range, because this node's copy may not have it yet.
     const response = await meta.query(ANY_KEY, { type: 'setting', section: TRAFFIC_SECTION, name: prefix })
     if (response.type === 'setting' && response.setting === null) {
       throw new BrokerError('NOT_FOUND', `There is no traffic rule for "${prefix}"`)

@@ -149,7 +149,7 @@ async function streamTrace(
       sink.end()
     }
   }
-  // Read once first, so that an unknown trace gets a 404 instead of an empty stream.
+  // Read the trace once before streaming, so that an unknown trace gets a 404 instead of an empty stream.
   await traces.read(tenant, id, { after: '', limit: 1 })
   void poll('')
   return () => {

@@ -152,7 +152,7 @@ class Reader {
   }
 
   async #reportDropped(): Promise<void> {
-    // Wait for the send buffer to drain, or the count would be dropped like the messages were.
+    // Wait for the send buffer to drain, or the event that reports the dropped messages would be dropped too.
     await this.#sink.room()
     if (!this.gone) this.#sink.send('dropped', { count: this.#dropped })
     this.#dropped = 0

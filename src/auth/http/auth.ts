@@ -25,7 +25,7 @@ const UNAVAILABLE: AuthResult = { result: 'refused', reasonCode: 0x88, reason: '
 
 interface CachedDecision {
   allowed: boolean
-  /** Until this time, the decision is used without calling the webhook. */
+  /** Until this time, the cached authorization decision is used without calling the webhook. */
   freshUntilMs: number
 }
 
@@ -39,19 +39,25 @@ interface CachedDecision {
  */
 export class HttpAuth implements AuthPlugin, MetricSource {
   readonly name = 'http'
-  /** Incremented periodically, so that the decisions cached by connections expire too. */
+  /** Incremented periodically to invalidate the authorization decisions that connections have cached. */
   generation = 0
   readonly #options: AuthHttpOptions
   readonly #clock: Clock
   readonly #guard: PluginGuard
-  /** Topic checks have their own guard, so that a client with many of them cannot block logins. */
+  /**
+   * Authorization requests have their own concurrency limit and circuit breaker, so that a client with many topics
+   * cannot block logins.
+   */
   readonly #checkGuard: PluginGuard
   readonly #connects: HttpClient
   readonly #checks: HttpClient | null
   /** The latest CONNECT results, keyed by an HMAC of the request. The HMAC key never leaves the process. */
   readonly #connectResults: ExpiringMap<AuthResult>
   readonly #checked: ExpiringMap<CachedDecision>
-  /** The status of each response whose `Retry-After` has not passed, by an HMAC of its caller. */
+  /**
+   * The HTTP status of each webhook response whose `Retry-After` has not passed, keyed by an HMAC that identifies the
+   * client.
+   */
   readonly #postponed: ExpiringMap<number>
   readonly #key = randomBytes(32)
   #cancel: () => void = () => {}
@@ -116,8 +122,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Calls the webhook, unless it has told this caller to retry later. `Retry-After` binds only the caller who got it,
-   * so that one rate-limited user does not lock out the others.
+   * Calls the webhook, unless it has told this client to retry later. `Retry-After` applies only to the client that got
+   * it, so that one rate-limited user does not lock out the others.
    */
   async #call(client: HttpClient, body: string, caller: readonly string[]): Promise<HttpClientResponse> {
     const keyOf = () => createHmac('sha256', this.#key).update(JSON.stringify(caller)).digest('base64')
@@ -154,7 +160,9 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     }
   }
 
-  /** Null if the webhook gave no usable response and no earlier decision applies. */
+  /**
+   * Returns the webhook's decision for a topic, or null if it gave no usable response and no cached decision applies.
+   */
   #check(question: CheckRequest): PublishDecision | Promise<PublishDecision> {
     const { whenDown, allowedSeconds, deniedSeconds, rememberSeconds } = this.#options
     const text = JSON.stringify(question)
@@ -168,7 +176,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const allowed = readCheck(
           await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
         )
-        // Cached here for half of `allowedSeconds`. Connections cache it for the other half: see #scheduleExpiry.
+        // An allow decision is cached here for half of `allowedSeconds`, because connections may cache it for the other
+        // half: see #scheduleExpiry.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs
         const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs
@@ -190,7 +199,10 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     })
   }
 
-  /** The cache key covers everything that can identify the client. It excludes the address, which may change. */
+  /**
+   * Returns the cache key of a CONNECT. It covers everything that can identify the client, except its address, which
+   * may change.
+   */
   #keyOf({ clientId, username, password, certificate, listener, userProperties }: AuthRequest): string {
     return createHmac('sha256', this.#key)
       .update(JSON.stringify([clientId, username, certificate?.fingerprint ?? null, listener, userProperties]))

@@ -82,7 +82,10 @@ export function readCheck({ status, outcome, body }: HttpClientResponse): boolea
   return allowed
 }
 
-/** Only 502, 503 and 504 say that the service is down. Any other status may be about this one request. */
+/**
+ * Returns the error for an unexpected HTTP status. Only 502, 503 and 504 mean that the webhook is down; any other
+ * status may concern just this request.
+ */
 function otherStatus(status: number, outcome: HttpClientResponse['outcome']): Error {
   const message = `the webhook returned ${describeStatus(status)}`
   if (status >= 502 && status <= 504) return new Error(message)

@@ -33,7 +33,9 @@ interface Verified {
   key: Key
 }
 
-/** Shorter than the default timeout for plugin calls; see `node/plugins.ts`. */
+/**
+ * Timeout for fetching the JWT key set. It is shorter than the default timeout for plugin calls; see `node/plugins.ts`.
+ */
 const FETCH_MS_MAX = 3_000
 const KEY_SET_BYTES_MAX = 1024 * 1024
 
@@ -76,7 +78,8 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Changes when a signing key is revoked. A shared secret is configuration, so it cannot be revoked without a restart.
+   * A number that changes when a signing key is revoked, so that connections recheck their permissions. A shared secret
+   * cannot be revoked without a restart.
    */
   get generation(): number {
     return this.#signers.generation
@@ -103,7 +106,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     return token ? this.#authenticateToken(token, request) : refused('a token is required')
   }
 
-  /** The authentication data is the token, so the exchange has a single step. */
+  /** Handles MQTT 5 enhanced authentication. The authentication data is the JWT, so the exchange has a single step. */
   async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
     const { method, data } = request
     if (method !== this.#options.method) {
@@ -167,7 +170,8 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       // Input that is not a JWT at all causes a TypeError.
       if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
       if (error instanceof BrokerError) throw error
-      // An unusable key affects only the tokens that name it, so it must not open the circuit breaker.
+      // An unusable signing key affects only the tokens that name it, so this error must not open the circuit breaker
+      // for all clients.
       throw new InvalidPluginResponse((error as Error).message, { cause: error })
     }
   }

@@ -13,13 +13,16 @@ export interface RemoteKeysOptions {
   signers: SigningKeys
   /** Fetches the key set as text. */
   fetch: () => Promise<string>
-  /** Age at which the set is fetched again in the background. */
+  /** Age at which the cached JWT key set is fetched again in the background. */
   refreshMs: number
-  /** Age at which a cached set is no longer trusted. */
+  /** Age at which a cached JWT key set is no longer trusted. */
   staleMsMax: number
 }
 
-/** Minimum interval between fetches, so that clients cannot cause a flood of them with invented key ids. */
+/**
+ * Minimum interval between fetches of the JWT key set, so that clients cannot cause a flood of them with invented key
+ * ids.
+ */
 const PAUSE_MS = 5_000
 
 /**
@@ -32,7 +35,7 @@ export class RemoteKeys implements KeySource {
   #keys: KeySet | null = null
   #fetchedMs = 0
   #lastFetchFailed = false
-  /** No fetch begins before this time. */
+  /** The earliest time at which the key set may be fetched again. */
   #notBeforeMs = Number.NEGATIVE_INFINITY
   #fetching: Promise<void> | null = null
   fetchesTotal = 0
@@ -44,7 +47,10 @@ export class RemoteKeys implements KeySource {
     this.#options = options
   }
 
-  /** Succeeds even if the first fetch fails, because the issuer may start after the broker. */
+  /**
+   * Fetches the key set for the first time. Succeeds even if that fails, because the token issuer may start after the
+   * broker.
+   */
   async start(): Promise<void> {
     await this.#fetch()
     this.#fetchLater()
@@ -72,7 +78,8 @@ export class RemoteKeys implements KeySource {
     if (known.length > 0) return known
     await this.#fetch()
     const fetched = await this.#keys.keysFor(header)
-    // The key may be a new one that could not be fetched. This error does not open the circuit breaker for other clients.
+    // The token may be signed by a new key that could not be fetched. This error does not open the circuit breaker for
+    // other clients.
     if (fetched.length === 0 && this.#lastFetchFailed) {
       throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
     }
@@ -80,8 +87,8 @@ export class RemoteKeys implements KeySource {
   }
 
   /**
-   * Schedules the next refresh. It runs even without logins, because the key of a connected client may have been
-   * removed.
+   * Schedules the next refresh of the key set. It runs even without logins, to detect that the signing key of a
+   * connected client was removed.
    */
   #fetchLater(): void {
     if (this.#stopped) return

@@ -13,8 +13,8 @@ export interface SigningKey {
 }
 
 /**
- * How long a key must be missing before it is revoked. A JWKS endpoint may briefly return a wrong set, and a file may
- * be half written.
+ * How long a signing key must be missing from the key set before it is revoked. A JWKS endpoint may briefly return a
+ * wrong set, and a file may be half written.
  */
 export const KEY_REVOCATION_MS = 60_000
 

@@ -40,7 +40,7 @@ export class KeySet {
     this.#named = named
   }
 
-  /** Returns the keys that match the header, if any. */
+  /** Returns the public keys that match a token's header, if any. */
   async keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
     const { kid: _, ...unnamed } = header
     try {
@@ -72,7 +72,8 @@ function parseJson(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    // The parser's message quotes the text, which may be a private key given by mistake.
+    // The JSON parser's error message is not passed on: it quotes the file, which may be a private key given by
+    // mistake.
     throw new Error('it is not valid JSON')
   }
 }

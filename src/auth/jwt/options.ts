@@ -1,6 +1,6 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
 
-/** The asymmetric algorithms, followed by those that use a shared secret. */
+/** The supported JWT signature algorithms: the asymmetric ones, followed by those that use a shared secret. */
 const ALGORITHMS = [
   ...['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA'],
   ...['HS256', 'HS384', 'HS512'],
@@ -109,7 +109,7 @@ export const JWT_OPTIONS = {
 
 export type JwtOptions = OptionValues<typeof JWT_OPTIONS>
 
-/** RFC 7518 3.2: a key at least as long as the hash. */
+/** Minimum length of a shared JWT secret. RFC 7518 3.2 requires a key at least as long as the hash. */
 const SECRET_BYTES_MIN = 32
 
 /**

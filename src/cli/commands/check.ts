@@ -13,7 +13,7 @@ import { printFailure } from '../report-error.ts'
 const DAMAGE_MAX = 1_000
 /** Interval between progress lines, and the delay before the first. */
 const PROGRESS_MS = 2_000
-/** The clock is read once per this many records. */
+/** To decide whether a progress line is due, the clock is read once per this many records. */
 const PROGRESS_STEPS = 10_000
 
 interface Damage {

@@ -7,7 +7,10 @@ import type { ConfigFlags } from '../load-config.ts'
 type Flags = ConfigFlags & { cancel?: boolean; yes?: boolean; json?: boolean }
 
 const POLL_MS = 1_000
-/** A plan that stays refused for this many polls is blocked by more than an election. */
+/**
+ * After this many consecutive polls that find the decommission blocked, the cause is assumed to be more than a brief
+ * election.
+ */
 const BLOCKED_POLLS_MAX = 15
 const WRITE_MS_MAX = 30_000
 
@@ -34,14 +37,14 @@ export async function decommission(node: string, flags: Flags): Promise<number> 
       throw new CommandError(EXIT.failed, `${refusal}\n${pending}`)
     }
     await delay(POLL_MS)
-    // Poll by id, because the name no longer resolves once the node has left.
+    // Poll by node id, because the node's name no longer resolves once it has left the cluster.
     const next = await poll(flags, `/decommission/${info.id}`)
     if (next === null) return onApiNodeStopped(info)
     info = next
   }
 }
 
-/** Returns null if the node that serves the API request has stopped. */
+/** Fetches the progress of the decommission. Returns null if the node that serves the API request has stopped. */
 async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null> {
   try {
     return await apiRequest<DecommissionInfo>(flags, { to: 'decommission a node', path })
@@ -51,7 +54,9 @@ async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null
   }
 }
 
-/** Handles the loss of the API node, which is expected if it is the node being decommissioned. */
+/**
+ * Handles the stop of the node that serves the API requests, which is expected if it is the node being decommissioned.
+ */
 function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
   if ((plan?.replicas ?? 0) > 0)
     throw new CommandError(

@@ -33,7 +33,10 @@ export async function showMember(node: string, flags: ShowFlags): Promise<number
   return member.status.health.ready ? EXIT.ok : EXIT.notReady
 }
 
-/** @param nowMs wall clock, ms since 1970 */
+/**
+ * Formats the details of one cluster member.
+ * @param nowMs the current Unix time in ms
+ */
 export function formatMember({ status, ...member }: MemberStatus, nowMs: number): string {
   const { name, id, since, zone, roles, version } = member
   const { tags = [] } = status
@@ -48,7 +51,10 @@ export function formatMember({ status, ...member }: MemberStatus, nowMs: number)
   return `${lines.map(formatLine).join('')}${formatDetails(status.health.reasons, status)}`
 }
 
-/** @param nowMs wall clock, ms since 1970 */
+/**
+ * Formats the table of cluster members.
+ * @param nowMs the current Unix time in ms
+ */
 export function formatMembers({ cluster, members }: MemberList, nowMs: number): string {
   const rows = members.map((member) => row(member, nowMs))
   const header = ['NAME', 'ID', 'STATE', 'SINCE', 'ADDRESS', 'RPC', 'VERSION', 'ZONE', 'ROLES', 'INCARNATION']

@@ -15,9 +15,9 @@ export interface PubFlags extends ClientFlags {
   retain?: boolean
   message?: string
   file?: string
-  /** Each line of standard input is a message. */
+  /** If true, each line of standard input is published as a message. */
   lines?: boolean
-  /** All of standard input is one message. */
+  /** If true, all of standard input is published as one message. */
   stdin?: boolean
   empty?: boolean
   expiry?: number
@@ -89,7 +89,7 @@ async function publishAll(
       reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
       open.delete(acknowledged)
     })
-    acknowledged.catch(() => {}) // The caller reports the lost connection.
+    acknowledged.catch(() => {}) // This rejection can be ignored, because the caller reports the lost connection.
     open.add(acknowledged)
   }
   await Promise.all(open)

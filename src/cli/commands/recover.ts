@@ -45,7 +45,10 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
   }
 }
 
-/** @param wanted range ids, or null for all ranges */
+/**
+ * Plans the recovery of the ranges in a data directory, and applies it if confirmed.
+ * @param wanted range ids, or null for all ranges
+ */
 async function recoverFolder(folder: DataDirectory, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
@@ -95,7 +98,10 @@ async function runningNodes(folder: DataDirectory, ranges: readonly Recovery[]):
   return new Map(nodes.filter((_, index) => listening[index]).map(({ id, name }) => [id, name]))
 }
 
-/** Recovering a range that still has a quorum would fork it and discard acknowledged writes. */
+/**
+ * Returns why a range must not be recovered, or null. Recovering a range that still has a quorum would fork it and
+ * discard acknowledged writes.
+ */
 function objection(voters: readonly string[], self: string, running: ReadonlyMap<string, string>): string | null {
   const names = voters.flatMap((id) => running.get(id) ?? []).sort()
   const available = names.length + (voters.includes(self) ? 1 : 0)

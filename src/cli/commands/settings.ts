@@ -90,7 +90,10 @@ async function change(
   )
 }
 
-/** Adds a suggestion for each misspelled setting that the error names. The node validates: it may know newer settings. */
+/**
+ * Adds a suggestion for each misspelled setting that the node's error names. The CLI does not validate names itself,
+ * because the node may know newer settings.
+ */
 function withSuggestions(error: unknown, names: readonly string[]): unknown {
   if (!(error instanceof CommandError)) return error
   const suggestions = names.flatMap((name) => {

@@ -19,7 +19,8 @@ export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
   const loaded = loadFlags(flags)
   const folder = openDataDirectory(loaded.config.node.data)
-  // After a crash or an overdue stop the storage engine still writes, so the lock stays until the kernel releases it.
+  // Hold the data directory lock until the process exits: after a crash or a shutdown timeout, the storage engine may
+  // still be writing.
   process.once('exit', folder.lock.removePidFile)
   try {
     const exitCode = await runNode(loaded, folder, startedMs)
@@ -61,14 +62,17 @@ async function runNode(
   return await stopWithin(config.node.stopSecondsMax, starting, log)
 }
 
-/** Ends the process immediately: a node that the cluster rejects must not hand over or announce anything. */
+/**
+ * Ends the process immediately when the cluster rejects this node. It skips the graceful shutdown, which would transfer
+ * leaderships and send gossip.
+ */
 function refuse(error: Error): void {
   const failure = describeFailure(error)
   printFailure(failure.message)
   void notifyParent({ type: 'failed', ...failure }).then(() => process.exit(failure.exitCode))
 }
 
-/** Stops the node, which may still be starting, but waits no longer than configured. */
+/** Stops the node, which may still be starting, and waits no longer than the configured shutdown timeout. */
 async function stopWithin(seconds: number, starting: Promise<RunningNode>, log: Logger): Promise<number> {
   const overdue = Symbol()
   const stopping = starting.then((node) => node.stop())

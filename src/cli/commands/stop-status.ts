@@ -30,23 +30,23 @@ export async function stop(flags: ConfigFlags & { timeout: number }): Promise<nu
 /** The response of `GET /api/v1/status`. */
 export interface NodeStatus {
   connections: number
-  /** Absent from nodes of an older release. */
+  /** The node's tags. A node of an older release does not report them. */
   tags?: readonly string[]
   cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
   listeners: ListenerInfo[]
   health: Health
-  /** Absent from nodes of an older release. */
+  /** How many node failures the cluster tolerates. A node of an older release does not report it. */
   tolerance?: FailureTolerance
 }
 
 interface Status {
-  /** Null if the node was selected by URL. */
+  /** The node's process id, or null if the node was selected by URL. */
   pid: number | null
   api: string
   ready: boolean
   degraded: boolean
   reasons: Health['reasons']
-  /** Empty if the request for details failed, for example without a valid token. */
+  /** The node's detailed status. Empty if that request failed, for example without a valid token. */
   details: Partial<NodeStatus>
 }
 

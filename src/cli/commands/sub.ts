@@ -18,7 +18,7 @@ export interface SubFlags extends ClientFlags {
   count?: number
   /** Exit after this many seconds. */
   timeout?: number
-  /** False skips existing retained messages. */
+  /** If false, existing retained messages are not printed. */
   retained: boolean
   json?: boolean
 }

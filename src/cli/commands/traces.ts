@@ -74,7 +74,10 @@ function pathOf({ tenant }: TenantFlags): string {
   return `${tenantPath(tenant)}/traces`
 }
 
-/** @param nowMs wall clock, ms since 1970 */
+/**
+ * Formats the table of traces.
+ * @param nowMs the current Unix time in ms
+ */
 export function formatTraces({ traces, silent }: TraceList, nowMs: number): string {
   const rows = traces.map(({ id, client, topic, address, until }) => {
     const leftMs = Date.parse(until) - nowMs

@@ -46,7 +46,7 @@ export class TopicSink implements EventPlugin, MetricSource {
       return
     }
     const tenant = (this.#options.tenant ?? event.tenant) as TenantId
-    // A refused client has no tenant to publish in.
+    // The event of a refused client has no tenant, so there is no tenant in which to publish it.
     if (tenant === '') return
     const topic = `${this.#options.topic}/${event.type.replaceAll('.', '/')}`
     this.#publishing = true

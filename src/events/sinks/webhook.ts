@@ -37,7 +37,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
   #sending: Promise<void> | null = null
   #cancel: (() => void) | null = null
   #failures = 0
-  /** The delay that the last response asked for. */
+  /** The retry delay that the webhook's last response requested with `Retry-After`. */
   #retryAfterMs = 0
   #stopping = false
 
@@ -104,7 +104,8 @@ export class WebhookSink implements EventPlugin, MetricSource {
   }
 
   /**
-   * Sends batches until less than a full one remains, or none when stopping. Returns false if a batch must be retried.
+   * Sends queued events until less than a full batch remains, or until none remain if the sink is stopping. Returns
+   * false if a batch must be retried.
    */
   async #drain(): Promise<boolean> {
     do {

@@ -8,25 +8,31 @@ export interface QuotaAllocatorOptions {
   limitsOf(tenant: TenantId): QuotaLimits
   /** Asks the throttle plugin whether the tenant may use more of a resource. Null if there is no such plugin. */
   allows: ((tenant: TenantId, resource: Resource) => boolean) | null
-  /** Called if a request was refused or delayed by this quota since the last scan. */
+  /** Called if one of the tenant's requests was refused or delayed by this quota since the last periodic check. */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
-  /** Requests that {@link QuotaAllocator.reportOf} be sent to the other nodes now, ahead of the next periodic report. */
+  /** Requests that the tenant's usage be sent to the other nodes now, ahead of the next periodic report. */
   reportNow(tenant: TenantId): void
   /** Returns the tenant's usage in the ranges that this node leads. Absent if the node has no ranges. */
   storedOf?(tenant: TenantId): StoredUsage
 }
 
-/** A node's usage of each total, and its demand per second for each rate. */
+/**
+ * One tenant's usage on a node: the amount held of each resource with a total quota, and the demand per second for each
+ * with a rate quota.
+ */
 type ResourceUsage = { [resource in Resource]?: number }
 
-/** A node's usage and demand, by tenant. */
+/** The quota usage and demand that a node reports to the other nodes, by tenant. */
 export type Report = { readonly [tenant: string]: Readonly<ResourceUsage> }
 
 /** The interval at which token buckets are refilled. */
 export const TICK_MS = 50
-/** The shorter refill interval used while clients wait. Each refill releases a burst that delays other tenants. */
+/**
+ * The shorter interval at which token buckets are refilled while clients wait for quota. Smaller refills release
+ * smaller bursts, which delay other tenants less.
+ */
 export const DRIP_MS = 10
-/** The interval at which the nodes' shares are recomputed. */
+/** The interval at which each node's share of a tenant's quotas is recomputed. */
 const REALLOCATE_MS = 250
 /**
  * The interval at which each tenant is scanned and picks up changed limits. The throttle plugin is polled ten times as
@@ -38,13 +44,18 @@ const THROTTLE_POLL_MS = 100
  * Tenants scanned per tick, which takes about 0.1 ms. More are scanned if needed to cover all within one scan interval.
  */
 const SCAN_SLICE = 64
-/** A live node that has sent no report for this long is assumed to use its even share. */
+/** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
-/** Usage below 1/N of an even share is not reported to other nodes, because {@link fairShare}'s reserve covers it. */
+/**
+ * Usage below a node's equal share of a quota, divided by this number, is not reported to other nodes. The reserve that
+ * {@link fairShare} gives every node covers it.
+ */
 const REPORT_THRESHOLD_DIVISOR = 40
-/** Nodes never all use their full shares, so slightly more than the quota is allocated. */
+/**
+ * The nodes' shares add up to slightly more than the tenant's quota, because the nodes never all use their full shares.
+ */
 const OVERBOOKED = 1.02
-/** The number of idle scans after which a tenant's state is discarded. */
+/** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */
 const IDLE_MAX = 10
 
 /**
@@ -56,7 +67,7 @@ const IDLE_MAX = 10
 export class QuotaAllocator {
   readonly #options: QuotaAllocatorOptions
   readonly #uses = new Map<TenantId, TenantQuotaUsage>()
-  /** The latest report of each other node. */
+  /** The latest usage report of each other node. */
   readonly #reports = new Map<string, { atMs: number; report: Report }>()
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
@@ -66,7 +77,10 @@ export class QuotaAllocator {
   #nowMs = 0
   #reallocatedAtMs = 0
   #scanAtMs = 0
-  /** The scan in progress: the remaining tenants, the number scanned, and the time since the previous scan. */
+  /**
+   * The periodic scan of all tenants that is in progress: the remaining tenants, the number scanned, and the time since
+   * the previous scan.
+   */
   #scan: { rest: Iterator<TenantQuotaUsage>; seen: number; elapsedMs: number } | null = null
   #polledAtMs = 0
 
@@ -143,7 +157,7 @@ export class QuotaAllocator {
     return beats
   }
 
-  /** True if {@link drip} should be called between now and the next tick. */
+  /** True if clients are waiting for quota, so that {@link drip} should be called before the next tick. */
   get drips(): boolean {
     return this.#waiting.size > 0
   }
@@ -248,8 +262,8 @@ export class QuotaAllocator {
   }
 
   /**
-   * Drops the stale reports of storage-only nodes. Their failure is not signalled here, and other nodes take over their
-   * ranges.
+   * Drops the stale usage reports of nodes that only store data. The allocator is not notified when such a node fails,
+   * and the new leaders of its ranges report the same usage again.
    */
   #dropStaleReports(nowMs: number): void {
     for (const [node, { atMs }] of this.#reports) {

@@ -5,20 +5,23 @@
 export class GaugeQuota {
   /** The tenant's cluster-wide limit. */
   limit = Number.POSITIVE_INFINITY
-  /** True if a request was refused since the last scan. */
+  /** True if this quota refused a request since the last periodic scan. */
   exceeded = false
-  /** The total amount refused. */
+  /** The total amount of the resource that this quota has refused. */
   refused = 0
   #own = 0
   /** Usage in the ranges that this node leads, as opposed to usage by its own clients. */
   #stored = 0
   #others = 0
-  /** Amounts admitted here that the range leader has not yet counted, in the current and the previous second. */
+  /**
+   * Amounts of the resource that this node admitted, in the current and the previous second, but that the storing
+   * range's leader has not counted yet.
+   */
   #claimed = 0
   #claimedBefore = 0
   /** The value of {@link own} that was last reported to the other nodes. */
   #reported = 0
-  /** A change of this size since the last report is reported immediately. */
+  /** If this node's usage changes by this much since its last report, it is reported to the other nodes immediately. */
   #stepMax = Number.POSITIVE_INFINITY
   readonly #reportNow: () => void
   readonly #allows: () => boolean
@@ -68,14 +71,14 @@ export class GaugeQuota {
   }
 
   /**
-   * Reserves an amount until the range leader has counted it, for at most two seconds. A negative amount cancels a
-   * reservation.
+   * Reserves an amount of the resource until the leader of the range that stores it has counted it, for at most two
+   * seconds. A negative amount cancels a reservation.
    */
   claim(amount: number): void {
     this.#claimed = Math.max(0, this.#claimed + amount)
   }
 
-  /** Sets the limit. Between reports, the nodes together can exceed it by 5 %. */
+  /** Sets the tenant's cluster-wide limit. Between usage reports, the nodes together can exceed it by 5 %. */
   setLimit(limit: number, nodes: number): void {
     this.limit = limit
     this.#stepMax = nodes > 1 ? Math.max(1, limit / 20 / nodes) : Number.POSITIVE_INFINITY

@@ -30,7 +30,7 @@ export interface StoredSource {
   of(tenant: TenantId): StoredUsage
 }
 
-/** `tenant.quota` is emitted at most once in this period for each tenant and resource. */
+/** The `tenant.quota` event is emitted at most once in this period for each tenant and resource. */
 const EVENT_PERIOD_MS = 60_000
 const NOTHING_STORED: StoredUsage = {
   persistentSessions: 0,

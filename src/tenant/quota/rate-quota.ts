@@ -1,10 +1,13 @@
-/** The capacity of a token bucket, in seconds of this node's share. */
 import { Fifo } from '../../base/fifo.ts'
 
+/** A token bucket holds this many seconds' worth of this node's share of the rate limit. */
 const BURST_SECONDS = 0.25
-/** Maximum number of waiting requests. Further ones are refused immediately. */
+/** Maximum number of requests that wait for a rate quota. Further ones are refused immediately. */
 const WAITERS_MAX = 10_000
-/** Maximum number of standby requests. Each holds a connection open, so further ones are refused. */
+/**
+ * Maximum number of requests that keep waiting for leftover tokens after their deadline. Each holds a connection open,
+ * so further ones are refused.
+ */
 const STANDBY_MAX = 1_000
 
 interface Waiter {
@@ -18,7 +21,7 @@ interface Waiter {
  * A token bucket for this node's share of one of a tenant's rate quotas.
  *
  * Hot path: {@link take} and {@link TenantQuotaUsage.charge} run for every socket read and every batch of messages. They do not
- * read the clock, because the ticks of {@link Ledger} refill the bucket.
+ * read the clock, because the ticks of {@link QuotaAllocator} refill the bucket.
  */
 export class RateQuota {
   /** The total amount used since this node first saw the tenant. */
@@ -33,19 +36,22 @@ export class RateQuota {
   share = Number.POSITIVE_INFINITY
   /** True while the throttle plugin denies this resource. */
   denied = false
-  /** True if a request was refused or delayed since the last tick. */
+  /** True if this rate quota refused or delayed a request since the last refill tick. */
   starved = false
-  /** True if a request was refused or delayed since the last scan. */
+  /** True if this rate quota refused or delayed a request since the last periodic scan. */
   exceeded = false
   /** The usage measured over the last second. */
   perSecond = 0
-  /** This node's estimated demand per second, as of the last reallocation. */
+  /** This node's estimated demand per second, as of the last time that the nodes' shares were recomputed. */
   wanted = 0
   readonly #allows: () => boolean
   readonly #waiters = new Fifo<Waiter>()
   /** Requests whose deadline has passed and that may still get leftover tokens, oldest first. */
   readonly #standby: Waiter[] = []
-  /** The number of ticks since the last reallocation, and how many of them were starved. */
+  /**
+   * The number of refill ticks since the nodes' shares were last recomputed, and in how many of them a request was
+   * refused or delayed.
+   */
   #ticks = 0
   #starvedTicks = 0
   #usedAtReallocation = 0
@@ -89,7 +95,10 @@ export class RateQuota {
     return this.#waiters.length + this.#standby.length
   }
 
-  /** Sets this node's share. A rate that was unlimited until now starts with a full bucket. */
+  /**
+   * Sets this node's share of the tenant's rate limit. A rate that was unlimited until now starts with a full token
+   * bucket.
+   */
   setShare(share: number): void {
     if (share === this.share) return
     const whole = this.share === Number.POSITIVE_INFINITY || share === Number.POSITIVE_INFINITY

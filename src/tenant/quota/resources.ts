@@ -38,7 +38,7 @@ const names = Object.keys(RESOURCES) as Resource[]
 export const TOTALS = names.filter((name): name is TotalName => RESOURCES[name] === 'total')
 export const RATES = names.filter((name): name is RateName => RESOURCES[name] === 'rate')
 
-/** The totals that are stored in ranges and counted by the range leaders. */
+/** The resources with a total quota that are kept in storage. The leaders of the storing ranges count their usage. */
 export const STORED = [
   'persistentSessions',
   'persistentSessionBytes',

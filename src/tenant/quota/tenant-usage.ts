@@ -3,7 +3,10 @@ import { GaugeQuota } from './gauge-quota.ts'
 import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
-/** One second of the inbound quota is processed in at least this many batches. */
+/**
+ * One second's worth of a tenant's publish quota is processed in at least this many batches, with a quota check between
+ * them.
+ */
 const BATCHES_PER_SECOND = 50
 /** The assumed size of a small packet, used to convert a byte rate into a message count. */
 const PACKET_BYTES = 64
@@ -30,7 +33,7 @@ export class TenantQuotaUsage {
    */
   limitedTotals: readonly TotalName[] = []
   limitedRates: readonly RateName[] = []
-  /** The number of consecutive scans that found no activity. */
+  /** The number of consecutive periodic scans in which the tenant had no activity. */
   idle = 0
   /** Paused publishers, in arrival order. */
   readonly #held = new Set<PausedPublisher>()
@@ -60,8 +63,8 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Returns the first of these rates that is exhausted, or null. For callers that cannot be paused and are refused
-   * instead.
+   * Returns the first of these rate quotas that is exhausted, or null. It is for callers that cannot be paused and must
+   * be refused instead.
    */
   spent(names: readonly RateName[]): RateName | null {
     for (const name of names) {
@@ -84,8 +87,8 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Adds one client's memory to the current scan of all clients. The sum takes effect when the next scan (`round`)
-   * begins.
+   * Adds one client's memory use to the tenant's sum for the current pass over all clients. The sum counts against the
+   * quota when the next pass (`round`) begins.
    */
   addMemory(bytes: number, round: number): void {
     if (round !== this.#memoryRound) {
@@ -162,7 +165,7 @@ export class TenantQuotaUsage {
   }
 }
 
-/** Looks up a tenant's usage on this node. */
+/** Looks up a tenant's quota usage on this node. */
 export interface QuotaIndex {
   of(tenant: TenantId): TenantQuotaUsage
 }
@@ -173,7 +176,7 @@ const sharedUsage = new TenantQuotaUsage(
   () => () => true,
 )
 
-/** An index without limits, in which all tenants share one usage object. */
+/** A quota index that enforces no limits. All tenants share one usage object. */
 export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
 
 /** The rates that pause publishers when they are exceeded. */
