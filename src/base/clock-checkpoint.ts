@@ -2,9 +2,9 @@ import { type ClockState, TOLERANCE_MS } from './cluster-clock.ts'
 
 /** The clocks of a machine at one moment. */
 export interface MachineTime {
-  /** Changes with each boot. Empty where the platform has no such id. */
+  /** The operating system's boot id, which changes with each reboot. Empty on platforms that have none. */
   bootId: string
-  /** Time since the boot, including suspends. */
+  /** Time since the machine booted, including the time that it was suspended. */
   uptimeMs: number
   wallMs: number
 }
@@ -12,9 +12,12 @@ export interface MachineTime {
 /** Cluster time, stored together with the machine's clocks so that the next process can tell how long the node was down. */
 export interface ClockCheckpoint extends ClockState, MachineTime {}
 
-/** Interval between two checkpoints of a running node. */
+/** Interval at which a running node saves its cluster time to disk. */
 export const CHECKPOINT_MS = 10_000
-/** Earlier boots whose wall clock offsets are kept for display. */
+/**
+ * Maximum number of earlier machine boots for which the offset between cluster time and the wall clock is kept, for
+ * displaying old timestamps.
+ */
 const OFFSETS_MAX = 32
 
 /**

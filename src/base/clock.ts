@@ -11,11 +11,11 @@ export interface Clock {
    * does not change it. Absent on a clock that is never suspended.
    */
   suspendedMs?(): number
-  /** Calls back once, `delayMs` later at the earliest. The returned function cancels it. */
+  /** Calls `callback` once, after at least `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void
-  /** Present where `now` is not the wall clock. See {@link wallClock}. */
+  /** The underlying system clock. Set only on clocks whose `now` is not the wall clock. See {@link wallClock}. */
   readonly system?: Clock
-  /** Present where `now` is not the wall clock. See {@link toWallMs}. */
+  /** Converts a reading of `now` to wall-clock time. Set only on clocks whose `now` is not the wall clock. */
   toWallMs?(timeMs: number): number
 }
 
@@ -31,9 +31,9 @@ export function toWallMs(clock: Pick<Clock, 'toWallMs'>, timeMs: number): number
 
 /** A source of random numbers. The simulator uses a seeded one. */
 export interface Random {
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed random number in [0, 1). */
   float(): number
-  /** Uniform integer in [0, boundExclusive). */
+  /** Returns a uniformly distributed random integer in [0, boundExclusive). */
   below(boundExclusive: number): number
 }
 
@@ -44,7 +44,10 @@ export function randomName(random: Random, length: number): string {
   return name
 }
 
-/** A change of the wall clock against the monotonic clock below this is rounding. */
+/**
+ * If the offset between the wall clock and the monotonic clock changes by less than this, the change is treated as
+ * rounding noise.
+ */
 const OFFSET_NOISE_MS = 10
 
 /**
@@ -54,7 +57,8 @@ const OFFSET_NOISE_MS = 10
  */
 function suspendMeter(): () => number {
   if (process.platform !== 'linux') return () => 0
-  // The clocks are read in an order in which a pause between two readings can only lower the result.
+  // Read the monotonic clock before the uptime, so that a pause between the two readings can only lower the measured
+  // suspend time.
   const baseMs = -performance.now() + uptime() * 1_000
   let offsetMs = Date.now() - performance.now()
   let totalMs = 0
@@ -67,7 +71,7 @@ function suspendMeter(): () => number {
   }
 }
 
-/** The process's own clock. Its timers do not keep the process alive. */
+/** The real system clock. Its timers do not keep the Node.js process alive. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),

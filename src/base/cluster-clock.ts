@@ -1,32 +1,39 @@
 import type { Clock } from './clock.ts'
 import { HybridClock } from './hlc.ts'
 
-/** One node's reading of cluster time, as nodes exchange it. */
+/**
+ * One node's reading of cluster time (the clock that all nodes share), in the form that nodes exchange to synchronize
+ * it.
+ */
 export interface ClockSample {
   /**
-   * Decides whose time counts when two nodes meet: the higher rank wins, and at equal rank the later time.
-   * 0: the node has no cluster time yet and follows its wall clock. Even: the time has run without interruption.
-   * Odd: the machine was rebooted, so the time is an estimate; it ranks just below the time that it estimates.
+   * Decides which node's cluster time is adopted when two nodes connect: the higher rank wins, and at equal rank the
+   * later time. Rank 0 means that the node has no cluster time yet and follows its wall clock. An even rank means that
+   * the time has run without interruption. An odd rank marks an estimate made after a reboot, which ranks just below
+   * the time that it estimates.
    */
   rank: number
   timeMs: number
 }
 
-/** Cluster times up to `untilMs` are displayed as `offsetMs` later. */
+/**
+ * The offset between cluster time and the wall clock during one boot of the machine. `offsetMs` is added to cluster
+ * times up to `untilMs` to display them.
+ */
 export interface WallOffset {
   untilMs: number
   offsetMs: number
 }
 
-/** What a {@link ClusterClock} starts from after a restart. */
+/** The saved state from which a {@link ClusterClock} resumes after a restart. */
 export interface ClockState extends ClockSample {
-  /** One for each earlier boot of the machine, oldest first. */
+  /** The offset between cluster time and the wall clock for each earlier boot of the machine, oldest first. */
   offsets: readonly WallOffset[]
 }
 
-/** 1 January 2200. Hybrid timestamps are exact until 2248, so a wall clock beyond this is read as this. */
+/** Wall clock readings are clamped to 1 January 2200, because hybrid logical timestamps are only exact until 2248. */
 const WALL_MS_MAX = 7_258_118_400_000
-/** Smaller differences between two clocks are taken for network delay. */
+/** If two nodes' clocks differ by less than this, the difference is attributed to network delay. */
 export const TOLERANCE_MS = 1_000
 
 /**
@@ -39,17 +46,19 @@ export const TOLERANCE_MS = 1_000
  * `now` is on the hot path of every PUBLISH: it reads one system clock and allocates nothing.
  */
 export class ClusterClock implements Clock {
-  /** Issues this node's message timestamps. */
+  /** The hybrid logical clock that issues this node's message timestamps. */
   readonly hlc = new HybridClock()
   readonly system: Clock
   readonly #listeners = new Set<() => void>()
   #offsets: readonly WallOffset[]
   #rank: number
-  /** Cluster time minus monotonic time. Unused at rank 0. */
+  /**
+   * Cluster time minus monotonic time. Unused while the node has no cluster time and follows its wall clock (rank 0).
+   */
   #baseMs: number
-  /** Suspended time that `#baseMs` already includes. */
+  /** The time that the machine has spent suspended and that has already been added to `#baseMs`. */
   #suspendedMs: number
-  /** Time of the latest log entry applied on this node. Cluster time is never earlier. */
+  /** Timestamp of the latest Raft log entry applied on this node, which is a lower bound for cluster time. */
   #floorMs = 1
   #wallOffsetMs = 0
 
@@ -73,7 +82,8 @@ export class ClusterClock implements Clock {
   /** Converts a cluster time to this node's wall clock, for display. */
   readonly toWallMs = (timeMs: number): number => {
     for (const { untilMs, offsetMs } of this.#offsets) if (timeMs <= untilMs) return timeMs + offsetMs
-    // The offset is kept until it changes noticeably, so that one event is always displayed with the same time.
+    // Keep the cached wall clock offset until it changes noticeably, so that the same event is always displayed with
+    // the same time.
     const offsetMs = this.system.now() - this.now()
     if (Math.abs(offsetMs) <= TOLERANCE_MS) this.#wallOffsetMs = 0
     else if (Math.abs(offsetMs - this.#wallOffsetMs) > TOLERANCE_MS) this.#wallOffsetMs = offsetMs
@@ -93,20 +103,23 @@ export class ClusterClock implements Clock {
     return { rank: this.#rank, timeMs: this.now(), offsets: this.#offsets }
   }
 
-  /** Calls `listener` when the rank changes or the time jumps. Returns a function that removes it. */
+  /**
+   * Calls `listener` when cluster time jumps or its rank (its precedence over other nodes' times) changes. Returns a
+   * function that unsubscribes.
+   */
   watch(listener: () => void): () => void {
     this.#listeners.add(listener)
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Adds the time that the machine has been suspended since the last call. */
+  /** Advances cluster time by the time that the machine has been suspended since the last call. */
   countSuspend(): void {
     const suspendedMs = this.suspendedMs()
     this.#baseMs += suspendedMs - this.#suspendedMs
     this.#suspendedMs = suspendedMs
   }
 
-  /** Takes in another node's sample. */
+  /** Compares another node's cluster time with the local one, and adopts it if it takes precedence. */
   observe({ rank, timeMs }: ClockSample): void {
     if (rank === 0 || rank < this.#rank) return
     this.countSuspend()
@@ -118,8 +131,8 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Takes in the wall clock of a node that has no cluster time because it runs an earlier release. That node times
-   * everything by its wall clock, so cluster time must not be behind it.
+   * Advances cluster time to the wall clock of a node that runs an earlier release without cluster time. That node
+   * times everything by its wall clock, so cluster time must not be behind it.
    */
   observeWall(wallMs: number): void {
     this.countSuspend()
@@ -128,7 +141,10 @@ export class ClusterClock implements Clock {
     else if (timeMs > this.now()) this.#set(this.#rank, timeMs)
   }
 
-  /** A replica on this node has applied a log entry of that time. */
+  /**
+   * Records the timestamp of a Raft log entry that was applied on this node, so that cluster time never falls behind
+   * it.
+   */
   observeEntry(timeMs: number): void {
     if (timeMs <= this.#floorMs) return
     this.#floorMs = timeMs
@@ -138,8 +154,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * This node leads the cluster's metadata range, so it has exchanged samples with a quorum. If none of them had an
-   * uninterrupted time, this node's time becomes the cluster's, and outranks that of every node that returns later.
+   * Called when this node leads the cluster's metadata range, and so has compared clocks with a quorum. If no node of
+   * that quorum kept cluster time without interruption, this node's time becomes the cluster time, and takes precedence
+   * over that of every node that returns later.
    */
   establish(): void {
     this.countSuspend()
@@ -147,7 +164,10 @@ export class ClusterClock implements Clock {
     else if (this.#rank % 2 === 1) this.#set(this.#rank + 3, this.now())
   }
 
-  /** This node has dropped its ranges to join another cluster, whose time it will adopt. */
+  /**
+   * Discards the cluster time. Called when this node has wiped its data to join another cluster, whose time it will
+   * adopt.
+   */
   reset(): void {
     this.#floorMs = 1
     this.#offsets = []
@@ -159,7 +179,8 @@ export class ClusterClock implements Clock {
     const isNew = rank !== this.#rank
     // Setting the time that the clock already shows would drop the fraction of the current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // At rank 0 the wall clock may have been ahead for a while, whatever it shows now.
+    // Forget hybrid timestamps that are now in the future. Without cluster time (rank 0), they came from the wall
+    // clock, which may have been ahead earlier even if it is correct now.
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

@@ -44,7 +44,10 @@ export type ErrorCode = keyof typeof ERRORS
 export class BrokerError extends Error {
   override name = 'BrokerError'
   readonly code: ErrorCode
-  /** Information for a retry, such as the leader's store or the new range descriptor. Null if there is none. */
+  /**
+   * Data that helps the caller retry, such as the location of the current leader or the range's new boundaries. Null if
+   * there is none.
+   */
   readonly hint: unknown
 
   constructor(code: ErrorCode, message: string, options: { cause?: unknown; hint?: unknown } = {}) {

@@ -7,12 +7,15 @@ const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu
 /** JSON already escapes the C0 controls inside strings, and uses line feeds for its own layout. */
 const UNSAFE_IN_JSON = /[\u007f-\u009f\p{Cf}\p{Zl}\p{Zp}]/gu
 
-/** Shows each unsafe character as `\u{9b}`. The result is one line. */
+/**
+ * Replaces each control or formatting character with an escape such as `\u{9b}`, so that the text prints safely on one
+ * line.
+ */
 export function escapeText(text: string): string {
   return text.replace(UNSAFE, (character) => `\\u{${character.codePointAt(0)!.toString(16)}}`)
 }
 
-/** As {@link escapeText}, but keeps line feeds and tabs. */
+/** Escapes control characters like {@link escapeText}, but keeps line feeds and tabs. */
 export function escapeLines(text: string): string {
   return text.replace(/[^\n\t]+/g, escapeText)
 }

@@ -4,9 +4,12 @@ export interface Health {
   ready: boolean
   /** The node is impaired, but no other node would serve clients better. Implies `ready`. */
   degraded: boolean
-  /** Present while the node is drained or stopping. It moves its clients itself, so a balancer should not cut them. */
+  /**
+   * Set while the node is being drained or is stopping. The node moves its clients to other nodes itself, so a load
+   * balancer should not close their connections.
+   */
   draining?: true
-  /** The problems found, by component. A ready node that has any is degraded. */
+  /** The health problems found, by component. A node that is ready but has problems is reported as degraded. */
   reasons: HealthReason[]
 }
 

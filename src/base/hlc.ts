@@ -8,7 +8,7 @@
 export class HybridClock {
   #last = 0
 
-  /** The next timestamp: greater than every earlier one and every observed one. */
+  /** Returns a timestamp that is greater than all that this clock has issued or observed. */
   next(nowMs: number): number {
     const physical = nowMs * 1024
     this.#last = physical > this.#last ? physical : this.#last + 1
@@ -29,7 +29,7 @@ export class HybridClock {
   }
 }
 
-/** The last hybrid timestamp of a millisecond. */
+/** Returns the highest hybrid logical timestamp within the given millisecond. */
 export function lastTimestamp(ms: number): number {
   return ms * 1024 + 1023
 }

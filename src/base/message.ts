@@ -15,11 +15,14 @@ export const NO_BYTES: Uint8Array = new Uint8Array(0)
  */
 export interface Message {
   topic: string
-  /** May be a view into a reused buffer. Copy it to keep it after the call returns. */
+  /**
+   * The payload, which may be a view into a reused buffer. A function that receives the message must copy the payload
+   * to keep it.
+   */
   payload: Uint8Array
-  /** The QoS it was published with. */
+  /** The QoS that the message was published with. */
   qos: QoS
-  /** The RETAIN flag it was published with. */
+  /** The RETAIN flag that the message was published with. */
   retain: boolean
   /** Encoded MQTT 5 properties to forward. Empty if there are none. */
   properties: Uint8Array
@@ -34,7 +37,7 @@ export interface Message {
 const FORMAT = 1
 const HEADER_BYTES = 24
 
-/** Bytes that {@link writeMessage} needs. */
+/** Returns the encoded size of a message, as written by {@link writeMessage}. */
 export function messageBytes(message: Message): number {
   return (
     HEADER_BYTES +

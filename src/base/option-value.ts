@@ -1,7 +1,10 @@
 import type { ChoiceOption, IntegerOption, ListOption, ScalarOption } from './option.ts'
 import { parseQuantity, quantityExamples } from './quantity.ts'
 
-/** Either the value, or what is allowed (to follow "must be") and why this value is not, where that is not obvious. */
+/**
+ * The result of parsing a configuration value. On failure, it holds a phrase that describes the allowed values (to
+ * follow "must be") and, where that is not obvious, why the given value was rejected.
+ */
 export type ParsedOption = { ok: true; value: OptionScalar } | { ok: false; allowed: string; cause: string | null }
 export type OptionScalar = boolean | number | string | readonly string[] | null
 
@@ -39,7 +42,7 @@ function isText(raw: unknown): raw is string | number {
   return typeof raw === 'string' || typeof raw === 'number'
 }
 
-/** A string without control characters, which would break lines of logs and files. */
+/** Accepts only a string without control characters, because those would break lines in logs and files. */
 function readText(raw: unknown): string | undefined {
   if (!isText(raw)) return undefined
   const text = String(raw)
@@ -53,7 +56,7 @@ export function readBoolean(raw: unknown): boolean | undefined {
   return findChoice(['false', 'no', 'off', '0'], raw) === undefined ? undefined : false
 }
 
-/** The choice that `raw` names in any letter case, in the spelling of the list. */
+/** Finds the allowed choice that matches `raw` case-insensitively, and returns its canonical spelling. */
 export function findChoice<Choice extends string | number>(
   choices: readonly Choice[],
   raw: unknown,
@@ -63,7 +66,10 @@ export function findChoice<Choice extends string | number>(
   return choices.find((choice) => String(choice).toLowerCase() === wanted)
 }
 
-/** A choice between `off` and one other value is a switch, so it also takes booleans. */
+/**
+ * Parses an option that has a fixed set of choices. If the only choices are `off` and one other value, booleans are
+ * accepted too.
+ */
 function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | undefined {
   const enabled = choices.length === 2 && choices.includes('off') ? readBoolean(raw) : undefined
   if (enabled === undefined) return findChoice(choices, raw)
@@ -87,7 +93,10 @@ function readList({ choices }: ListOption, raw: unknown): readonly string[] | un
   return values.includes(undefined) ? undefined : (values as string[])
 }
 
-/** Separates a wrong unit from a value out of range. Only numbers are repeated, so the result is safe for secrets. */
+/**
+ * Explains why an option value was rejected, for example for an unknown unit. Only numbers are quoted from the input,
+ * so the text cannot leak a secret.
+ */
 function describeCause(spec: ScalarOption, raw: unknown): string | null {
   if (spec.type !== 'integer') {
     const items: unknown[] = Array.isArray(raw) ? raw : [raw]

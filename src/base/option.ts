@@ -57,7 +57,7 @@ export interface StringOption extends Scalar {
   readonly keywords?: readonly string[]
 }
 
-/** A string that is never printed. */
+/** A string option whose value is secret and is never printed. */
 export interface SecretOption extends Scalar {
   readonly type: 'secret'
   readonly default: string | null
@@ -69,7 +69,10 @@ export interface ChoiceOption extends Scalar {
   readonly choices: readonly (string | number)[]
 }
 
-/** A list of strings; on the command line and in the environment separated by commas. */
+/**
+ * An option that holds a list of strings. On the command line and in environment variables, the items are separated by
+ * commas.
+ */
 export interface ListOption extends Scalar {
   readonly type: 'list'
   readonly default: readonly string[]
@@ -82,7 +85,7 @@ export interface ListOption extends Scalar {
 
 export type ScalarOption = Exclude<OptionSpec, GroupOption | MapOption>
 
-/** Options under a common name. */
+/** A section of the configuration that groups several options under one name. */
 export interface GroupOption extends Described {
   readonly type: 'group'
   readonly options: OptionTable

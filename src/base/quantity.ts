@@ -23,7 +23,10 @@ const TIME_UNITS_MS = new Map([
   ['w', 7 * 86_400e3],
 ])
 
-/** Longer text is not parsed, which bounds the work of the regular expressions. */
+/**
+ * Maximum length of a quantity such as `10Mi`. Longer text is rejected, which bounds the work of the regular
+ * expressions.
+ */
 const TEXT_LENGTH_MAX = 100
 const NUMBER = String.raw`\d+(?:_\d{3})*(?:\.\d+)?`
 const WITH_SUFFIX = new RegExp(String.raw`^(-?${NUMBER})\s*([a-z%/]*)$`)
@@ -80,7 +83,10 @@ function factorOf(suffix: string, unit: OptionUnit | undefined): number | undefi
   }
 }
 
-/** Every part needs a unit, and the units must descend: `1m30` and `30s1m` are more likely typing errors than intended. */
+/**
+ * Parses a duration such as `1m30s`. Every part needs a unit, and the units must descend, because `1m30` and `30s1m`
+ * are probably typing errors.
+ */
 function parseDurationMs(text: string): number | undefined {
   let total = 0
   let length = 0

@@ -1,5 +1,5 @@
 /** Shown in place of a secret. */
 export const MASK = '********'
 
-/** Query parameters that are known not to be credentials. */
+/** URL query parameters that are known not to hold credentials, so their values are shown unmasked. */
 export const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])

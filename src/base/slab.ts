@@ -1,8 +1,9 @@
-// Hot path. An array with its own buffer costs 1 to 1.4 us including garbage collection, as do `TextEncoder.encode` and
-// the first view of a small array. A slice of a slab costs 0.05 us (benchmarks: `offline-acks`, `ranges throughput`).
+// Hot path: small byte arrays are cut from shared buffers (slabs) of this size, at 0.05 us each. An array with its own
+// buffer costs 1 to 1.4 us including garbage collection, as do `TextEncoder.encode` and the first view of a small array
+// (benchmarks: `offline-acks`, `ranges throughput`).
 
 const SLAB_BYTES = 16 * 1024
-/** Larger arrays get their own buffer. */
+/** Maximum size of an array that is cut from a shared slab. Larger arrays get their own buffer. */
 export const SLAB_PART_BYTES_MAX = SLAB_BYTES / 4
 
 /**
@@ -33,5 +34,8 @@ export class Slab {
   }
 }
 
-/** The slab for bytes that are about to be written to disk or to a link. Copy them to keep them longer. */
+/**
+ * The slab allocator for short-lived bytes that are about to be written to disk or to the network. Copy bytes that are
+ * kept longer, or they keep their whole slab alive.
+ */
 export const shortLived = new Slab()

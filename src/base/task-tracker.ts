@@ -4,7 +4,7 @@ import type { Clock } from './clock.ts'
 export class TaskTracker {
   readonly #work = new Set<Promise<unknown>>()
 
-  /** @param work must never reject */
+  /** Tracks a background task until it finishes. The promise must never reject. */
   add(work: Promise<unknown>): void {
     this.#work.add(work)
     void work.then(() => this.#work.delete(work))

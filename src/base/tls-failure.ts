@@ -11,7 +11,10 @@ interface TcpSocket {
 
 interface FailedSocket extends TcpSocket {
   readonly authorizationError?: unknown
-  /** The TCP socket below. Node has no public accessor for it, and a closed TLS socket does not know its peer. */
+  /**
+   * The TCP socket under the TLS socket. This private Node.js field is needed because a closed TLS socket no longer
+   * knows its remote address.
+   */
   readonly _parent?: TcpSocket | null
 }
 
@@ -32,7 +35,10 @@ export function describeTlsError({ code = '', reason, message }: TlsError): stri
   return reason ?? message
 }
 
-/** @param error `authorizationError` of the socket, which is an OpenSSL code such as CERT_HAS_EXPIRED */
+/**
+ * Describes why a client certificate was rejected.
+ * @param error the socket's `authorizationError`, which is an OpenSSL code such as CERT_HAS_EXPIRED
+ */
 export function describeRejectedCertificate(error: unknown): string {
   return `the client certificate failed verification against tls.ca (${error})`
 }
@@ -44,7 +50,7 @@ export function describeRejectedCertificate(error: unknown): string {
  * @param log must be rate limited
  */
 export function logTlsFailures(server: TlsServer, listener: string, log: Logger): void {
-  // Node caches the address when it is first read, so it is still known after the socket has closed.
+  // Read the remote address now: Node.js caches it, so it can still be logged after the socket has closed.
   server.on('connection', (socket) => void socket.remoteAddress)
   server.on('tlsClientError', (error, socket) => {
     const { remoteAddress: address, bytesRead } = socket._parent ?? socket

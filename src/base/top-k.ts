@@ -41,7 +41,10 @@ function rank(unit: number): number {
 export class TopKStrings {
   readonly #limit: number
   #kept: string[] = []
-  /** Tests whether a string sorts after the k-th smallest one at the last truncation. */
+  /**
+   * Tests whether a string can be skipped because it sorts after the k-th smallest string, as of the last time that the
+   * buffer was trimmed.
+   */
   #isPastLimit: (text: string) => boolean = () => false
   #hasMore = false
 

@@ -7,7 +7,7 @@
  * Source: MQTT 5.0 sections 4.7 (topics) and 4.8.2 (shared subscriptions).
  */
 
-/** [MQTT-4.7.3-3]: longer topics cannot be put on the wire. */
+/** Maximum length of a topic name or filter in UTF-8 bytes [MQTT-4.7.3-3]. */
 export const TOPIC_BYTES_MAX = 65_535
 
 const NUL = 0x00
@@ -19,7 +19,7 @@ const SLASH = 0x2f
 export interface SharedFilter {
   /** The share name: not empty, without `/`, `+` and `#`. */
   group: string
-  /** The topic filter that the group shares. */
+  /** The topic filter of the shared subscription, without the `$share/{group}/` prefix. */
   filter: string
   /** True for `$oshare`: messages of one publisher go to one member, in order. */
   ordered: boolean
@@ -44,7 +44,7 @@ export function isValidTopicFilter(filter: string): boolean {
   return isShared(filter) ? parseSharedFilter(filter) !== null : isPlainFilter(filter)
 }
 
-/** True for a string that claims to be a shared filter, whether or not it is a complete one. */
+/** True if the filter starts with `$share/` or `$oshare/`, even if the rest is not a valid shared subscription. */
 export function isShared(filter: string): boolean {
   return filter.startsWith('$share/') || filter.startsWith('$oshare/')
 }
@@ -67,8 +67,9 @@ export function hasWildcard(filter: string): boolean {
 }
 
 /**
- * True when a valid, not shared filter matches a valid topic name. A leading wildcard does not match a topic that
- * begins with `$` [MQTT-4.7.2-1]; `a/#` matches `a` as well [MQTT-4.7.1-1].
+ * True if a topic filter matches a topic name. Both must be valid, and the filter must not be a shared subscription. A
+ * leading wildcard does not match a topic that begins with `$` [MQTT-4.7.2-1], and `a/#` also matches `a`
+ * [MQTT-4.7.1-1].
  */
 export function topicMatches(filter: string, topic: string): boolean {
   const head = filter.charCodeAt(0)
@@ -91,7 +92,10 @@ export function topicMatches(filter: string, topic: string): boolean {
   return t === topic.length
 }
 
-/** [MQTT-4.7.1-1], [MQTT-4.7.1-2]: `#` is the last level, and a wildcard fills its level. */
+/**
+ * Checks a filter's wildcards: `#` must be the last level, and each wildcard must occupy a whole level [MQTT-4.7.1-1]
+ * [MQTT-4.7.1-2].
+ */
 function isPlainFilter(filter: string): boolean {
   if (filter.length === 0) return false
   const last = filter.length - 1

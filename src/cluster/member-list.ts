@@ -3,7 +3,7 @@ import type { HostId } from '../base/ids.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
 import type { HostRecord, HostState, HostView, UnderlayDriver } from './underlay/index.ts'
 
-/** A node of the cluster, as this one sees it. */
+/** A cluster member, as seen by the local node. */
 export interface Member {
   name: string
   id: HostId
@@ -27,7 +27,7 @@ export interface Member {
 export interface MemberList {
   cluster: {
     name: string
-    /** Null until this node has joined a cluster. */
+    /** The cluster id. Null until this node has joined a cluster. */
     id: string | null
   }
   members: Member[]

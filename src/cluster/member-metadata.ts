@@ -6,7 +6,7 @@ import { addressOf, endpointOf } from './underlay/shell/addresses.ts'
 export interface NodeIdentity {
   name: string
   version: string
-  /** Null if no zone is configured. */
+  /** The node's availability zone, or null if none is configured. */
   zone: string | null
   /** The services that the node runs. */
   roles: readonly string[]

@@ -1,7 +1,7 @@
 /** The roles that a node can have, in display order. */
 export const ROLES = ['mqtt', 'dist', 'inbox', 'retain', 'api'] as const
 
-/** The roles that store ranges. */
+/** The node roles that store data in Raft-replicated ranges. */
 export const STATEFUL_ROLES = ['dist', 'inbox', 'retain'] as const
 
 /** The roles that match published messages or wills against subscriptions, and so need a copy of all routes. */

@@ -36,7 +36,10 @@ export class AdminRpc {
     peers.handleRequests(CONTROL, (request, call) => this.#dispatch(request, call))
   }
 
-  /** Starts serving requests, or stops serving them if `status` is null. */
+  /**
+   * Starts serving administrative requests, with `status` as the source of this node's status report. Null stops
+   * serving them.
+   */
   serve(status: (() => object) | null): void {
     this.#status = status
   }

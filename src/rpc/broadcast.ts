@@ -6,7 +6,6 @@ import type { AdminRequest, AdminRpc } from './admin-rpc.ts'
 
 /** A node that did not respond to a broadcast request. */
 export interface UnreachableNode {
-  /** The node's name. */
   node: string
   error: string
 }
@@ -29,7 +28,10 @@ export class ClusterBroadcast {
   readonly #members: () => readonly Member[]
   readonly #role: string | null
 
-  /** @param role the role that target nodes must have, or null for all nodes */
+  /**
+   * @param role the node role (such as `mqtt`) that a node needs to receive the broadcasts, or null to address all
+   * nodes
+   */
   constructor(control: AdminRpc, members: () => readonly Member[], role: string | null) {
     this.#control = control
     this.#members = members
@@ -41,7 +43,7 @@ export class ClusterBroadcast {
     return this.#members().find(({ self }) => self)!.id
   }
 
-  /** Returns the target nodes that are not dead. */
+  /** Returns the nodes that this broadcast addresses and that gossip does not report as dead. */
   alive(): HostId[] {
     return this.#targets()
       .filter(({ state }) => state !== 'dead')

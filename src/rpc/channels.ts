@@ -1,40 +1,52 @@
 /**
- * The wire numbers of the channels. A number is never changed or reused. Each channel's payload is defined by the
- * module that declares the channel.
+ * The numbers that identify RPC channels (the message types between nodes) on the wire. A number is never changed or
+ * reused. The module that declares a channel defines its payload.
  */
 export const CHANNEL = {
-  /** kv: Raft messages for all groups that two stores share. */
+  /** Carries the Raft messages of all Raft groups that have replicas on both nodes. */
   raft: 1,
-  /** kv: batches of commands for a range. */
+  /** Carries batches of write commands for a range (a Raft-replicated shard) to propose. */
   propose: 2,
-  /** kv: read queries for a range. */
+  /** Carries read queries for a range (a Raft-replicated shard). */
   query: 3,
-  /** kv: chunks of a range's snapshot. */
+  /** Carries the chunks of a Raft snapshot. */
   snapshot: 4,
-  /** kv: match leases and node leases. */
+  /**
+   * Carries the lease protocol: node liveness leases, and the leases that let a node match topics against its local
+   * copy of the subscriptions.
+   */
   lease: 5,
-  /** mqtt: messages for subscribers that are connected to another node. */
+  /** Carries published messages for subscribers that are connected to the receiving node. */
   deliver: 6,
-  /** mqtt: the registry of transient clients. */
+  /**
+   * Carries updates of the client registry, which records the node that each client with a clean session is connected
+   * to.
+   */
   clients: 7,
-  /** mqtt: a message for one member of a shared subscription on another node. */
+  /** Carries a published message for one member of a shared subscription on the receiving node. */
   group: 8,
-  /** Reserved for dist and unused: match requests from a node without match leases. */
+  /** Unused channel number, reserved for nodes that cannot match a topic locally and ask another node to do so. */
   match: 9,
-  /** Reserved for dist and unused: route changes for nodes without a replica. */
+  /** Unused channel number, reserved for sending subscription changes to nodes that hold no replica of them. */
   routeFeed: 10,
-  /** inbox: messages pushed to the node that a session is connected to. */
+  /** Streams a persistent session's queued messages to the node that its client is connected to. */
   inboxFeed: 11,
-  /** retain: waits until another node's pending retained writes are stored. */
+  /** Carries requests that wait until the receiving node's pending writes of retained messages are stored. */
   retained: 12,
-  /** inbox: watch requests from a session's node to the range leader, and QoS 0 messages for that session. */
+  /**
+   * Carries requests to watch a persistent session's queue, from the client's node to the queue's Raft leader, and QoS
+   * 0 messages for that session.
+   */
   inboxWatch: 14,
-  /** api: an administrative request to one node. */
+  /** Carries an administrative request to one node. */
   control: 13,
-  /** tenants: each tenant's quota usage on a node. */
+  /** Carries each tenant's quota usage on the sending node. */
   quotas: 15,
-  /** kv: early acknowledgements for command batches that a quorum has received in memory. */
+  /**
+   * Carries early acknowledgements for write batches that a Raft quorum has received in memory but not necessarily
+   * persisted.
+   */
   received: 16,
-  /** rpc: synchronization of cluster time. */
+  /** Carries the clock readings with which nodes synchronize cluster time. */
   clock: 17,
 } as const

@@ -8,7 +8,10 @@ import type { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
 import type { MetricSource } from '../base/metrics.ts'
 
-/** Each kind has its own connection to each node, so that a snapshot cannot delay a heartbeat. */
+/**
+ * The traffic classes between nodes. Each has its own connection to each peer, so that a snapshot cannot delay a Raft
+ * heartbeat.
+ */
 export type LinkKind = 'raft' | 'deliveries' | 'bulk'
 
 /** Encodes and decodes the values of a channel. Values sent to the local node bypass it. */
@@ -24,9 +27,9 @@ export interface Codec<Value> {
 }
 
 interface ChannelBase {
-  /** The wire number, from 1 to 255. It never changes. See channels.ts. */
+  /** The number that identifies the channel on the wire, from 1 to 255. It never changes. See channels.ts. */
   number: number
-  /** For metrics and logs. */
+  /** The channel's name in metrics and logs. */
   name: string
   kind: LinkKind
 }
@@ -64,7 +67,7 @@ export type DiscardReason =
   | 'incarnation-gone'
   /** The peer has lost the link's session. The message may have arrived. */
   | 'session-lost'
-  /** This node is closing. */
+  /** The message was discarded because the local node is shutting down. */
   | 'closed'
 
 /**
@@ -110,7 +113,7 @@ export interface IncomingCall<Answer> {
   readonly from: HostId
   /** The monotonic time at which the caller stops waiting. */
   readonly deadlineMs: number
-  /** True once the caller has cancelled, timed out or gone. */
+  /** True once the caller has cancelled the request, the deadline has passed, or the caller's node is gone. */
   readonly cancelled: boolean
   /** The handler may set this to be notified when the call is cancelled. */
   onCancel: (() => void) | null
@@ -132,7 +135,7 @@ export interface StreamOptions {
 export interface StreamReceiver<Chunk> {
   /** Called for each chunk. After processing it, pass `bytes` to {@link StreamCall.grant} to return the credit. */
   chunk(chunk: Chunk, bytes: number): void
-  /** Called once, last. A null error means that the stream ended normally and all chunks arrived. */
+  /** Called once, when the stream ends. A null error means that it ended normally and all chunks arrived. */
   ended(error: BrokerError | null): void
 }
 
@@ -142,14 +145,14 @@ export interface StreamCall {
   cancel(): void
 }
 
-/** The handler's side of a stream. */
+/** The server's end of an RPC stream, to which the handler writes chunks. */
 export interface StreamSink<Chunk> {
   readonly from: HostId
   readonly cancelled: boolean
   onCancel: (() => void) | null
-  /** Called when {@link ready} has become true again. */
+  /** Called when the stream can accept chunks again, that is, when {@link ready} changes back to true. */
   onReady: (() => void) | null
-  /** True while there is credit and buffer space. Write only while it is true. */
+  /** True while the stream has flow control credit and buffer space. Write chunks only while it is true. */
   readonly ready: boolean
   write(chunk: Chunk): void
   end(): void
@@ -173,7 +176,8 @@ export type LinkState =
   /** Backing off before the next connection attempt. */
   | 'waiting'
   /**
-   * The handshake was refused, for example for a wrong secret or cluster or a stale incarnation. It is still retried.
+   * The peer refused the handshake, for example for a wrong secret, a wrong cluster or a stale incarnation. The link
+   * keeps retrying.
    */
   | 'refused'
 
@@ -183,18 +187,28 @@ export interface PeerClocks {
    * Nodes whose links are refused because of clock skew, with how far their clock is ahead in ms (negative if behind).
    */
   readonly apart: ReadonlyMap<HostId, number>
-  /** Linked nodes whose wall clock differs from this node's by more than a minute: how far it is ahead, in ms. */
+  /**
+   * The connected nodes whose wall clock differs from this node's by more than a minute, each with how far its clock is
+   * ahead in ms.
+   */
   readonly skewed: ReadonlyMap<HostId, number>
   /**
-   * Resolves when every linked node will issue later hybrid timestamps than all that this node has issued so far. That
-   * takes one or two round trips, and at most 200 ms. Null where there is no such node.
+   * Sends this node's hybrid logical clock to all connected nodes, and resolves once their future timestamps will be
+   * greater than all that this node has issued. That takes one or two round trips, and at most 200 ms. Returns null if
+   * there is no node to wait for.
    */
   propagate(): Promise<void> | null
-  /** Calls `listener` when a node is added to or removed from {@link apart}. Returns a function that removes it. */
+  /**
+   * Calls `listener` when this node starts or stops refusing a peer's links because of clock skew. Returns a function
+   * that unsubscribes.
+   */
   watch(listener: () => void): () => void
 }
 
-/** Sends to and receives from all other nodes. There is one instance per process. */
+/**
+ * The RPC interface for exchanging messages, requests and streams with all other nodes. There is one instance per
+ * process.
+ */
 export interface Peers extends MetricSource {
   /** The id of the local node. */
   readonly node: HostId
@@ -206,9 +220,15 @@ export interface Peers extends MetricSource {
   forget(node: HostId): void
   /** Removes a decommissioned peer and refuses all future links with its id. */
   ban(node: HostId): void
-  /** The node's process was replaced. Drops what is queued for the old process, whose last incarnation is given. */
+  /**
+   * Reports that a peer has restarted, and drops the messages queued for its old process, whose last incarnation is
+   * given.
+   */
   restarted(node: HostId, lastIncarnation: number): void
-  /** Hints that a peer may be reachable again. Waiting links reconnect immediately, and open links send a ping. */
+  /**
+   * Reports that a peer may be reachable again. Links that are backing off reconnect immediately, and open links send a
+   * ping.
+   */
   alive(node: HostId): void
 
   /** Registers the only handler of a channel. Call it before the first message can arrive. */
@@ -221,9 +241,15 @@ export interface Peers extends MetricSource {
   /** Registers an observer for accepted messages that are later discarded. Without one, they are only counted. */
   observeDiscards<Message>(channel: MessageChannel<Message>, observer: DiscardObserver<Message>): void
 
-  /** Writes a message into the frame that is sent at the end of this turn. Hot path: it allocates nothing else. */
+  /**
+   * Queues a one-way message in the frame (batch) that is sent to the peer at the end of this event loop turn. Hot
+   * path: it allocates nothing else.
+   */
   send<Message>(to: HostId, channel: MessageChannel<Message>, message: Message): SendResult
-  /** Calls `callback` once, just before this turn's frames are sent. Use it to flush a batch as one message. */
+  /**
+   * Calls `callback` once, just before the messages queued in this event loop turn are sent. Use it to flush a batch as
+   * one message.
+   */
   beforeFrames(callback: () => void): void
   request<Request, Answer>(
     to: HostId,
@@ -244,8 +270,9 @@ export interface Peers extends MetricSource {
   bufferedBytes(to: HostId, kind: LinkKind): number
   linkState(to: HostId, kind: LinkKind): LinkState
   /**
-   * Whether the peer's host refuses a connection to its RPC port that is opened after this call. That means that its process
-   * has ended, unless a firewall or proxy rejects the connection. False for a peer that is connected, paused or unreachable.
+   * Tests whether the peer's machine refuses a new TCP connection to the RPC port. A refusal means that the peer's
+   * process has ended, unless a firewall or proxy rejected the connection. Resolves with false for a peer that is
+   * connected, paused or unreachable.
    */
   refusesConnections(to: HostId): Promise<boolean>
   /**

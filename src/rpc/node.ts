@@ -14,7 +14,7 @@ export interface RpcOptions {
   /** This node's incarnation, which is higher after each restart. */
   incarnation: number
   host: string
-  /** 0 picks a free port. */
+  /** The RPC port to listen on. 0 picks a free port. */
   port: number
   /**
    * The cluster secrets. The first signs, and all verify. If empty, peers are authenticated by certificate or not at

@@ -14,7 +14,7 @@ import { BrokerError } from '../errors.ts'
 import { hostOf, portOf, proxyFor, TunnelAgent, type Variables } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
 
-/** What all HTTP clients of a node have in common. */
+/** The settings that all HTTP clients of a node share. */
 export interface HttpEnvironment {
   userAgent: string
   /** The environment variables that choose a proxy. */
@@ -23,9 +23,12 @@ export interface HttpEnvironment {
 
 export interface HttpClientOptions {
   clock: Clock
-  /** A user name and password in it are sent as Basic authentication, unless `headers` has `Authorization`. */
+  /**
+   * The URL to call. A user name and password in the URL are sent as Basic authentication, unless `headers` has
+   * `Authorization`.
+   */
   url: string
-  /** Default: no proxy, and a User-Agent without a version. */
+  /** The proxy and User-Agent settings. Default: no proxy, and a User-Agent without a version. */
   environment?: HttpEnvironment | undefined
   /** Extra request headers in wire format, such as `Authorization: Bearer ...`. */
   headers?: readonly string[]
@@ -45,7 +48,7 @@ export interface HttpClientResponse {
    * redirects, which are never followed.
    */
   outcome: 'ok' | 'rejected' | 'retry'
-  /** Empty for a redirect, whose body often repeats the URL. */
+  /** The response body. Empty for a redirect, whose body often repeats the URL, which may hold secrets. */
   body: string
   /** The delay that `Retry-After` asks for, at most 5 minutes; 0 without the header. */
   retryAfterMs: number
@@ -55,7 +58,7 @@ const RETRY_AFTER_MS_MAX = 300_000
 const FREE_SOCKETS_MAX = 8
 const DEFAULT_ENVIRONMENT: HttpEnvironment = { userAgent: 'flockmq', variables: {} }
 
-/** How to reach the URL. Node passes `options.agent` the connection, which goes to the server or to a proxy. */
+/** The request function and options with which to reach the URL, either directly or through a proxy. */
 interface Route {
   send: (options: RequestOptions) => ClientRequest
   options: RequestOptions & { agent: HttpAgent; headers: Record<string, string> }
@@ -68,14 +71,15 @@ interface Route {
 export class HttpClient {
   readonly #options: HttpClientOptions
   readonly #route: Route
-  /** The host, and the proxy if there is one, for error messages. */
+  /** The server's host, followed by the proxy's if one is used. Error messages show this instead of the URL. */
   readonly #name: string
-  /** One function per call in flight, which fails it. */
+  /** For each HTTP call in flight, a function that aborts the call with an error. */
   readonly #inFlight = new Set<(error: Error) => void>()
 
   /** Throws CONFIG_INVALID for an invalid URL, header or proxy variable. */
   constructor(options: HttpClientOptions) {
-    // The error of `new URL` would carry the whole URL into the log.
+    // Check the URL first, because the error that `new URL` throws would put the whole URL, including any secrets, into
+    // the log.
     if (!URL.canParse(options.url)) {
       const advice = 'check its host and port, and percent-encode special characters in a user name or password'
       throw new BrokerError('CONFIG_INVALID', `The URL of a webhook, key set or InfluxDB is invalid: ${advice}`)
@@ -109,12 +113,14 @@ export class HttpClient {
         const sent = this.#open(body)
         request = sent
         sent.on('error', (error) => {
-          // The server may close an idle connection just as it is reused. That says nothing about this call.
+          // A server may close an idle keep-alive connection just as the client reuses it. Such a reset does not mean
+          // that the server failed this request.
           const isStale = sent.reusedSocket && codeOf(error) === 'ECONNRESET' && !hasResponse
           if (isStale && this.#inFlight.has(fail)) send()
           else fail(error)
         })
-        // The agent would present the proxy's refusal as a response of the server.
+        // Detect a refused CONNECT here, because the proxy agent would present the proxy's refusal as a response from
+        // the target server.
         sent.on('proxyConnect', ({ statusCode }: { statusCode: number }) => {
           if (statusCode !== 200) fail(this.#error('UNAVAILABLE', `the proxy refused with status ${statusCode}`))
         })
@@ -194,7 +200,10 @@ function outcomeOf(status: number): HttpClientResponse['outcome'] {
   return status >= 400 && status < 500 && status !== 408 && status !== 429 ? 'rejected' : 'retry'
 }
 
-/** RFC 9110, section 10.2.3. A date is compared with the server's own `Date`, so that the clocks need not agree. */
+/**
+ * Parses the `Retry-After` header (RFC 9110, section 10.2.3). A date is compared with the response's `Date` header, so
+ * that the client's and the server's clocks need not agree.
+ */
 function retryAfterMs({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders, nowMs: number): number {
   const delayMs = /^\d+(\.\d+)?$/.test(value) ? Number(value) * 1_000 : Date.parse(value) - (Date.parse(date) || nowMs)
   return delayMs > 0 ? Math.min(Math.ceil(delayMs), RETRY_AFTER_MS_MAX) : 0
@@ -240,14 +249,16 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
   return {
     send: httpsRequest,
     options: {
-      // Without it the agent guesses the protocol from the call stack, and never finds its pooled connections again.
+      // Without an explicit protocol, the proxy agent guesses it from the call stack, and then never finds its pooled
+      // connections again.
       protocol: 'https:',
       host,
       port: portOf(url),
       path,
       headers,
       agent: new TunnelAgent(proxy, { ...pool, clock, deadlineMs, headers: proxyHeaders }),
-      // For an IP address the agent passes no name to TLS, which would check the certificate against the proxy's.
+      // Verify the certificate against the target host explicitly. If the target is an IP address, the proxy agent
+      // passes no server name, and TLS would verify against the proxy's name.
       checkServerIdentity: (_name, certificate) => checkServerIdentity(host, certificate),
     },
   }

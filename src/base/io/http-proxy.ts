@@ -26,7 +26,7 @@ export function proxyFor(target: URL, variables: Variables): URL | null {
   throw new BrokerError('CONFIG_INVALID', `The environment variable ${name} is not an http or https URL: ${advice}`)
 }
 
-/** The host without the brackets of an IPv6 address. */
+/** Returns a URL's host name, without the brackets around an IPv6 address. */
 export function hostOf(url: URL): string {
   return url.hostname.replace(/^\[|\]$/g, '')
 }
@@ -56,7 +56,7 @@ function isInRange(host: string, range: string): boolean {
 
 interface TunnelOptions {
   clock: Clock
-  /** Time for the proxy to answer CONNECT. */
+  /** Time limit for the proxy's response to an HTTP CONNECT request. */
   deadlineMs: number
   headers: Record<string, string>
   maxSockets: number

@@ -1,5 +1,5 @@
 /**
- * A backend responded, but with something that cannot be used. The response may depend on what one client sent, so this does not
- * count towards a circuit breaker: that client must not lock out the others.
+ * Thrown when an external service, such as a webhook, sends an unusable response. It does not count towards the circuit
+ * breaker, because one client's input may have caused it, and that client must not lock out the others.
  */
 export class InvalidPluginResponse extends Error {}

@@ -1,6 +1,9 @@
 import { closeSync, fsyncSync, openSync } from 'node:fs'
 
-/** Windows answers EPERM or EISDIR. Some network and shared-folder file systems answer EINVAL or ENOTSUP. */
+/**
+ * The error codes that mean that a directory cannot be synced: EPERM or EISDIR on Windows, and EINVAL or ENOTSUP on
+ * some network and shared-folder file systems.
+ */
 const UNSUPPORTED = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP']
 
 /**

@@ -8,7 +8,7 @@ const CHUNK_BYTES = 64 * 1024
  */
 export function decodeText(bytes: Uint8Array): string {
   const text = new TextDecoder(encodingOf(bytes)).decode(bytes)
-  // Files that were concatenated have a byte order mark at the start of later lines too.
+  // Also strip byte order marks at the start of later lines, which occur when files have been concatenated.
   return text.replaceAll(/\r+\n?/g, '\n').replaceAll(/^\uFEFF+/gm, '')
 }
 
@@ -47,7 +47,10 @@ const FILE_ERRORS: Readonly<Record<string, string>> = {
   ENAMETOOLONG: 'the name is too long',
 }
 
-/** Why a file could not be read. The result never repeats the path, which may be a misplaced secret. */
+/**
+ * Describes why a file could not be read. The text omits the path, in case the user put a secret where a path was
+ * expected.
+ */
 export function describeFileError(error: unknown): string {
   const { code, message } = error as NodeJS.ErrnoException
   return code === undefined ? message : (FILE_ERRORS[code] ?? code)

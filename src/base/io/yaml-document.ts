@@ -11,7 +11,7 @@ import {
 
 export interface YamlProblem {
   line: number
-  /** Never quotes the file, which may hold secrets. */
+  /** Describes the problem without quoting the YAML file, which may hold secrets. */
   message: string
 }
 
@@ -70,7 +70,7 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
   return { document, problems: [...problems.values()].sort((a, b) => a.line - b.line), lineAt }
 }
 
-/** Mistakes that derail the parser, so that its own errors point at other lines and causes. */
+/** Finds layout mistakes that confuse the YAML parser, whose own errors would then name the wrong line and cause. */
 function findLayoutProblems(text: string): YamlProblem[] {
   return text.split('\n').flatMap((line, index) => {
     if (line.startsWith('```')) return [{ line: index + 1, message: 'remove the Markdown code fence' }]
@@ -79,7 +79,7 @@ function findLayoutProblems(text: string): YamlProblem[] {
 }
 
 function describeError({ code, message }: YAMLError): string {
-  // Where the parser quotes the source, it does so after a colon.
+  // Cut the parser's message at the colon, because the text after it quotes the file, which may hold secrets.
   return MESSAGES[code] ?? message.replace(/(?<=\w): [\s\S]*|\n[\s\S]*/, '')
 }
 

@@ -5,7 +5,7 @@ import type { Agent, AgentEvent, AgentMember } from './contract.ts'
 import type { EntryEvent, MemberView, Write } from './core/index.ts'
 import { encodeMetadata } from './metadata.ts'
 
-/** The overlay operations that an agent uses. */
+/** The operations of the gossip overlay that a service discovery group (an agent) needs. */
 export interface AgentComponents {
   readonly self: HostId
   members(agent: string): MemberView[]
@@ -16,7 +16,10 @@ export interface AgentComponents {
 
 type MemberEvent = Extract<EntryEvent, { agent: string }>
 
-/** The local view of one agent. It caches the member list, so that `members()` is free. */
+/**
+ * The local view of one agent, which is a named group of nodes used for service discovery. It caches the member list,
+ * so that `members()` is cheap.
+ */
 export class AgentGroup implements Agent {
   readonly name: string
   readonly #overlay: AgentComponents
@@ -61,7 +64,7 @@ export class AgentGroup implements Agent {
     return () => this.#watchers.delete(watcher)
   }
 
-  /** Applies a membership event of this agent and notifies the watchers. */
+  /** Applies a change of this group's membership and notifies the watchers. */
   applyEvent(event: MemberEvent): void {
     const { host } = event
     const others = this.#members.filter((member) => member.host !== host)

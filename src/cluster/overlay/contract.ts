@@ -1,12 +1,12 @@
 /**
- * The overlay's interface to the layers above. All methods are synchronous, and all data is an eventually consistent
- * hint. Byte arrays must not be modified.
+ * The public interface of the overlay, which replicates small amounts of state between nodes by gossip. All methods are
+ * synchronous, and all data is only eventually consistent. Callers must not modify the byte arrays.
  */
 
 import type { HostId } from '../../base/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 
-/** A node that has joined an agent. */
+/** A node that has joined an agent (a named group for service discovery). */
 export interface AgentMember {
   readonly host: HostId
   readonly metadata: Metadata
@@ -15,15 +15,15 @@ export interface AgentMember {
 export type AgentEvent =
   | { type: 'joined'; member: AgentMember }
   | { type: 'changed'; member: AgentMember }
-  /** The node left the agent, or it died, left the cluster or restarted. */
+  /** The node is no longer in the group, because it left the group, died, left the cluster or restarted. */
   | { type: 'left'; host: HostId }
 
 /** A named group of nodes, used for service discovery. A node can be a member only once. */
 export interface Agent {
   readonly name: string
-  /** Adds this node to the agent, or replaces its metadata. The metadata may be at most 16 KiB. */
+  /** Adds this node to the group, or replaces its metadata. The metadata may be at most 16 KiB. */
   join(metadata: Metadata): void
-  /** Replaces this node's metadata. Throws if it has not joined. */
+  /** Replaces this node's metadata in the group. Throws if the node has not joined the group. */
   update(metadata: Metadata): void
   leave(): void
   readonly joined: boolean
@@ -70,14 +70,17 @@ export interface Keys {
 
 export type HintEvent =
   | { type: 'set'; key: string; value: Uint8Array; by: HostId }
-  /** The hint was deleted or has expired. */
+  /** The entry of the shared map was deleted or has expired. */
   | { type: 'deleted'; key: string }
 
-/** A map that all nodes can write. Conflicts are resolved by last writer wins, using hybrid logical timestamps. */
+/**
+ * A gossiped key-value map that all nodes can write. Its entries, called hints, expire. Conflicts are resolved by last
+ * writer wins, using hybrid logical timestamps.
+ */
 export interface Hints {
   /**
-   * Sets a hint that expires after `ttlMs`, at most one hour. Set it again to keep it. Limits: 256 bytes per key and 1
-   * KiB per value.
+   * Writes an entry that expires after `ttlMs`, which is at most one hour. Write it again to keep it longer. Limits:
+   * 256 bytes per key and 1 KiB per value.
    */
   set(key: string, value: Uint8Array, ttlMs: number): void
   delete(key: string): void

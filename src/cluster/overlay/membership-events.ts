@@ -4,8 +4,8 @@ import type { Input } from './core/index.ts'
 type HostInput = Extract<Input, { type: 'host-up' | 'host-down' }>
 
 /**
- * Translates an underlay notice into an overlay input, or returns null if it is irrelevant. Suspect members count as
- * up.
+ * Translates a SWIM membership event into an input for the overlay state machine, or returns null if it is irrelevant.
+ * Suspect members count as up.
  */
 export function toMembershipInput(notice: UnderlayNotice): HostInput | null {
   switch (notice.type) {

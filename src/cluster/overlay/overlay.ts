@@ -19,7 +19,10 @@ import { collectOverlay } from './metrics.ts'
 import { PrefixWatchers } from './watchers.ts'
 
 export interface OverlaySetup {
-  /** A started underlay that has no other payload receiver. */
+  /**
+   * The SWIM membership layer that transports the overlay's messages. It must be started, and must have no other
+   * payload receiver.
+   */
   underlay: UnderlayPort
   clock: Clock
   random: Random
@@ -88,7 +91,7 @@ export class Overlay implements MetricSource {
     this.#scheduleTick()
   }
 
-  /** Returns the agent with this name. Repeated calls return the same object. */
+  /** Returns the service discovery group with this name. Repeated calls return the same object. */
   agent(name: string): Agent {
     const known = this.#agents.get(name)
     if (known !== undefined) return known

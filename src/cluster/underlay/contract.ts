@@ -1,21 +1,26 @@
-/** The underlay's interface to the layers above, and the options of its driver. */
+/** The public interface of the underlay (the SWIM membership layer), and the options of its driver. */
 
 import type { Clock, Random } from '../../base/clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { ClusterIdentity, HostRecord, HostView, Metadata, SwimOptions, UnderlayEvent } from './core/index.ts'
 
-/** All events of the core except payloads, which are delivered through `onPayload`. */
+/**
+ * The membership events that listeners receive. Application payloads are excluded, because they are delivered through
+ * `onPayload`.
+ */
 export type UnderlayNotice = Exclude<UnderlayEvent, { type: 'payload' }>
 
 /**
- * The local view of the cluster's membership. It is only a hint and must not decide anything safety-critical. All
- * methods are synchronous.
+ * The local view of the cluster's membership. It is only eventually consistent, so no safety-critical decision may
+ * depend on it. All methods are synchronous.
  */
 export interface UnderlayPort {
   /** This node's member record. */
   readonly self: HostRecord
-  /** Null before the node has joined a cluster, and while it switches to another. */
+  /**
+   * The identity of this node's cluster. Null before the node has joined a cluster, and while it switches to another.
+   */
   readonly cluster: ClusterIdentity | null
   /** Returns all other members. Those that are dead or have left stay listed for a day. */
   members(): HostView[]
@@ -33,7 +38,10 @@ export interface UnderlayPort {
    * alive or suspect. The bytes are copied before the call returns.
    */
   sendPayload(to: HostId, payload: Uint8Array): void
-  /** Registers the only receiver of payloads, which then owns the bytes. A second call fails an assertion. */
+  /**
+   * Registers the only receiver of the application payloads that other nodes send. The receiver may keep the bytes. A
+   * second call fails an assertion.
+   */
   onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void
   /** Reports that a higher layer has lost its connection to a node, which is then probed next. */
   doubt(host: HostId): void

@@ -10,7 +10,7 @@ const FILES = ['flockmq/link.proto', 'grpc/health/v1/health.proto', 'grpc/reflec
 export interface ProtoFile {
   name: string
   services: readonly string[]
-  /** Services, messages and enums, by full name. */
+  /** The fully qualified names of the services, messages and enums that the .proto file defines. */
   symbols: readonly string[]
   /** The encoded FileDescriptorProto. */
   descriptor: Buffer

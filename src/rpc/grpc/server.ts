@@ -22,7 +22,7 @@ import { UnauthenticatedConnections } from './unauthenticated-connections.ts'
 
 export interface GrpcServerOptions {
   host: string
-  /** 0 picks a free port. */
+  /** The TCP port to listen on. 0 picks a free port. */
   port: number
   tls: TlsOptions | null
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
@@ -40,7 +40,7 @@ const STREAMS_MAX = 64
 const SERVER_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
   'grpc.max_concurrent_streams': STREAMS_MAX,
-  // Keepalive for the connections of tools. Links have their own.
+  // gRPC keepalive for connections from external tools such as grpcurl. Links between nodes send their own pings.
   'grpc.keepalive_time_ms': 20_000,
   'grpc.keepalive_timeout_ms': 10_000,
 }
@@ -67,7 +67,7 @@ export class GrpcServer {
   readonly #unauthenticated: UnauthenticatedConnections
   /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
   readonly #sessions = new Map<string, ServerHttp2Session>()
-  /** The HTTP/2 sessions that have carried a link. */
+  /** The HTTP/2 sessions on which a node-to-node link has been opened. Each session may carry only one. */
   readonly #linked = new WeakSet<ServerHttp2Session>()
 
   private constructor(options: GrpcServerOptions, listener: Listener) {
@@ -123,7 +123,7 @@ export class GrpcServer {
     return (this.#listener.address() as AddressInfo).port
   }
 
-  /** Applies to connections accepted from now on. */
+  /** Replaces the TLS certificates for connections that are accepted from now on. */
   useTls(tls: TlsOptions): void {
     assert(this.#listener instanceof TlsServer, 'Certificates can only be replaced on an RPC port that uses TLS')
     this.#listener.setSecureContext(listenerTls(tls))
@@ -170,17 +170,19 @@ export class GrpcServer {
     let open = true
     const peer = call.getPeer()
     const session = this.#sessions.get(peer)
-    // Allow one link per connection, because the limit on unauthenticated peers counts connections.
+    // Allow only one node-to-node link per HTTP/2 connection, because the limit on unauthenticated peers counts
+    // connections, not streams.
     if (session !== undefined && this.#linked.has(session)) return void call.end()
     if (session !== undefined) this.#linked.add(session)
     const end = () => {
       open = false
       call.end()
-      // The connection carries only this link, so close it too.
+      // The HTTP/2 connection carried only the link that has just ended, so close the connection too.
       setTimeout(() => session?.destroy(), LINGER_MS).unref()
     }
     const events = accept({
-      // Backpressure can be ignored here, because the peer's credit bounds what is written.
+      // gRPC backpressure can be ignored here, because the link's credit-based flow control already bounds what is
+      // written.
       write: (packet) => {
         if (open) call.write(packet)
       },

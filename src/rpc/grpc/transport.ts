@@ -5,7 +5,8 @@ import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
 
 /**
- * Gives each connection attempt its own connection, so that link kinds never share one. Retries are left to the link.
+ * gRPC options that give each connection attempt its own TCP connection, so that Raft, delivery and bulk traffic never
+ * share one. gRPC does not retry, because the link reconnects by itself.
  */
 const DIAL_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
@@ -26,7 +27,7 @@ export class GrpcTransport implements LinkTransport {
     this.#tls = tls
   }
 
-  /** Applies to connections opened from now on. */
+  /** Replaces the TLS certificates for connections that are opened from now on. */
   useTls(tls: TlsOptions): void {
     this.#tls = tls
   }
@@ -69,7 +70,10 @@ class ClientWire implements DialledWire {
     })
   }
 
-  /** Writes a packet. Backpressure can be ignored, because the peer's credit bounds what is written. */
+  /**
+   * Writes a packet to the gRPC stream. Backpressure can be ignored, because the link's credit-based flow control
+   * already bounds what is written.
+   */
   write(packet: Buffer): void {
     if (this.#open) this.#call.write(packet)
   }

@@ -17,7 +17,10 @@ export interface DialledWire extends Wire {
 
 /** An incoming connection. */
 export interface AcceptedWire extends Wire {
-  /** Marks the peer as authenticated, which protects the connection from eviction. */
+  /**
+   * Marks the connection as authenticated, so that it is not closed to enforce the limit on unauthenticated
+   * connections.
+   */
   proven?(): void
 }
 

@@ -10,7 +10,10 @@ export interface ClientCallsContext {
   sender: FrameSender
   deadlines: Deadlines
   nowMs: () => number
-  /** Runs `work` later, so that a callback never fires before its call has returned. */
+  /**
+   * Runs `work` asynchronously, so that a response callback never fires before the function that sent the request has
+   * returned.
+   */
   defer: (work: () => void) => void
   /** The peer's id, for error messages. */
   peer: string
@@ -276,7 +279,8 @@ class WaitingStream implements StreamCall, Timed {
   }
 
   expired(): void {
-    // A sender without credit is waiting for us, so it must not time out.
+    // Restart the stream's idle timeout if the sender has no credit left, because it is then waiting for this node and
+    // is not idle.
     if (this.creditBytes <= 0) this.#caller.renew(this)
     else this.#caller.abandon(this, this.#caller.timeoutOf(this))
   }

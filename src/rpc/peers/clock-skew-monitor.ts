@@ -17,7 +17,7 @@ export class ClockSkewMonitor implements PeerClocks {
     this.#log = log
   }
 
-  /** Starts to keep `clock` equal to the cluster time of the other nodes. */
+  /** Starts synchronizing `clock` with the cluster time of the other nodes. */
   synchronize(peers: Peers, clock: ClusterClock): void {
     this.#cluster = { clock, sync: new ClockSync(peers, clock, (host, aheadMs) => this.#noteSkew(host, aheadMs)) }
   }
@@ -82,13 +82,13 @@ export class ClockSkewMonitor implements PeerClocks {
   }
 }
 
-/** Describes a node in {@link PeerClocks.apart} for the log and the health check. */
+/** Returns the log and health check message for a node whose links are refused because of clock skew. */
 export function describeRefusedClock(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The clock of node "${node}" is ${difference} this node's: links between them are refused until the wrong clock is corrected. Check NTP on both`
 }
 
-/** Describes a node in {@link PeerClocks.skewed} for the log and the health check. */
+/** Returns the log and health check message for a connected node whose wall clock differs from this node's. */
 export function describeClockSkew(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The wall clock of node "${node}" is ${difference} this node's: token checks, certificate checks and displayed times differ between them. Check NTP on both`

@@ -4,7 +4,7 @@ import { CHANNEL } from '../channels.ts'
 import type { Codec, Peers, RequestChannel } from '../contract.ts'
 import { compareClocks } from '../link/core/index.ts'
 
-/** A node's clocks, in a request and in its response. */
+/** A node's clock readings, sent in both the request and the response of a clock synchronization. */
 export interface ClockReport extends ClockSample {
   /** A hybrid timestamp that is later than all that the sender has issued. */
   timestamp: number
@@ -13,7 +13,10 @@ export interface ClockReport extends ClockSample {
 
 const REPORT_BYTES = 32
 
-/** `rank | timeMs | timestamp | wallMs`, each f64 big endian. Further bytes are ignored. */
+/**
+ * Encodes a node's clock readings as `rank | timeMs | timestamp | wallMs`, each f64 big endian. Trailing bytes are
+ * ignored.
+ */
 export const clockReportCodec: Codec<ClockReport> = {
   bytes: () => REPORT_BYTES,
   write(target, offset, { rank, timeMs, timestamp, wallMs }) {
@@ -31,7 +34,10 @@ export const clockReportCodec: Codec<ClockReport> = {
   },
 }
 
-/** Shares the link of the heartbeats, so that it never waits behind deliveries. */
+/**
+ * The RPC channel for clock synchronization. It uses the same connection as Raft heartbeats, so that it never waits
+ * behind message deliveries.
+ */
 const CLOCK: RequestChannel<ClockReport, ClockReport> = {
   type: 'request',
   number: CHANNEL.clock,
@@ -42,9 +48,14 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
   answer: clockReportCodec,
 }
 
-/** Interval between two exchanges with each node. Monotonic clocks drift apart by about 0.1 ms in that time. */
+/**
+ * Interval between clock synchronizations with each node. Monotonic clocks drift apart by about 0.1 ms in that time.
+ */
 const SYNC_MS = 1_000
-/** A round ends after this even if a node has not responded. By then that node's own clock has passed the timestamp. */
+/**
+ * Time limit for one round of sending this node's latest timestamp to all peers. A peer that has not responded by then
+ * can be skipped, because its own clock has passed that timestamp.
+ */
 const ROUND_MS_MAX = 100
 
 /**
@@ -52,7 +63,7 @@ const ROUND_MS_MAX = 100
  * class corrects drift, and lets a caller wait until the other nodes have seen this node's timestamps.
  */
 export class ClockSync {
-  /** Nodes whose link handshake carried cluster time. Earlier releases do not know the channel. */
+  /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
   readonly nodes = new Set<HostId>()
   readonly #peers: Peers
   readonly #clock: ClusterClock
@@ -60,7 +71,10 @@ export class ClockSync {
   readonly #unwatch: () => void
   #cancelTimer: () => void = () => {}
   #isRunning = false
-  /** Callers that wait for the round after the current one. */
+  /**
+   * Shared by the callers that wait for the next round of clock synchronization, which starts when the current one
+   * ends.
+   */
   #next: { done: Promise<void>; resolve: () => void } | null = null
 
   constructor(peers: Peers, clock: ClusterClock, wallCompared: (host: HostId, aheadMs: number) => void) {
@@ -75,7 +89,10 @@ export class ClockSync {
     this.#tick()
   }
 
-  /** See `PeerClocks.propagate`. One round is in flight at a time, and all who call meanwhile share the next. */
+  /**
+   * Sends this node's latest timestamp to all peers (see `PeerClocks.propagate`). Only one round is in flight at a
+   * time, and callers that arrive during it share the next round.
+   */
   propagate(): Promise<void> | null {
     if (this.nodes.size === 0) return null
     if (this.#next === null) {
@@ -109,7 +126,8 @@ export class ClockSync {
     this.#isRunning = true
     let pending = nodes.length
     let isFinished = false
-    // Called by the last response and by the timeout. After a pause of the process both can be due.
+    // Ends the round, after the last response or on the timeout. Both can fire if the process was paused, so only the
+    // first call counts.
     const finish = () => {
       if (isFinished) return
       isFinished = true
@@ -123,7 +141,8 @@ export class ClockSync {
     const sentMs = this.#clock.monotonic()
     for (const node of nodes) {
       this.#peers.request(node, CLOCK, report, { deadlineMs: SYNC_MS }, (_error, response) => {
-        // An error means that the node is stopping or that its link broke. Its next handshake aligns it again.
+        // Ignore a failed clock request: the peer is stopping or its link broke, and the next handshake synchronizes
+        // the clocks again.
         if (response !== null) {
           this.#observe(response)
           const roundTripMs = this.#clock.monotonic() - sentMs
@@ -141,7 +160,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // A timestamp of a lower rank comes from a time that is about to be replaced.
+    // Merge the peer's hybrid timestamp only if both nodes follow the same cluster time (equal rank). A lower-ranked
+    // time is about to be replaced.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -41,7 +41,7 @@ export interface PeersContext extends PeersOptions {
   meters: { readonly [Kind in LinkKind]: LinkMetrics }
   handlers: Handlers
   deadlines: Deadlines
-  /** Schedules a sender to be flushed at the end of this turn. */
+  /** Schedules a link's queued messages to be sent at the end of this event loop turn. */
   schedule: (sender: FrameSender) => void
   stateChanged: (peer: HostId, kind: LinkKind, state: LinkState) => void
   clockCompared: (peer: HostId, verdict: ClockVerdict) => void
@@ -49,6 +49,6 @@ export interface PeersContext extends PeersOptions {
   unknown: () => void
   unanswered: () => void
   draining: () => boolean
-  /** Returns false for banned nodes. */
+  /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
   admits: (node: HostId) => boolean
 }

@@ -1,8 +1,8 @@
 /** An item that expires at its deadline unless it is removed first. It can be in one {@link Deadlines} at a time. */
 export interface Timed {
-  /** Monotonic milliseconds; set by {@link Deadlines.add}. */
+  /** The monotonic time in ms at which the item expires. Set by {@link Deadlines.add}. */
   deadlineMs: number
-  /** The slot and list links, which only the timing wheel may use. */
+  /** The item's slot in the timing wheel. This field and the linked-list pointers below are private to the wheel. */
   slot: number
   earlier: Timed | null
   later: Timed | null
@@ -21,7 +21,7 @@ const SLOTS = 512
 export class Deadlines {
   readonly #slots: (Timed | null)[] = new Array(SLOTS).fill(null)
   #size = 0
-  /** The next slot to process, counted from time zero. */
+  /** The next slot of the timing wheel to process, as an absolute count of slots since time zero. */
   #turn: number
 
   constructor(nowMs: number) {

@@ -5,9 +5,9 @@ const MESSAGE_CHARS_MAX = 2_000
 const HINT_CHARS_MAX = 32_768
 
 /**
- * Encodes a {@link BrokerError} as JSON with its code, message and hint. Byte arrays in a hint, such as range
- * boundaries, are preserved. An oversized hint is dropped, and the caller retries without it. CLOSED is sent as
- * UNAVAILABLE, because the caller can still try another node.
+ * Encodes a {@link BrokerError} as JSON with its code, its message and its hint (data for a retry, such as the current
+ * leader). Byte arrays in the hint are preserved. An oversized hint is dropped, and the caller retries without it.
+ * CLOSED is sent as UNAVAILABLE, because the caller can still try another node.
  */
 export const errorCodec: Codec<BrokerError> = {
   bytes: (error) => Buffer.byteLength(encode(error)),
@@ -47,8 +47,8 @@ function decode(text: string): BrokerError {
 }
 
 /**
- * Converts a hint to JSON values. Byte arrays become `{ $bytes }`, and keys that start with `$` are escaped with
- * another `$`.
+ * Converts an error's retry data to JSON values. Byte arrays become `{ $bytes }`, and keys that start with `$` are
+ * escaped with another `$`.
  */
 function pack(value: unknown): unknown {
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString('base64') }

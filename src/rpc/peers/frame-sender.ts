@@ -8,9 +8,9 @@ export interface FrameSenderOptions {
   /** Maximum size of a message, including its header. */
   messageBytesMax: number
   meters: LinkMetrics
-  /** Monotonic milliseconds. */
+  /** Returns the monotonic time in milliseconds. */
   nowMs: () => number
-  /** Schedules a call of `flush` for the end of this turn. */
+  /** Schedules a call of `flush` for the end of this event loop turn. */
   schedule: (sender: FrameSender) => void
   /** Receives each finished frame. */
   push: (frame: OutFrame) => void
@@ -34,7 +34,7 @@ export class FrameSender {
     this.#writer = new FrameWriter(options.frameBytesMax)
   }
 
-  /** Unsent and unacknowledged bytes, including those of the open frame. */
+  /** The bytes that are unsent or unacknowledged, including those of the frame that is still being built. */
   get bufferedBytes(): number {
     return this.#options.bufferedBytes() + this.#writer.openBytes
   }
@@ -86,7 +86,7 @@ export class FrameSender {
     if (frame !== null) this.#push(frame)
   }
 
-  /** Removes and returns the open frame without sending it. */
+  /** Removes and returns the frame that is being built, without sending it. */
   discard(): OutFrame | null {
     return this.#writer.seal()
   }

@@ -20,7 +20,7 @@ export interface InProcessContext {
   handlers: Handlers
   deadlines: Deadlines
   nowMs: () => number
-  /** Runs `work` at the end of this turn. */
+  /** Runs `work` at the end of this event loop turn. */
   defer: (work: () => void) => void
 }
 
@@ -31,7 +31,10 @@ export interface InProcessContext {
 export class InProcessCalls {
   calls = 0
   readonly #context: InProcessContext
-  /** The results to deliver at the end of this turn, as flat triples of call, error and response. */
+  /**
+   * The results to deliver at the end of this event loop turn. Each takes three consecutive elements: the call, its
+   * error and its response.
+   */
   #results: (LocalCall | unknown)[] = []
   readonly #deliver = () => this.#deliverResults()
 
@@ -79,7 +82,7 @@ export class InProcessCalls {
     return stream
   }
 
-  /** Queues a call's result for delivery at the end of the turn. */
+  /** Queues a call's result for delivery at the end of the event loop turn. */
   settle(call: LocalCall, error: BrokerError | null, answer: unknown): void {
     this.#context.deadlines.remove(call)
     if (this.#results.length === 0) this.#context.defer(this.#deliver)
@@ -117,7 +120,7 @@ function cancelledBy(name: string): BrokerError {
   return new BrokerError('CANCELLED', `The call "${name}" was cancelled by its caller`)
 }
 
-/** A local call. One object serves as both the caller's and the handler's side. */
+/** An RPC call from this node to itself. One object serves as both the caller's and the handler's side. */
 class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
   settled = false
   cancelled = false
@@ -176,8 +179,8 @@ class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
 }
 
 /**
- * A local stream, serving as both the receiver's and the handler's side. Chunks are delivered at the end of the turn,
- * with the same flow control as on a link.
+ * An RPC stream from this node to itself, serving as both the receiver's and the handler's side. Chunks are delivered
+ * at the end of the event loop turn, with the same flow control as between nodes.
  */
 class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
   cancelled = false

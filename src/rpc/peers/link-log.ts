@@ -2,7 +2,10 @@ import type { HostId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../contract.ts'
 import type { PeersOptions } from './context.ts'
 
-/** How long a link may stay down before a warning. A clean stop closes the links first and is announced just after. */
+/**
+ * How long a link to a peer may stay down before a warning is logged. The delay is needed because a peer that stops
+ * cleanly closes its links just before it announces the stop.
+ */
 export const LINK_DOWN_WARN_MS = 5_000
 
 /**
@@ -41,7 +44,7 @@ export class LinkLog {
       log.info(fields, `Connected to node ${this.#host}`)
       return
     }
-    // A link only becomes idle when this node closes it.
+    // Do not log the idle state, which a link only enters when this node closes it on purpose.
     if (state === 'idle') return
     if (wasOpen) log.info(fields, `Connection to node ${this.#host} closed: reconnecting`)
     if (this.#hasStopped()) {

@@ -5,7 +5,7 @@
  * the bracketed fields are present.
  */
 export const TYPE = {
-  /** A one-way message from the initiator. */
+  /** A one-way message, sent by the node that opened the link. */
   send: 1,
   /** A request. `extra` is the time until its deadline, in ms. */
   request: 2,
@@ -33,7 +33,8 @@ export type MessageType = (typeof TYPE)[keyof typeof TYPE]
 const HEADER_BYTES: readonly number[] = [0, 6, 14, 10, 10, 10, 14, 10, 14, 10, 10]
 
 /**
- * Offset of `extra` in the header by message type, or 0 if there is none. A fragment has `extra` in place of the id.
+ * Offset of the `extra` header field for each message type, or 0 if the type has none. In a fragment of a large
+ * message, `extra` takes the place of the id.
  */
 const EXTRA_OFFSETS: readonly number[] = [0, 0, 10, 0, 0, 0, 10, 0, 10, 0, 6]
 

@@ -133,8 +133,8 @@ export class OutgoingLink {
   }
 
   /**
-   * Closes the connection. If the link continues, the connection is reset, so that pending frames only arrive on the
-   * next one, flagged as late.
+   * Closes the link's current connection. If the link will reconnect, the connection is reset, so that unsent frames
+   * are not delivered by TCP later but are resent with the `late` flag.
    */
   #hangUp(ends: boolean): void {
     if (ends) this.#wire?.close()

@@ -302,7 +302,7 @@ export class LinkedPeers implements Peers {
     this.#beforeFrames = []
     for (const callback of callbacks) callback()
     this.#flushPlanned = false
-    // A callback may have registered another one, which needs its own flush.
+    // A callback that ran before this flush may have registered another callback, so schedule one more flush for it.
     if (this.#beforeFrames.length > 0) this.#planFlush()
     const senders = this.#flushing
     this.#flushing = []

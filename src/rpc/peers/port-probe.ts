@@ -1,7 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
 import type { DialTarget, LinkTransport } from '../link/transport.ts'
 
-/** A host that has not refused the connection within this time is listening, or unreachable. */
+/**
+ * Time limit for probing a peer's RPC port. A machine that has not refused the connection by then is either listening
+ * or unreachable.
+ */
 const PROBE_MS = 300
 
 /** Checks whether a peer's host refuses connections to its RPC port, as it does after the process has died. */

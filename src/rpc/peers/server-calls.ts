@@ -14,7 +14,10 @@ export interface ServerCallsContext {
   nowMs: () => number
   /** True once this node is draining and rejects new requests. */
   draining: () => boolean
-  /** Counts a message without a handler. `unreadable` counts one that could not be decoded. */
+  /**
+   * Increments the counter of received messages that have no handler. `unreadable` does the same for messages that
+   * could not be decoded.
+   */
   unknown: () => void
   unreadable: () => void
   /** Counts a response dropped because the send buffer was full. Its caller waits until the deadline. */
@@ -250,7 +253,7 @@ class Sink implements StreamSink<unknown> {
   readonly #codec: Codec<unknown>
   #credit: number
   #ended = false
-  /** True if `ready` last returned false, so `onReady` must be called when that changes. */
+  /** True if the stream last reported that it cannot accept chunks, so `onReady` must be called when it can again. */
   #waiting = false
 
   constructor(serverCalls: ServerCalls, id: number, from: HostId, credit: number, codec: Codec<unknown>) {

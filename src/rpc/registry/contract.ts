@@ -1,10 +1,13 @@
 import type { HostId } from '../../base/ids.ts'
 
-/** One instance of a service, as advertised in the overlay. It may have stopped since. */
+/**
+ * One instance of a service, as advertised through gossip. The information may be stale: the instance may have stopped
+ * since.
+ */
 export interface ServiceInstance {
-  /** Such as `dist`, `inbox`, `retain`, `mqtt`. */
+  /** The name of the service, such as `dist`, `inbox`, `retain` or `mqtt`. */
   service: string
-  /** Unique within the service, and never reused. */
+  /** The instance's id, which is unique within the service and never reused. */
   id: string
   node: HostId
   /** `host:port` of the node's RPC listener. */

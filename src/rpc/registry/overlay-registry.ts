@@ -11,8 +11,8 @@ interface Service {
 }
 
 /**
- * A service registry on top of the overlay. Each service is an agent, and each member node is one instance. An instance
- * disappears with its node, and its address comes from the node's gossip metadata.
+ * A service registry on top of the gossip overlay. Each service is a named group (an agent), and each node in the group
+ * is one instance. An instance disappears with its node, and its address comes from the node's gossip metadata.
  */
 export class OverlayRegistry implements ServiceRegistry {
   readonly #overlay: Overlay
@@ -58,7 +58,10 @@ export class OverlayRegistry implements ServiceRegistry {
     return service
   }
 
-  /** Builds the instance for an agent member. Returns null if the node has no RPC address or the metadata has no id. */
+  /**
+   * Builds the service instance from a node's gossiped metadata. Returns null if the node has no RPC address or the
+   * metadata has no instance id.
+   */
   #instance(service: string, { host, metadata }: AgentMember): ServiceInstance | null {
     const { self } = this.#underlay
     const record = host === self.id ? self : this.#underlay.member(host)

@@ -8,11 +8,14 @@ import { type Change, makeDelta, PeerState, type Source } from './peer-state.ts'
 import { entryBytes, parseKey } from './versioned-map.ts'
 import { positionBytes } from './wire.ts'
 
-/** Attempts to request missing entries from a peer. After that, the periodic digests repair the gap. */
+/**
+ * How many times missing entries are requested from a peer. If all attempts fail, periodic anti-entropy repairs the
+ * gap.
+ */
 const REQUEST_ATTEMPTS = 5
 /** Upper bound on the size of a delta without its entries. */
 const DELTA_HEAD_BYTES = 128
-/** Upper bound on the size of a digest payload without its positions. */
+/** Upper bound on the size of an anti-entropy digest, excluding its per-node version records. */
 const DIGEST_HEAD_BYTES = 16
 
 /**
@@ -27,7 +30,7 @@ export class AntiEntropy {
   readonly #context: Context
   readonly #replicas = new Map<HostId, PeerState>()
   readonly #byMark = new Map<number, Source>()
-  /** The sources whose recent changes are still being gossiped. */
+  /** The per-node states whose recent changes are still being gossiped. */
   readonly #recentlyChanged = new Set<Source>()
   /** Pending requests for missing entries, with the peer to ask and the attempts left. */
   readonly #requests = new Map<PeerState, { whom: HostId; tries: number }>()
@@ -72,7 +75,8 @@ export class AntiEntropy {
     const replica = new PeerState(host, life)
     this.#replicas.set(host, replica)
     this.#byMark.set(replica.mark, replica)
-    // Request a new node's entries from that node only, so that they are not sent twice.
+    // Request a newly joined node's entries only from that node itself, so that several peers do not send the same
+    // entries.
     this.#requests.set(replica, { whom: host, tries: REQUEST_ATTEMPTS })
   }
 
@@ -95,7 +99,9 @@ export class AntiEntropy {
     this.#startGossip(this.own)
   }
 
-  /** Returns the positions for a full digest: those of all nodes, or as many as fit into a packet. */
+  /**
+   * Returns the replicated version of every node's entries for a full digest, or of as many nodes as fit into a packet.
+   */
   positions(nowMs: number): Position[] {
     const { options, random } = this.#context
     const all = [...this.sources()]
@@ -114,8 +120,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Returns up to `bytes` of recently changed positions for this gossip round. Those that do not fit go first in the
-   * next round.
+   * Returns the versions of the nodes whose entries changed recently, up to `bytes`, for this gossip round. Those that
+   * do not fit go first in the next round.
    */
   rumours(bytes: number): Position[] {
     const chosen: Position[] = []

@@ -45,7 +45,10 @@ export class Outbox {
   }
 }
 
-/** Builds the reply to one payload. The reply is a single payload of bounded size, whatever was requested. */
+/**
+ * Builds the reply to one received gossip message. The reply is a single payload of bounded size, however much the peer
+ * requested.
+ */
 export class Reply {
   readonly #messages: Message[] = []
   readonly #wants: Position[] = []
@@ -63,7 +66,7 @@ export class Reply {
     this.#messages.push(message)
   }
 
-  /** Requests the entries after this position. */
+  /** Adds a request for a node's entries that are newer than the version in `position`. */
   want(position: Position): void {
     if (this.freeBytes < POSITION_BYTES_MAX) return
     this.freeBytes -= POSITION_BYTES_MAX
@@ -76,5 +79,5 @@ export class Reply {
   }
 }
 
-/** Maximum encoded size of a position: three varints of up to 48 bits. */
+/** Maximum encoded size of one node's version record in a digest: three varints of up to 48 bits. */
 const POSITION_BYTES_MAX = 21

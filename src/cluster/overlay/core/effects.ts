@@ -3,13 +3,16 @@ import type { HostId } from '../../../base/ids.ts'
 export interface Now {
   /** Monotonic time, used for all timers. */
   readonly monotonicMs: number
-  /** Milliseconds since 1970, used only for the timestamps and expiry of hints. */
+  /** Milliseconds since 1970, used only for timestamps and expiry in the shared last-writer-wins map. */
   readonly wallMs: number
 }
 
-/** A local write. It must have passed {@link import('./overlay.ts').OverlayCore.refuses} first. */
+/**
+ * A write by the local node to the gossiped state. Validate it with {@link import('./overlay.ts').OverlayCore.refuses}
+ * first.
+ */
 export type Write =
-  /** Joins an agent, or replaces this node's metadata in it. */
+  /** Adds this node to a service discovery group (an agent), or replaces its metadata in that group. */
   | { type: 'join'; agent: string; metadata: Uint8Array }
   | { type: 'leave'; agent: string }
   | { type: 'set'; key: string; value: Uint8Array }
@@ -21,10 +24,11 @@ export type Input =
   /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
   | { type: 'tick' }
   /**
-   * The underlay reports the node as alive or suspect. A different `life` discards the entries of its previous process.
+   * SWIM reports the node as alive or suspect. `life` identifies the node's process: if it has changed, the node
+   * restarted and its old entries are discarded.
    */
   | { type: 'host-up'; host: HostId; life: number }
-  /** The underlay reports the node as dead or left. */
+  /** SWIM reports that the node is dead or has left the cluster. */
   | { type: 'host-down'; host: HostId }
   | { type: 'payload'; from: HostId; payload: Uint8Array }
   | Write
@@ -40,14 +44,17 @@ export interface Payload {
 export type EntryEvent =
   | { type: 'member-joined'; agent: string; host: HostId; metadata: Uint8Array }
   | { type: 'member-changed'; agent: string; host: HostId; metadata: Uint8Array }
-  /** The node left the agent, or it died, left the cluster or restarted. */
+  /**
+   * The node is no longer in the service discovery group, because it left the group, died, left the cluster or
+   * restarted.
+   */
   | { type: 'member-left'; agent: string; host: HostId }
   | { type: 'key-set'; key: string; host: HostId; value: Uint8Array }
   | { type: 'key-deleted'; key: string; host: HostId }
 
 export type HintEvent =
   | { type: 'hint-set'; key: string; value: Uint8Array; by: HostId }
-  /** The hint was deleted, has expired, or was evicted. */
+  /** An entry of the shared last-writer-wins map was deleted, has expired, or was evicted. */
   | { type: 'hint-deleted'; key: string }
 
 export type OverlayEvent = EntryEvent | HintEvent

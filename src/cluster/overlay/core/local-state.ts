@@ -86,8 +86,8 @@ export class LocalState implements Source {
   }
 
   /**
-   * Purges tombstones up to a version. The purge takes a version itself, so that copies at the same version are
-   * identical.
+   * Purges the tombstones up to a version. The purge counts as a write and increments the version, so that two replicas
+   * with the same version always hold the same entries.
    */
   #purgeTombstones(upTo: number): void {
     const { entries } = this

@@ -6,12 +6,12 @@ import { HINT_TTL_MS_MAX, HINTS_MAX } from './options.ts'
 /** One entry of the shared last-writer-wins map. */
 export interface Hint {
   readonly key: string
-  /** Null for a tombstone. */
+  /** The entry's value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null
   /** The writer's hybrid logical timestamp. */
   readonly timestamp: number
   readonly by: HostId
-  /** Lifetime, counted from the timestamp. At most {@link HINT_TTL_MS_MAX}. */
+  /** The entry's time to live, counted from its timestamp. At most {@link HINT_TTL_MS_MAX}. */
   readonly ttlMs: number
 }
 
@@ -23,26 +23,32 @@ interface Kept extends Hint {
 export const BUCKETS = 256
 const EVICTION_BATCH = 64
 
-/** The result of a merge: why the hint was ignored (superseded, from the future, or expired), or what it displaced. */
+/**
+ * The result of merging a write into the map: either why it was ignored (superseded, timestamped in the future, or
+ * expired), or the entries that it replaced and evicted.
+ */
 export type Merged = 'older' | 'ahead' | 'late' | { previous: Hint | undefined; evicted: Hint | null }
 
 /**
- * A last-writer-wins map. Writes are ordered by timestamp, then node id, then value, so all copies converge regardless
- * of message order.
+ * A last-writer-wins map, whose entries are called hints. Writes are ordered by timestamp, then node id, then value, so
+ * all copies converge regardless of message order.
  *
- * Every hint expires. A tombstone lives as long as the longest possible hint, so a deleted hint cannot reappear. A full
- * map evicts the oldest timestamps, which gives the same result on every node.
+ * Every entry expires. A tombstone lives as long as the longest possible entry, so a deleted entry cannot reappear. A
+ * full map evicts the oldest timestamps, which gives the same result on every node.
  */
 export class LwwMap {
   readonly #hints = new Map<string, Kept>()
   readonly #clock = new HybridClock()
   readonly #driftMsMax: number
-  /** The checksum of each bucket: the XOR of the hashes of its hints. `#sum` is the same over all hints. */
+  /**
+   * The checksum of each hash bucket of the map, which is the XOR of the hashes of its entries. `#sum` is the same
+   * checksum over the whole map.
+   */
   readonly sums = new Uint32Array(BUCKETS)
   #sum: [number, number] = [0, 0]
   /**
-   * Cached eviction candidates, with the oldest last. Some may have been removed since. All other hints are newer than
-   * these.
+   * A cached batch of the map's oldest entries, which are evicted first, with the oldest last. Some may have been
+   * removed from the map since.
    */
   #evictionCandidates: Kept[] = []
 
@@ -58,7 +64,7 @@ export class LwwMap {
     return [this.#sum[0], this.#sum[1]]
   }
 
-  /** Iterates over all hints, including tombstones. */
+  /** Iterates over all entries of the map, including tombstones. */
   values(): IterableIterator<Hint> {
     return this.#hints.values()
   }
@@ -67,7 +73,7 @@ export class LwwMap {
     return this.#hints.get(key)
   }
 
-  /** Returns the hints in the given buckets, grouped by bucket. */
+  /** Returns the entries in the given hash buckets, grouped by bucket. */
   ofBuckets(buckets: ReadonlySet<number>): Map<number, Hint[]> {
     const found = new Map<number, Hint[]>()
     for (const hint of this.#hints.values()) {
@@ -79,7 +85,10 @@ export class LwwMap {
     return found
   }
 
-  /** Creates a timestamped local write, which must then be merged. A null value creates a tombstone. */
+  /**
+   * Creates a timestamped entry for a local write. The caller must then merge it into the map. A null value creates a
+   * tombstone.
+   */
   write(key: string, value: Uint8Array | null, ttlMs: number, by: HostId, wallMs: number): Hint {
     return { key, value, timestamp: this.#clock.next(Math.floor(wallMs)), by, ttlMs }
   }
@@ -101,7 +110,7 @@ export class LwwMap {
     return { previous, evicted }
   }
 
-  /** Removes and returns the expired hints. */
+  /** Removes and returns the expired entries. */
   expire(wallMs: number): Hint[] {
     const over: Hint[] = []
     for (const hint of this.#hints.values()) if (isExpired(hint, wallMs)) over.push(hint)
@@ -109,7 +118,10 @@ export class LwwMap {
     return over
   }
 
-  /** Returns the oldest hint. Candidates are cached in batches, so that a full map is not sorted on every insert. */
+  /**
+   * Returns the entry with the oldest timestamp. Candidates are cached in batches, so that a full map is not sorted on
+   * every insert.
+   */
   #oldest(): Hint {
     for (;;) {
       const oldest = this.#evictionCandidates.at(-1)
@@ -161,5 +173,5 @@ function isExpired(hint: Hint, wallMs: number): boolean {
   return hlcToMs(hint.timestamp) + hint.ttlMs <= wallMs
 }
 
-/** A tombstone must outlive any hint that it deletes. */
+/** The time to live of a tombstone, which must outlive any entry that it deletes. */
 export const TOMBSTONE_TTL_MS = HINT_TTL_MS_MAX

@@ -6,16 +6,17 @@ import { gossipRounds } from './options.ts'
 import { hintBytes } from './wire.ts'
 
 /**
- * Checksums differ while updates are spreading. During that time, buckets are compared only after this many consecutive
- * mismatches.
+ * Two nodes' map checksums naturally differ while recent writes are still spreading. During that time, a repair starts
+ * only after this many consecutive mismatches.
  */
 const DIFFERENCES_MAX = 5
-/** Upper bound on the size of a hints payload without its hints. */
+/** Upper bound on the size of a message that carries map entries, excluding the entries themselves. */
 const PUSH_HEAD_BYTES = 16
 
 /**
- * Replicates the hint map. New writes are gossiped to several nodes for a few rounds. To repair losses, digests carry a
- * checksum of the whole map, and on a mismatch per-bucket checksums show which hints to exchange.
+ * Replicates the shared last-writer-wins map. New writes are gossiped to several nodes for a few rounds. To repair
+ * losses, digests carry a checksum of the whole map, and on a mismatch per-bucket checksums show which entries to
+ * exchange.
  */
 export class LwwSync {
   readonly map: LwwMap
@@ -103,7 +104,8 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // If even the first bucket is too large, send a part of it without requesting the peer's copy.
+      // If not even the first differing hash bucket fits into the reply, send some of its entries, and do not ask the
+      // peer for its copy of that bucket.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size
@@ -119,7 +121,8 @@ export class LwwSync {
       if (this.#merge(hint, wallMs) && push.news) this.#startGossip(hint, hosts)
     }
     if (push.buckets.length > 0) this.#sendMissing(push, reply)
-    // Compare again only after progress, so that the exchange terminates.
+    // Start another checksum comparison only if this message changed the map, so that the repair exchange always
+    // terminates.
     if (push.more && this.#context.counters.hintsApplied > hintsApplied) this.#compare(reply)
   }
 
@@ -128,7 +131,9 @@ export class LwwSync {
     reply.add({ type: 'hint-sums', sums: this.map.sums.slice() }, BUCKETS * 4)
   }
 
-  /** Replies with the hints that the peer lacks in the buckets that it sent. */
+  /**
+   * Compares the hash buckets that the peer sent with the local ones, and replies with the entries that the peer lacks.
+   */
   #sendMissing(push: HintPush, reply: Reply): void {
     const theirs = new Map(push.hints.map((hint) => [hint.key, hint]))
     const lacking: Hint[] = []
@@ -145,7 +150,10 @@ export class LwwSync {
     if (lacking.length > 0) reply.add({ type: 'hints', news: false, more: false, buckets: [], hints: lacking }, bytes)
   }
 
-  /** Appends as many hints as fit to `to`, starting at a random one. Returns their size in bytes. */
+  /**
+   * Appends as many map entries to `to` as fit into the byte limit, starting at a random one. Returns their size in
+   * bytes.
+   */
   #addFitting(hints: readonly Hint[], room: number, to: Hint[]): number {
     const start = this.#context.random.below(hints.length)
     let bytes = 0
@@ -167,7 +175,7 @@ export class LwwSync {
     this.#recentlyChanged.set(hint.key, gossipRounds(hosts, this.#context.options))
   }
 
-  /** Merges a hint and emits its events. Returns true if it changed the map. */
+  /** Merges a write into the shared map and emits the resulting events. Returns true if the map changed. */
   #merge(hint: Hint, wallMs: number): boolean {
     const { counters, outbox } = this.#context
     const merged = this.map.merge(hint, wallMs)

@@ -4,23 +4,34 @@ import type { Entry } from './versioned-map.ts'
 
 export type Message = Digest | Delta | HintSums | HintPush
 
-/** How far a node has replicated the entries of one process. */
+/** One record of an anti-entropy digest: the version up to which the sender has replicated one node's entries. */
 export interface Position {
-  /** A hash of the owner's node id and `life`. See markOf() in peer-state.ts. */
+  /**
+   * Identifies the node process that owns the entries: a hash of the node id and the process's start identifier. See
+   * peer-state.ts.
+   */
   readonly mark: number
-  /** All entries up to this version are known, or have been overwritten. */
+  /**
+   * The sender has every write of the owning node up to this version, except writes that a later one has overwritten.
+   */
   readonly version: number
-  /** During a full resynchronization, the version up to which deletions are already reflected. Otherwise 0. */
+  /**
+   * 0, unless the sender is fetching all of the owner's entries again. In that case, its partial copy already reflects
+   * all deletions up to this version.
+   */
   readonly resetTo: number
 }
 
-/** The sender's positions. The receiver sends the entries where it is ahead, and requests them where it is behind. */
+/**
+ * An anti-entropy digest, which lists the version that the sender has of each node's entries. The receiver sends
+ * entries where it has a newer version, and requests them where it has an older one.
+ */
 export interface Digest {
   type: 'digest'
   /** True if the receiver may reply with a digest that requests entries. */
   asks: boolean
   positions: readonly Position[]
-  /** Checksum of the sender's hint map, or null to skip the comparison. */
+  /** Checksum of the sender's copy of the shared last-writer-wins map, or null to skip the comparison. */
   hints: readonly [number, number] | null
 }
 
@@ -40,7 +51,7 @@ export interface Delta {
   entries: readonly Entry[]
 }
 
-/** Per-bucket checksums of the hint map, sent when the overall checksums differ. */
+/** Per-bucket checksums of the shared last-writer-wins map, sent when two nodes' checksums of the whole map differ. */
 export interface HintSums {
   type: 'hint-sums'
   sums: Uint32Array
@@ -48,11 +59,20 @@ export interface HintSums {
 
 export interface HintPush {
   type: 'hints'
-  /** True for gossip, which the receiver forwards. False for the result of a checksum comparison, which it does not. */
+  /**
+   * True if the entries are recent writes, which the receiver gossips further. False if they are a repair after a
+   * checksum mismatch, which is not forwarded.
+   */
   news: boolean
-  /** True if not all differing buckets fit, so the receiver should compare again. */
+  /**
+   * True if the message could not hold all hash buckets that differ, so the receiver should start another checksum
+   * comparison.
+   */
   more: boolean
-  /** The buckets that this message holds completely. The receiver replies with the hints that are missing from them. */
+  /**
+   * The hash buckets for which this message holds all of the sender's entries. The receiver replies with any other
+   * entries that it has in those buckets.
+   */
   buckets: readonly number[]
   hints: readonly Hint[]
 }

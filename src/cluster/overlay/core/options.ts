@@ -7,7 +7,7 @@ export interface OverlayOptions {
   /** Interval at which recent changes are gossiped to `gossipHosts` nodes. */
   gossipIntervalMs: number
   gossipHosts: number
-  /** See {@link gossipRounds}. */
+  /** Scales the number of rounds for which a change is gossiped. See {@link gossipRounds}. */
   retransmitMultiplier: number
   /** Delay before gossiping a change, so that changes made together are sent together. */
   batchMs: number
@@ -21,9 +21,12 @@ export interface OverlayOptions {
   packetBytesMax: number
   /** Maximum size of a reply. Replies that do not fit into a datagram are sent over TCP. */
   answerBytesMax: number
-  /** Interval between scans for expired hints. */
+  /** Interval between scans for expired entries in the shared last-writer-wins map. */
   hintSweepMs: number
-  /** Hints whose timestamp is further ahead than this are refused, because the writer's clock must be wrong. */
+  /**
+   * A write to the shared last-writer-wins map is rejected if its timestamp is further than this in the future, because
+   * the writer's clock must be wrong.
+   */
   clockDriftMsMax: number
 }
 
@@ -42,7 +45,7 @@ export const LAN: Readonly<OverlayOptions> = {
   clockDriftMsMax: 300_000,
 }
 
-/** Maximum UTF-8 length of an agent name, an entry key or a hint key. */
+/** Maximum length in UTF-8 bytes of a group name or a key in the gossiped state. */
 export const KEY_BYTES_MAX = 256
 /** Maximum size of an entry's value or of a member's metadata. */
 export const VALUE_BYTES_MAX = 16_384
@@ -53,10 +56,15 @@ export const HOST_BYTES_MAX = 1_048_576
 export const TOMBSTONES_MAX = 1_024
 /** Maximum number of other nodes whose entries are replicated. Further nodes are ignored and counted. */
 export const HOSTS_MAX = 1_024
-/** Maximum number of hints, including tombstones. Above it, the oldest are evicted. */
+/**
+ * Maximum number of entries in the shared last-writer-wins map, including tombstones. Above it, the oldest are evicted.
+ */
 export const HINTS_MAX = 4_096
 export const HINT_VALUE_BYTES_MAX = 1_024
-/** Maximum lifetime of a hint. Its writer must set it again to keep it longer. */
+/**
+ * Maximum time to live of an entry in the shared last-writer-wins map. Its writer must write it again to keep it
+ * longer.
+ */
 export const HINT_TTL_MS_MAX = 3_600_000
 /** The highest version on the wire. An owner's version starts at 0 and grows by 1 per write. */
 export const VERSION_MAX = 2 ** 48
@@ -66,7 +74,7 @@ export const VERSION_LEAP_MAX = 2 ** 40
 export function checkOverlayOptions(options: OverlayOptions): void {
   assert(options.gossipIntervalMs <= options.syncIntervalMs, 'gossipIntervalMs must not exceed syncIntervalMs')
   assert(options.gossipHosts >= 1, 'gossipHosts must be at least 1')
-  // The 256 bucket checksums take 1,024 bytes.
+  // A packet must hold the 256 bucket checksums of the shared map, which take 1,024 bytes.
   assert(options.packetBytesMax >= 1_100, 'packetBytesMax must be at least 1,100 to hold the hint checksums')
   const largest = KEY_BYTES_MAX + VALUE_BYTES_MAX + 256
   assert(

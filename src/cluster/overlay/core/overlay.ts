@@ -22,7 +22,7 @@ export interface OverlaySetup {
   options: OverlayOptions
   random: Random
   host: HostId
-  /** The number that identifies this process in the underlay. */
+  /** The number that distinguishes this process from earlier runs of the same node, as advertised through SWIM. */
   life: number
 }
 
@@ -61,7 +61,7 @@ export class OverlayCore {
     this.#syncAtMs = now.monotonicMs + random.float() * options.syncIntervalMs
   }
 
-  /** Returns the members of an agent, including this node if it has joined. */
+  /** Returns the members of a service discovery group, including this node if it has joined. */
   members(agent: string): MemberView[] {
     const found: MemberView[] = []
     for (const { host, entries } of this.#entries.sources()) {
@@ -109,7 +109,10 @@ export class OverlayCore {
     return this.#entries.hostsCount
   }
 
-  /** The number and size of the entries of all nodes, and the number of hints. Includes tombstones. */
+  /**
+   * The number and size of all nodes' entries, and the number of entries in the shared last-writer-wins map. Tombstones
+   * are included.
+   */
   get sizes(): { entries: number; bytes: number; hints: number } {
     const sizes = { entries: 0, bytes: 0, hints: this.#hints.map.size }
     for (const { entries } of this.#entries.sources()) {

@@ -5,23 +5,26 @@ import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /**
- * Returns a 48-bit hash that identifies one process of a node in digests. A collision only delays the updates of the
- * two.
+ * Returns the 48-bit hash that identifies one process of a node in anti-entropy digests. A hash collision loses no
+ * data, and only delays updates from the two colliding nodes.
  */
 export function markOf(host: HostId, life: number): number {
   const [a, b] = hashText(`${host} ${life}`)
   return a * 2 ** 16 + (b & 0xffff)
 }
 
-/** The entries of one process and their gossip state. Either the local entries or a copy of another node's. */
+/**
+ * The key-value entries that one node process publishes, and the state of their gossip. Implemented by both the local
+ * node's entries and the copies of other nodes' entries.
+ */
 export interface Source {
   readonly host: HostId
   readonly life: number
   readonly mark: number
-  /** The entries, which are always complete up to their version. */
+  /** The node's entries. The map has no gaps: it reflects every write up to its version. */
   readonly entries: VersionedMap
   readonly position: Position
-  /** Remaining rounds for which this source's position is gossiped. */
+  /** The number of gossip rounds in which the latest version of these entries will still be announced. */
   rounds: number
 }
 
@@ -48,8 +51,8 @@ export class PeerState implements Source {
   entries = new VersionedMap()
   rounds = 0
   /**
-   * The version last requested from a peer. It starts at 1, so that a new node's entries are requested. No other peer
-   * is asked before `askedUntilMs`.
+   * The highest version of this node's entries that has been requested from a peer. It starts at 1, so that a new
+   * node's entries are requested. The request is not repeated to another peer before `askedUntilMs`.
    */
   askedVersion = 1
   askedUntilMs = 0
@@ -74,7 +77,8 @@ export class PeerState implements Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.forgotten)
     if (delta.forgotten > contained) return this.#beginResync(delta)
-    // During a resynchronization, ignore a sender that is behind the deletions already reflected in it.
+    // While all entries are being fetched again, ignore a sender whose copy predates deletions that the partial copy
+    // already reflects, because it could resurrect deleted keys.
     if (resync !== null) return delta.last < resync.entries.forgotten ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.forgotten)
@@ -117,7 +121,10 @@ export class PeerState implements Source {
   }
 }
 
-/** Returns the delta for a peer at `position`, or null if there is nothing that the peer can use. */
+/**
+ * Builds a delta with the entries that are newer than the peer's version in `position`. Returns null if there is
+ * nothing that the peer can use.
+ */
 export function makeDelta(source: Source, position: Position, bytesMax: number): Delta | null {
   const { host, life } = source
   const { version: last, forgotten } = source.entries

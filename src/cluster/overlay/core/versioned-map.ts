@@ -4,13 +4,16 @@ import { assert } from '../../../base/assert.ts'
 export interface Entry {
   /** A key built by {@link memberKey} or {@link plainKey}. */
   readonly key: string
-  /** Null for a tombstone. */
+  /** The entry's value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null
-  /** The owner's write counter at this write. Unique among the owner's entries. */
+  /** The value of the owning node's write counter when it wrote this entry. Unique among that node's entries. */
   readonly version: number
 }
 
-/** Returns the key that records membership in an agent. Its value is the member's metadata. */
+/**
+ * Returns the key under which a node records its membership in a service discovery group. The value is the member's
+ * metadata.
+ */
 export function memberKey(agent: string): string {
   return `a${agent}`
 }

@@ -64,12 +64,12 @@ export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
   return decoded
 }
 
-/** Returns the encoded size of a position. */
+/** Returns the encoded size of one node's version record in a digest. */
 export function positionBytes(position: Position): number {
   return varintBytes(position.mark) + varintBytes(position.version) + varintBytes(position.resetTo)
 }
 
-/** Returns an upper bound on a hint's encoded size. */
+/** Returns an upper bound on the encoded size of an entry of the shared last-writer-wins map. */
 export function hintBytes(hint: Hint): number {
   return Buffer.byteLength(hint.key) + Buffer.byteLength(hint.by) + (hint.value?.length ?? 0) + 24
 }
@@ -94,7 +94,7 @@ function writeBody(writer: FieldWriter, message: Message): void {
   }
 }
 
-/** Null for a type that this version does not know. */
+/** Decodes a message body. Returns null for a message type that this release does not know. */
 function readBody(type: number, body: FieldReader): Message | null {
   switch (type) {
     case TYPE.digest:

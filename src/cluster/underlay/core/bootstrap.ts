@@ -21,23 +21,26 @@ export interface BootstrapOptions {
   /** The wall clock at start, in ms since 1970. */
   startedMs: number
   address: Address
-  /** Whether any seed is configured. */
+  /** Whether any seed address is configured. */
   seeded: boolean
   /** `cluster.expect`: the number of nodes that must meet to form the cluster. 0 and 1 mean unset. */
   expect: number
-  /** Null if the node has never been in a cluster. */
+  /** The identity of the node's cluster, or null if the node has never been in one. */
   cluster: ClusterIdentity | null
   /** Generates a random id for a cluster that this node founds. */
   freshClusterId: () => ClusterId
-  /** True if the node holds user data, in which case its cluster is never dissolved. */
+  /** True if the node holds user data, in which case it never abandons its cluster to join another. */
   userData: boolean
 }
 
 export type BootstrapInput =
   | { type: 'tick' }
-  /** A hello that carries our cluster name. */
+  /** A discovery message (hello) arrived from a node that has the same cluster name. */
   | { type: 'hello'; from: Address; header: Header; hello: Hello }
-  /** Any other packet that carries our cluster name but a different cluster id. */
+  /**
+   * A packet other than a discovery message arrived from a node that has the same cluster name but a different cluster
+   * id.
+   */
   | { type: 'heard'; from: Address }
   /** One of our own packets arrived from this address, so a seed address points to this node. */
   | { type: 'self'; from: Address }
@@ -48,11 +51,14 @@ export type BootstrapInput =
   | { type: 'founded' }
   /** Another member has been seen in our cluster. */
   | { type: 'company' }
-  /** The result of a `dissolve` event. `done` is false if the local cluster could not be wiped. */
+  /**
+   * The driver's response to a request to wipe the local single-node cluster (`dissolve`). `done` is false if it could
+   * not be wiped.
+   */
   | { type: 'dissolved'; done: boolean }
   | { type: 'moved'; address: Address }
 
-/** A node without a cluster that has sent us a hello recently. */
+/** A node that has no cluster yet and has recently sent this node a discovery message (hello). */
 interface Sighting {
   address: Address
   life: number
@@ -60,11 +66,14 @@ interface Sighting {
   heardMs: number
 }
 
-/** Interval at which a node without a cluster sends hellos to every address that it knows. */
+/** Interval at which a node without a cluster sends discovery messages (hellos) to every address that it knows. */
 export const HELLO_MS = 500
-/** A sighting expires after this long without a new hello. */
+/** A discovered node is forgotten if no discovery message (hello) arrives from it for this long. */
 export const SIGHT_MS = 5_000
-/** Echoes of hellos older than this are ignored, because they may have waited in a socket buffer during a pause. */
+/**
+ * A peer's reply only counts as support for founding a cluster if it echoes a hello that was sent within this time.
+ * Older replies may have waited in a socket buffer during a pause.
+ */
 export const ECHO_MS = 3_000
 /** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
 export const LISTEN_MS = 3_000
@@ -104,7 +113,9 @@ export class ClusterBootstrap {
   #seedsComplete = false
   #userData: boolean
   readonly #sightings = new Map<HostId, Sighting>()
-  /** Send times of the recent hellos, used to compute the age of an echo. */
+  /**
+   * The send times of recent discovery messages by sequence number, used to compute the age of a reply that echoes one.
+   */
   readonly #sentMs: { seq: number; atMs: number }[] = []
   readonly #answeredMs = new Map<Address, number>()
   readonly #refusedMs = new Map<ClusterId, number>()
@@ -126,12 +137,18 @@ export class ClusterBootstrap {
     if (this.#cluster === null && this.#mayFormAlone(now)) this.#found(now)
   }
 
-  /** The current cluster. Null before one has formed and while it is being dissolved. */
+  /**
+   * The identity of the current cluster. Null before one has formed, and while the node wipes its own cluster to join
+   * another.
+   */
   get cluster(): ClusterIdentity | null {
     return this.#dissolving === null ? this.#cluster : null
   }
 
-  /** The cluster identity to persist. Unlike `cluster`, it keeps the old value during a dissolve. */
+  /**
+   * The cluster identity to persist. Unlike `cluster`, it keeps the old value while the node wipes its own cluster to
+   * join another.
+   */
   get kept(): ClusterIdentity | null {
     return this.#cluster
   }
@@ -178,7 +195,10 @@ export class ClusterBootstrap {
     if (this.#cluster === null) this.#discover(now)
   }
 
-  /** Runs while there is no cluster: expires sightings, founds a cluster if allowed, and sends hellos. */
+  /**
+   * Runs while the node has no cluster: forgets discovered nodes that have gone silent, founds a cluster if allowed,
+   * and sends discovery messages.
+   */
   #discover(now: number): void {
     for (const [id, sighting] of this.#sightings) if (now - sighting.heardMs > SIGHT_MS) this.#sightings.delete(id)
     if (this.#mayFormAlone(now) || this.#mayFormTogether(now)) return this.#found(now)
@@ -192,7 +212,8 @@ export class ClusterBootstrap {
       to.add(address)
       for (const known of hello.known) if (to.size < SIGHTINGS_MAX) to.add(known)
     }
-    // Seeds may include this node. A hello that comes back to us reveals that, and the address is skipped from then on.
+    // The seeds may include this node's own address. That is detected when its own discovery message comes back, and
+    // the address is skipped from then on.
     for (const address of to)
       if (!this.#isSelf(address)) this.hellos.push({ to: address, hello: this.#hello(address, true) })
     this.#reportWaiting(now)
@@ -214,8 +235,8 @@ export class ClusterBootstrap {
   }
 
   /**
-   * True if enough nodes are visible and all of them support this node, see the same set of nodes, and echo a recent
-   * hello.
+   * True if this node may found the cluster: it sees the expected number of nodes, and each of them supports it as
+   * founder, sees the same set of nodes, and has echoed one of its recent hellos.
    */
   #mayFormTogether(now: number): boolean {
     const { self, expect } = this.#options
@@ -258,7 +279,8 @@ export class ClusterBootstrap {
       if (cluster !== null) return this.#adopt(cluster, hello.address)
       this.#recordSighting(from, header, hello, now)
     } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#onOtherCluster(cluster, hello, now)
-    // A node without a cluster need not reply, because it sends hellos periodically anyway.
+    // Only a node that has a cluster replies to a discovery message. A node without one sends its own periodically
+    // anyway.
     if (hello.asks && this.#cluster !== null) this.#sendHello(from, false, now)
   }
 
@@ -268,7 +290,8 @@ export class ClusterBootstrap {
     if (known === undefined && this.#sightings.size >= SIGHTINGS_MAX) return
     let { echo } = hello
     if (known !== undefined && known.life === header.life) {
-      // Ignore a reordered hello. Keep the highest echo, because a hello sent to another of our addresses carries none.
+      // Ignore a discovery message that arrived out of order. Also keep the highest sequence number that the peer has
+      // echoed, because messages that it sends to this node's other addresses echo none.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }
@@ -281,8 +304,8 @@ export class ClusterBootstrap {
   }
 
   /**
-   * Handles a hello with our node id from another process. It counts as a duplicate only if such hellos keep arriving
-   * for a second, which rules out delayed packets from before a restart.
+   * Handles a discovery message from another process that uses this node's id. It counts as a duplicate node only if
+   * such messages keep arriving for a second, which rules out delayed packets from before a restart.
    */
   #onDuplicateId(from: Address, header: Header, now: number): void {
     if (this.#duplicate === null || this.#duplicate.life !== header.life)
@@ -293,7 +316,7 @@ export class ClusterBootstrap {
     }
   }
 
-  /** Handles a hello from a different cluster that has our cluster name. */
+  /** Handles a discovery message from a different cluster that has the same cluster name. */
   #onOtherCluster(other: ClusterIdentity, hello: Hello, now: number): void {
     const own = this.#cluster!
     if (this.#dissolving !== null) return
@@ -303,7 +326,8 @@ export class ClusterBootstrap {
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
     }
-    // The other cluster will dissolve into ours when it receives our reply.
+    // Nothing to do if the other cluster is the one that must yield: its only node will wipe it and join this cluster
+    // on receiving the reply.
     if (hello.fresh && (!this.#fresh() || !older)) return
     const reportedMs = this.#refusedMs.get(other.id)
     if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return
@@ -320,7 +344,8 @@ export class ClusterBootstrap {
   }
 
   /**
-   * Sends a hello, at most twice a second per address, so that two clusters do not reply to each other in a tight loop.
+   * Sends a discovery message, at most twice a second per address, so that two clusters do not reply to each other in a
+   * tight loop.
    */
   #sendHello(to: Address, asks: boolean, now: number): void {
     if (this.#dissolving !== null || now - (this.#answeredMs.get(to) ?? Number.NEGATIVE_INFINITY) < ANSWER_MS) return

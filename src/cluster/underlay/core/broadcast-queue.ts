@@ -7,7 +7,8 @@ export type MemberUpdate = Alive | Accusation | Left
 interface Entry {
   readonly subject: HostId
   /**
-   * Set only for suspicions. Suspicions from different accusers confirm each other, so they are queued side by side.
+   * The node that raised the suspicion, or empty for other updates. Suspicions from different accusers confirm each
+   * other, so one does not replace another in the gossip queue.
    */
   readonly accuser: HostId | ''
   readonly bytes: Uint8Array

@@ -16,17 +16,18 @@ export class UnderlayCounters {
   oversized = 0
   otherVersion = 0
   malformed = 0
-  /** Packets with another cluster name, packets with our name but another cluster id, and messages of unknown types. */
+  /** Packets dropped because they carry another cluster name. */
   foreignName = 0
+  /** Packets that carry the same cluster name but another cluster id. */
   foreignCluster = 0
   unknownMessages = 0
-  /**
-   * Member records, TCP exchanges and ping requests refused at a limit, and payloads dropped because their destination
-   * is down.
-   */
+  /** New members rejected because the member table was full. */
   hostsRefused = 0
+  /** Gossip exchanges over TCP that were refused at a limit. */
   exchangesRefused = 0
+  /** Requests for an indirect probe that were refused because too many were in flight. */
   relaysRefused = 0
+  /** Outgoing payloads dropped because their destination node is down. */
   payloadsDropped = 0
 
   probes = 0
@@ -38,13 +39,14 @@ export class UnderlayCounters {
   /** Round-trip time of direct probes, in seconds. */
   readonly probeSeconds = new Histogram([0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1])
 
-  /** State changes of other members in the local view, and accusations that this node refuted. */
+  /** How often another member became suspect in the local view. */
   suspected = 0
   died = 0
   stopped = 0
   left = 0
+  /** How often this node refuted a report that it is suspect or dead. */
   refutations = 0
-  /** Number and total delay of steps that ran late because the process stalled. */
+  /** How often the protocol ran late because this process stalled. `stallMs` is the total delay. */
   stalls = 0
   stallMs = 0
   payloadsSent = 0

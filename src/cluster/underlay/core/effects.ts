@@ -5,11 +5,14 @@ import type { Address, ClusterId, HostView, Metadata } from './member.ts'
 export type Command =
   /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
   | { type: 'tick' }
-  /** Event loop lag measured by the driver. A stall already detected through a late step is not counted twice. */
+  /**
+   * The driver has measured this much event loop lag. A stall that the state machine already detected from a late tick
+   * is not counted twice.
+   */
   | { type: 'lag'; lagMs: number }
   /** Changes this node's address or metadata. Omitted fields keep their values. */
   | { type: 'update'; address?: Address; metadata?: Metadata }
-  /** A higher layer has lost its connection to this node, so probe it next. */
+  /** A higher layer has lost its connection to the given member, so the failure detector probes that member next. */
   | { type: 'doubt'; host: HostId }
   /**
    * Sends a payload of at most 65,535 bytes to the overlay on another node. Dropped if that node is dead or has left.
@@ -52,7 +55,7 @@ export type HostEvent =
   /** The member is alive again after being suspect, dead or left. */
   | { type: 'alive'; host: HostView; previous: HostView }
   | { type: 'suspect'; host: HostView; by: HostId }
-  /** If `by` is the member itself, it stopped cleanly. */
+  /** The member was declared dead by the node `by`. If that is the member itself, it stopped cleanly. */
   | { type: 'dead'; host: HostView; by: HostId }
   | { type: 'left'; host: HostView }
   /** A new process runs under the member's id. If the member also becomes alive, this event comes first. */
@@ -75,7 +78,10 @@ export type SwimEvent =
   | { type: 'payload'; from: HostId; payload: Uint8Array }
   /** This node was reported suspect or dead, and refuted that with this new incarnation. */
   | { type: 'refuted'; incarnation: number; by: HostId }
-  /** A step ran late because the process stalled. The delay was not counted against any member. */
+  /**
+   * The protocol ran late because this process stalled. Timeouts were extended, so that no member is suspected because
+   * of the delay.
+   */
   | { type: 'stalled'; lateMs: number }
   /** The shutdown has been announced. The state machine sends nothing more. */
   | { type: 'departed' }
@@ -92,11 +98,14 @@ export type BootstrapEvent =
   /** This node joined an existing cluster. */
   | { type: 'adopted'; clusterId: ClusterId; contact: Address }
   /**
-   * Our cluster is fresh and must yield to another with the same name. The driver wipes the local cluster and replies
-   * with a `dissolved` input. The state machine sends nothing in between.
+   * This node's empty single-node cluster must yield to another cluster with the same name. The driver wipes the local
+   * cluster and replies with a `dissolved` input. The state machine sends nothing in between.
    */
   | { type: 'dissolve'; clusterId: ClusterId; into: ClusterId; contact: Address }
-  /** Another cluster has our name, and neither may dissolve. Repeated once a minute. */
+  /**
+   * Another cluster has the same name, and neither cluster may be wiped to join the other. The event is repeated once a
+   * minute.
+   */
   | { type: 'refused-cluster'; clusterId: ClusterId; address: Address }
 
 export type UnderlayEvent = SwimEvent | BootstrapEvent

@@ -15,8 +15,9 @@ interface Challenge {
 /**
  * The local node's member record. Only this node changes it, and it refutes false reports by raising its incarnation.
  *
- * A record with our id but another `life` comes either from before our restart or from a running process with a copy of
- * our data directory. Only the second can answer a ping. In that case, the process that started later stops.
+ * A record with this node's id but another process identifier (`life`) comes either from before a restart or from a
+ * running process with a copy of the data directory. Only the second can answer a ping. In that case, the process that
+ * started later stops.
  */
 export class LocalMember {
   record: HostRecord
@@ -61,7 +62,10 @@ export class LocalMember {
     this.#context.outbox.send(address, { type: 'ping', seq, target: this.record.id })
   }
 
-  /** True if this ack answers a challenge from the last 5 s, which proves that a duplicate is running. */
+  /**
+   * True if this ack answers a ping that was sent in the last 5 s to an address claiming this node's id. That proves
+   * that a second process with the same id is running.
+   */
   proves(seq: number, now: number): boolean {
     return this.#challenge !== null && this.#challenge.seq === seq && now - this.#challenge.atMs < 5_000
   }

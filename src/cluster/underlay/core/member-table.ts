@@ -10,7 +10,10 @@ export interface Member {
   readonly id: HostId
   record: HostRecord
   state: HostState
-  /** The incarnation that `state` refers to. Never lower than the record's incarnation. */
+  /**
+   * The incarnation at which the member's current state was reported. Never lower than the incarnation in the member's
+   * own record.
+   */
   incarnation: number
   /** True if the node itself announced the state `dead` at this incarnation, which means a clean stop. */
   stopped: boolean
@@ -20,7 +23,10 @@ export interface Member {
   suspicion: Suspicion | null
   /** When to ping a dead member again. */
   reprobeAtMs: number
-  /** When the member was last sent an accusation or its own record directly. Limits those messages to one a second. */
+  /**
+   * When the member was last told directly what this node believes about it (a suspicion, a death or its record). Used
+   * to limit such messages to one a second.
+   */
   nudgedAtMs: number
 }
 
@@ -43,7 +49,7 @@ export class MemberTable {
   readonly returned = new Set<Member>()
   readonly #members = new Map<HostId, Member>()
   readonly #context: Context
-  /** Incremented whenever a member is added or removed, so that the prober can update its round. */
+  /** Incremented whenever a member is added or removed, so that the failure detector can update its probe order. */
   version = 0
 
   constructor(context: Context) {
@@ -130,7 +136,8 @@ export class MemberTable {
     const member = this.#members.get(id)
     if (member === undefined) return false
     if (!overrides({ incarnation, state: 'dead' }, member)) {
-      // The announcement of a stop can arrive after the state itself.
+      // A member's announcement that it stopped cleanly can arrive after it has already been marked dead, so record the
+      // clean stop anyway.
       if (by === id && member.state === 'dead' && member.incarnation === incarnation) member.stopped = true
       return false
     }

@@ -12,7 +12,10 @@ export type ClusterId = Brand<'ClusterId'>
  */
 export type Metadata = ReadonlyMap<string, string>
 
-/** Keeps a member record small enough for one datagram. Same value as memberlist's MetaMaxSize. */
+/**
+ * Maximum encoded size of a node's metadata, which keeps a member record small enough for one datagram. Same value as
+ * memberlist's MetaMaxSize.
+ */
 export const METADATA_BYTES_MAX = 512
 /** The highest incarnation on the wire. It is never reached, because each refutation or change adds only 1. */
 export const INCARNATION_MAX = 2 ** 47
@@ -29,8 +32,8 @@ export interface HostRecord {
   readonly id: HostId
   readonly incarnation: number
   /**
-   * Identifies the process; see {@link lifeOf}. A different value means that the node restarted or that two nodes share
-   * an id.
+   * Identifies one run of the node's process; see {@link lifeOf}. A changed value means that the node restarted or that
+   * two nodes share an id.
    */
   readonly life: number
   readonly address: Address
@@ -40,7 +43,10 @@ export interface HostRecord {
 /** A member's record together with its state in the local view. */
 export interface HostView extends HostRecord {
   readonly state: HostState
-  /** The incarnation that `state` refers to. Higher than the record's if we missed an update of the record. */
+  /**
+   * The incarnation at which the member's current state was reported. It is higher than the incarnation in the member's
+   * record if this node missed an update of the record.
+   */
   readonly stateIncarnation: number
   /** Set if the state is `dead` because the node announced a clean stop, not because it failed. */
   readonly stopped?: true

@@ -18,7 +18,7 @@ export type Message =
 export interface Ping {
   type: 'ping'
   seq: number
-  /** Only the node with this id replies. If empty, any node does. */
+  /** The id of the node that should acknowledge the ping. Other nodes ignore it. If empty, any node replies. */
   target: HostId | ''
 }
 
@@ -81,19 +81,25 @@ export interface StateMessage {
 }
 
 /**
- * Used by nodes without a cluster to find one, and by clusters with the same name to detect each other. See
- * bootstrap.ts.
+ * The discovery message. Nodes without a cluster use it to find one, and clusters with the same name use it to detect
+ * each other. See bootstrap.ts.
  */
 export interface Hello {
   type: 'hello'
   address: Address
-  /** Sequence number of the sender's hello rounds, counted from the start of its process. */
+  /** Sequence number of the sender's rounds of discovery messages, counted from the start of its process. */
   seq: number
-  /** The last `seq` that the sender received from the receiver, or 0. */
+  /**
+   * Echoes the sequence number of the last discovery message that the sender received from the recipient, or 0 if there
+   * was none.
+   */
   echo: number
-  /** The node that the sender supports as founder. Empty if it sees no candidate. */
+  /** The node that the sender supports as founder of a new cluster. Empty if it sees no candidate. */
   supports: HostId | ''
-  /** The sender's `cluster.expect`. 0 means unset, so the sender is not a candidate. */
+  /**
+   * The sender's `cluster.expect` setting: how many nodes must meet to form a cluster. 0 means unset, in which case the
+   * sender cannot be the founder.
+   */
   expect: number
   /** The number of nodes without a cluster that the sender sees, including itself. `digest` is a hash of their ids. */
   sees: number
@@ -102,13 +108,13 @@ export interface Hello {
   formedAtMs: number
   /** True if the sender's cluster has never had a second member and holds no user data. */
   fresh: boolean
-  /** True if the sender wants a hello in reply. */
+  /** True if the sender wants a discovery message in reply. */
   asks: boolean
   /** Addresses of up to {@link KNOWN_MAX} other nodes without a cluster. */
   known: readonly Address[]
 }
 
-/** Opaque bytes for the overlay, which uses them for digests and deltas. */
+/** Opaque bytes that SWIM carries for the state replication layer above it (the overlay). */
 export interface Payload {
   type: 'payload'
   bytes: Uint8Array

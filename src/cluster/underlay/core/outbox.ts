@@ -45,7 +45,7 @@ export class Outbox {
       freeBytes -= bytes.length
     }
     for (const rumour of this.#gossip.take(freeBytes, this.retransmits)) {
-      // Skip gossip that duplicates one of the messages.
+      // Do not piggyback a gossip update that is identical to a message already in this datagram.
       if (!packed.some((message) => equalBytes(message, rumour))) packed.push(rumour)
     }
     if (packed.length > 0) this.#push(to, packed)
@@ -61,7 +61,8 @@ export class Outbox {
 
   /** Starts a TCP exchange and returns its id. */
   exchange(to: Address, timeoutMs: number, messages: readonly (Message | Uint8Array)[], answered = true): number {
-    // The counters outlive this SWIM instance, so ids stay unique after the node joins another cluster.
+    // Take the exchange id from the counters, which outlive this SWIM instance, so that ids stay unique after the node
+    // joins another cluster.
     const exchange = ++this.#counters.exchangesOpened
     const bytes = this.#frame(messages)
     this.exchanges.push({ exchange, to, bytes, answered, timeoutMs })

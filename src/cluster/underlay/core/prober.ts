@@ -87,7 +87,10 @@ export class Prober {
       this.#priorityTargets.add(id)
   }
 
-  /** Probes a suspect next, with a probability that makes about CONFIRMERS members of the cluster do so. */
+  /**
+   * Randomly decides whether to probe a suspect member next. The probability is chosen so that about CONFIRMERS nodes
+   * of the cluster probe it and can confirm the suspicion.
+   */
   maybeConfirmSuspicion(id: HostId): void {
     if (this.#context.random.float() * this.#table.hosts < CONFIRMERS) this.probeNext(id)
   }
@@ -130,7 +133,8 @@ export class Prober {
       seq: request.seq,
       nackAtMs: now + probeTimeoutMs * NACK_SHARE,
       nacked: false,
-      // Keep the relay after the nack, because a requester with scaled timeouts can still use a late ack.
+      // Keep waiting for the target's ack after sending the nack, because the node that requested the indirect probe
+      // may have longer timeouts and can still use a late ack.
       endMs: now + probeIntervalMs * 2,
     })
     this.#context.outbox.send(request.address, { type: 'ping', seq, target: request.target })
@@ -206,7 +210,8 @@ export class Prober {
     this.#probe = null
     const { counters, health } = this.#context
     counters.probesFailed++
-    // Missing nacks, or having no intermediaries, suggest that the problem is local. Lifeguard, IV-A.
+    // If the intermediaries of an indirect probe sent no nacks, or there were none to ask, the problem is probably at
+    // this node. Lifeguard, IV-A.
     const missed = probe.nacksExpected - Math.min(probe.nacks, probe.nacksExpected)
     counters.nacksMissed += missed
     health.add(probe.nacksExpected === 0 ? 1 : missed)
@@ -229,7 +234,7 @@ export class Prober {
     return this.#round[this.#position++] ?? null
   }
 
-  /** Inserts new members at random positions in the rest of the current round. */
+  /** Inserts new members at random positions in the remainder of the current probe round. */
   #admit(): void {
     this.#version = this.#table.version
     const left = this.#round.slice(this.#position).filter((member) => this.#table.get(member.id) === member)

@@ -12,8 +12,8 @@ export type SwimInput =
   /** The response to a TCP exchange, or null if it failed. */
   | { type: 'exchanged'; exchange: number; packet: Packet | null }
   /**
-   * Addresses to contact. Seeds are pinged whenever they are not live members, and peers only while no other member is
-   * alive.
+   * The addresses to contact. A seed is pinged whenever it is not a live member, and a remembered peer only while no
+   * other member is alive.
    */
   | { type: 'contacts'; seeds: readonly Address[]; peers: readonly Address[] }
   /** Starts a full state exchange (push/pull) with this address. */

@@ -30,8 +30,8 @@ const CONTACTS_MAX = 64
 const NUDGE_MS = 1_000
 const HEAL_MS = 2_000
 /**
- * A pending push/pull blocks another to the same address for this long. An older one may be stuck because it began
- * during a partition.
+ * A pending state exchange (push/pull) blocks another one with the same address for this long. After that a new one is
+ * allowed, because the first may have started during a partition and be stuck.
  */
 const PUSH_PULL_RETRY_MS = 2_000
 const PUSH_PULL_HISTORY_MAX = 256
@@ -150,7 +150,8 @@ export class Swim {
         this.#pushPullThrottled(input.address, now)
         break
       case 'lag':
-        // Skip lag that was already counted as a late step.
+        // Ignore measured event loop lag that overlaps a stall already detected from a late tick, so that it is not
+        // counted twice.
         if (this.#lastStallAtMs < now - input.lagMs)
           this.#context.health.add(lagPenalty(input.lagMs, this.#context.options))
         break
@@ -297,7 +298,8 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
-      // A state message cannot say why a node is dead, so its own announcement is repeated.
+      // A push/pull entry cannot distinguish a clean stop from a failure, so also repeat the stopped member's own
+      // `dead` announcement.
       if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages
@@ -315,7 +317,8 @@ export class Swim {
   #onRequest(request: number, packet: Packet, now: number): void {
     if (packet.sender === this.own.id) return this.outbox.answer(request, [])
     const replies: Message[] = []
-    // Capture the table before merging the request, because the sender already knows what it sent.
+    // Capture the member table for the push/pull response before merging the request, so that the sender's own data is
+    // not echoed back.
     if (packet.messages.some((message) => message.type === 'push-pull')) replies.push(...this.#view(now))
     replies.push(...this.#apply(packet, null, now))
     if (replies.length > 0) this.#context.counters.exchangesAnswered++
@@ -328,7 +331,8 @@ export class Swim {
     if (replies.length > 0) this.outbox.send(from, ...replies)
     if (this.#leaving !== 'no') return
     const sender = this.#table.get(packet.sender)
-    // The sender is evidently alive and reachable at `from`. Correct our view if it says otherwise.
+    // The packet proves that its sender is alive and reachable at `from`. If the member table says otherwise, start
+    // correcting it.
     if (sender === undefined) this.#pushPullThrottled(from, now)
     else if (packet.life !== sender.record.life) this.#sendKnownRecord(sender, from, now)
     else if (sender.state !== 'alive')
@@ -336,8 +340,9 @@ export class Swim {
   }
 
   /**
-   * Handles a packet whose `life` differs from the sender's record by sending it that record. A node that restarted
-   * replies with its newer record. If two nodes share an id, this gives the sender the address of the other.
+   * Sends a member the record that this node has for it, after a packet showed that it runs as a different process. A
+   * node that restarted replies with its newer record. If two nodes share an id, the sender learns the address of the
+   * other.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.nudgedAtMs < NUDGE_MS) return
@@ -398,7 +403,8 @@ export class Swim {
       return null
     }
     const own = this.own.record
-    // This is our current record or an older one from this process.
+    // Ignore a gossiped record about this node that this process issued itself, whether it is the current one or an
+    // older one.
     if (record.life === own.life && record.incarnation <= own.incarnation) return null
     if (record.life !== own.life) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)
@@ -443,7 +449,7 @@ export class Swim {
       return null
     }
     if (member !== undefined && state === 'dead' && !isAliveOrSuspect(member)) {
-      // Both sides consider the member dead, so only its record and incarnation are updated.
+      // This node and the sender both consider the member dead, so only its record and incarnation are updated.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
       return null

@@ -45,7 +45,7 @@ export interface UnderlayOptions {
   peers: readonly Address[]
   /** Generates a random id for a cluster that this node founds. */
   freshClusterId: () => ClusterId
-  /** True if the node holds user data, in which case its cluster is never dissolved. */
+  /** True if the node holds user data, in which case it never abandons its cluster to join another. */
   userData: boolean
 }
 
@@ -61,7 +61,10 @@ export type Input =
   | { type: 'user-data'; present: boolean }
   /** Follows a `formed` event, once the founder has initialized the cluster and persisted the result. */
   | { type: 'founded' }
-  /** The result of a `dissolve` event. `done` is false if the local cluster was kept. */
+  /**
+   * The driver's response to a request to wipe the local single-node cluster (`dissolve`). `done` is false if the
+   * cluster was kept.
+   */
   | { type: 'dissolved'; done: boolean }
 
 /** The state that must survive a restart. */
@@ -134,7 +137,9 @@ export class Underlay {
     this.#afterStep(now)
   }
 
-  /** The current cluster. Null while waiting for one or dissolving. */
+  /**
+   * The identity of the current cluster. Null while the node waits for one, or wipes its own cluster to join another.
+   */
   get cluster(): ClusterIdentity | null {
     return this.#forming.cluster
   }
@@ -213,7 +218,7 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // If the dissolve was declined, resume membership in the old cluster.
+        // If the driver declined to wipe the local cluster, restart SWIM in that cluster.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:
@@ -354,7 +359,10 @@ export class Underlay {
     if (contact !== null) this.#swim.step({ type: 'visit', address: contact }, now)
   }
 
-  /** Stops SWIM in order to dissolve the cluster. It has no other members, so no departure is announced. */
+  /**
+   * Stops SWIM before the local cluster is wiped to join another. The cluster has no other members, so no departure is
+   * announced.
+   */
   #stopSwim(): void {
     this.#record = this.self
     this.#swim = null

@@ -160,7 +160,7 @@ function writeBody(writer: FieldWriter, message: Message): void {
   }
 }
 
-/** Null for a type that this version does not know. */
+/** Decodes a message body. Returns null for a message type that this release does not know. */
 function readBody(type: number, body: FieldReader): Message | null {
   switch (type) {
     case TYPE.ping:

@@ -5,7 +5,7 @@ import { type Endpoint, isWildcard, parseEndpoint } from './addresses.ts'
 import { advertisedAddress, lookupSeeds, type Resolve, resolveName } from './dns.ts'
 import type { Sockets } from './sockets.ts'
 
-/** How long the start waits for the seeds to resolve. */
+/** How long startup waits for the DNS lookup of the seed nodes. */
 const FIRST_LOOKUP_MS = 3_000
 
 export interface Lookup {
@@ -50,7 +50,7 @@ export class AddressResolver {
     return advertisedAddress({ advertise, ip, port, seeds }, this.#resolve)
   }
 
-  /** The addresses of the seeds, or none if the name server is slow. */
+  /** Resolves the seed addresses, or returns an empty list if the DNS lookup takes too long. */
   async seedsSoon(): Promise<readonly Address[]> {
     let cancel = () => {}
     const timeout = new Promise<null>((resolve) => {

@@ -1,19 +1,23 @@
-/** Counters of the I/O layer. The core has its own. */
+/** Counters of the gossip sockets and encryption. The SWIM state machine keeps separate counters. */
 export class ShellCounters {
-  /** Packets rejected before decoding, by reason. See EnvelopeFault. */
+  /** Gossip packets rejected during decryption, with one field per reason. See `DecryptFault`. */
   plain = 0
   encrypted = 0
   undecryptable = 0
   replayed = 0
   /** Datagrams and TCP frames longer than allowed. */
   oversized = 0
-  /** Incoming TCP connections: in total, refused at a limit, timed out, and closed before a complete frame. */
+  /** The total number of incoming TCP connections. */
   connections = 0
+  /** Incoming TCP connections that were refused at a limit. */
   connectionsRefused = 0
+  /** Incoming TCP connections that timed out. */
   connectionsOverdue = 0
+  /** Incoming TCP connections that closed before a complete frame arrived. */
   connectionsBroken = 0
-  /** Datagrams that could not be sent, and TCP exchanges refused at the concurrency limit. */
+  /** UDP datagrams that could not be sent. */
   sendFailures = 0
+  /** Outgoing TCP exchanges that were refused because too many were in flight. */
   exchangesRefused = 0
   /** Failed lookups of seed names. */
   lookupsFailed = 0

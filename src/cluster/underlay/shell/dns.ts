@@ -55,7 +55,7 @@ export async function lookupSeeds(
 }
 
 export interface AdvertiseOptions {
-  /** The configured address, or null to detect it. */
+  /** The address to advertise to other nodes as configured, or null to detect it. */
   advertise: Endpoint | null
   /** The IP address that the node listens on. */
   ip: string

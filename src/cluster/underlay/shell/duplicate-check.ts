@@ -1,10 +1,11 @@
 /**
- * Looks for a running host with this host's id before this one announces itself. A copy of a data directory would otherwise
- * claim a higher incarnation, and the other nodes would drop their links to the original.
+ * Checks whether another running node has this node's id, before this node announces itself. A node started from a
+ * copied data directory would otherwise claim a higher incarnation, and the other nodes would drop their links to the
+ * original.
  *
- * The check only pings, so it changes nothing in the cluster and works with every release. A peer answers a ping from a new
- * process with the record that it has for the id, which gives the address to ping next. Only a process with this id
- * acknowledges a ping that targets it.
+ * The check only sends pings, so it changes nothing in the cluster and works with every release. A peer answers a ping
+ * from a new process with the record that it has for the id, which gives the address to ping next. Only a process with
+ * this id acknowledges a ping that targets it.
  */
 import type { Clock } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
@@ -17,7 +18,10 @@ import type { Sockets } from './sockets.ts'
 import { DATAGRAM_BYTES_MAX, Transport } from './transport.ts'
 
 const RESEND_MS = 250
-/** Rounds of pings without a new address, after which the host starts. A duplicate that is found later still stops. */
+/**
+ * The search for a node with the same id ends after this many rounds of pings that reveal no new address. A duplicate
+ * that is detected after startup is still stopped.
+ */
 const QUIET_ROUNDS = 3
 const ADDRESSES_MAX = 128
 
@@ -25,19 +29,19 @@ export interface DuplicateCheck {
   clusterName: string
   clusterId: ClusterId
   hostId: HostId
-  /** Any value that the running host does not use as its own. */
+  /** The process identifier to send in the pings. It must differ from that of a running node with the same id. */
   life: number
   ownAddress: Address
-  /** Peers and seeds. */
+  /** The addresses to ping first: remembered peers and seed nodes. */
   contacts: readonly Address[]
-  /** They are closed when the check ends. */
+  /** The sockets to send the pings from. They are closed when the check ends. */
   sockets: Sockets
   envelope: Keyring
   counters: ShellCounters
   clock: Clock
 }
 
-/** Resolves with the address of a running host that has this id, or with null. */
+/** Resolves with the address of a running node that has this node's id, or with null if none is found. */
 export async function findDuplicate(check: DuplicateCheck): Promise<Address | null> {
   const { clusterName, clusterId, hostId, life, ownAddress, sockets, envelope, counters, clock } = check
   const pings: Message[] = [{ type: 'ping', seq: 1, target: hostId }]
@@ -55,7 +59,8 @@ export async function findDuplicate(check: DuplicateCheck): Promise<Address | nu
       if (message.type === 'ack' && packet.sender === hostId) return finish(from)
       if (message.type !== 'alive' || message.record.id !== hostId) continue
       const { address } = message.record
-      // This process has the port of the last known run, so that run has ended.
+      // If the cluster's last known address for this id is the one that this process is bound to, the previous process
+      // has ended and there is no duplicate.
       if (address === ownAddress) return finish(null)
       if (addresses.has(address) || addresses.size >= ADDRESSES_MAX) continue
       addresses.add(address)

@@ -22,7 +22,10 @@ const TAG_BYTES = 16
 export const SEAL_BYTES = 1 + NONCE_BYTES + TAG_BYTES
 export const SECRETS_MAX = 8
 
-/** How a packet is transported. It is authenticated as associated data. */
+/**
+ * How a gossip packet is transported. The kind is authenticated as AES-GCM associated data, so that a response cannot
+ * be replayed as a request.
+ */
 export type PacketKind = 'datagram' | 'request' | 'answer'
 const AAD: Readonly<Record<PacketKind, Buffer>> = {
   datagram: Buffer.from([SEALED, 1]),
@@ -131,7 +134,10 @@ function nextNonce(): Buffer {
   return nonces.subarray(nonceAt - NONCE_BYTES, nonceAt)
 }
 
-/** Nonces per generation. Two generations are kept, so at least the last 16,384 packets are remembered. */
+/**
+ * Size of each of the two alternating sets of seen nonces, so that replay detection remembers at least the last 16,384
+ * packets.
+ */
 const SEEN_MAX = 16_384
 
 /**

@@ -87,7 +87,7 @@ export class StateFile {
     } finally {
       await handle.close()
     }
-    // Meanwhile writeNow may have written something newer.
+    // Skip the rename if a synchronous write has stored a newer state while this background write was running.
     if (version === this.#version) renameSync(file, this.#path)
   }
 }
@@ -113,7 +113,7 @@ function parseState(text: string): SavedState | null {
   return { clusterName, incarnation: incarnation as number, cluster, peers: known, left: left === true }
 }
 
-/** Returns undefined if the content is invalid. */
+/** Parses the cluster identity from the state file. Returns undefined if it is invalid. */
 function parseCluster(content: unknown): ClusterIdentity | null | undefined {
   if (content === null) return null
   const { id, formedAtMs, lonely, founding } = (content ?? {}) as { [key: string]: unknown }

@@ -13,7 +13,7 @@ export interface ExchangeServerOptions {
 }
 
 export const CONNECTIONS_MAX = 64
-/** Limit per remote address, so that one machine cannot occupy all connections. */
+/** Maximum connections per remote IP address, so that one machine cannot occupy all connections. */
 export const CONNECTIONS_PER_ADDRESS_MAX = 16
 /** Limit on the bytes buffered for incomplete frames, across all connections. */
 const HELD_BYTES_MAX = 16 * 1_048_576

@@ -34,7 +34,7 @@ export interface TransportOptions {
  * counts rejections.
  */
 export class Transport {
-  /** Replaced when the secrets change. */
+  /** The gossip encryption keys. Replaced when the cluster secrets change. */
   envelope: Keyring
   readonly #counters: ShellCounters
   readonly #sockets: Sockets
@@ -98,7 +98,7 @@ export class Transport {
   }
 
   #onDatagram(bytes: Buffer, info: RemoteInfo): void {
-    // Source port 0 cannot be replied to.
+    // Drop datagrams with source port 0, because no reply can be sent to that port.
     if (this.#closed || info.port === 0) return
     if (bytes.length > DATAGRAM_BYTES_MAX) {
       this.#counters.oversized++

@@ -25,14 +25,14 @@ import {
 } from './packet.ts'
 
 export interface AcceptorOptions {
-  /** Link options by kind. They must match those of the initiators. */
+  /** The link options for each traffic class. They must match the options of the nodes that connect. */
   links: { readonly [Kind in LinkKind]: LinkOptions }
   meters: { readonly [Kind in LinkKind]: LinkMetrics }
   cluster: string
   node: HostId
   incarnation: number
   authenticator: Authenticator
-  /** Returns false for banned nodes. */
+  /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
   admits: (node: HostId) => boolean
   /** Maximum unauthenticated connections. Above it, the oldest is refused. */
   strangersMax: number
@@ -61,19 +61,19 @@ export type AcceptorInput =
   /** Drops all sessions of a node that was removed. */
   | { type: 'forget'; peer: HostId }
 
-/** Effects, to be performed in this order. */
+/** The effects that the driver must perform, in the order of these fields. */
 export interface AcceptorReady {
   writes: readonly { connection: number; bytes: Buffer }[]
   /** Connections that have just authenticated. */
   proven: readonly number[]
-  /** Connections to close after their writes. */
+  /** The connections to close once their pending packets have been written. */
   hangUps: readonly number[]
   lost: readonly { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
   /** Results of clock comparisons with authenticated peers. */
   clocks: readonly { peer: HostId; verdict: ClockVerdict }[]
   /**
-   * Received frame bodies, in order, with their {@link FramePacket.late} flag. Report each as `consumed` after
-   * processing it.
+   * The bodies of received frames, in order. `late` marks a frame that was pending when a connection broke. After
+   * processing a body, the driver reports it as `consumed`, which returns flow control credit.
    */
   bodies: readonly { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
@@ -127,7 +127,7 @@ export class Acceptor {
     this.#options = options
   }
 
-  /** The latest time at which the next `tick` is needed. */
+  /** The time by which the driver must next send a `tick` input. */
   get wakeAtMs(): number {
     return this.#wakeAtMs
   }
@@ -138,8 +138,9 @@ export class Acceptor {
   }
 
   /**
-   * @param wallMs the wall clock in ms since 1970, or 0 to neither send nor compare it
-   * @param time cluster time, if this node has a cluster clock
+   * Applies one input to the state machine.
+   * @param wallMs the wall clock in ms since 1970, or 0 to skip the clock comparison with peers
+   * @param time the current cluster time, if this node has a cluster clock
    */
   step(input: AcceptorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     this.#wallMs = wallMs

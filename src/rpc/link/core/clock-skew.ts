@@ -14,10 +14,10 @@ export interface WallComparison {
   aheadMs: number
 }
 
-/** The clocks of one side of a handshake. */
+/** One node's wall clock and cluster time, as exchanged in the RPC handshake. */
 export interface ClockReading {
   wallMs: number
-  /** Absent on earlier releases. */
+  /** The node's cluster time. Absent if the node runs an earlier release that has no cluster time. */
   time?: ClockSample | undefined
 }
 
@@ -39,7 +39,10 @@ export function compareClocks(peerMs: number, wallMs: number, roundTripMs: numbe
   return { agree: Math.abs(aheadMs) <= CLOCKS_APART_MS_MAX, aheadMs }
 }
 
-/** Whether both nodes use cluster time after their handshake: both support it, and at least one has it. */
+/**
+ * True if two nodes will share cluster time after their handshake, which requires that both support it and at least one
+ * already has it.
+ */
 export function sharesTime(own: ClockSample | undefined, peer: ClockSample | undefined): boolean {
   return own !== undefined && peer !== undefined && (own.rank > 0 || peer.rank > 0)
 }

@@ -8,7 +8,7 @@ import { encodeWall, FRAME_HEADER_BYTES, type FramePacket, stampFrame } from './
 export interface OutFrame {
   packet: Buffer
   messages: number
-  /** When its first message was queued, monotonic milliseconds. */
+  /** The monotonic time in ms at which the frame's first message was queued. */
   queuedMs: number
 }
 
@@ -17,7 +17,10 @@ interface KeptFrame extends OutFrame {
   end: number
 }
 
-/** After a hint that the peer may have restarted, an open connection must respond within this time. */
+/**
+ * When the peer may have restarted, it is pinged, and the connection counts as broken unless it responds within this
+ * time.
+ */
 const PROBE_MS_MAX = 1_000
 
 export type Verdict = 'deliver' | 'nothing' | 'violation'
@@ -28,9 +31,14 @@ export type Verdict = 'deliver' | 'nothing' | 'violation'
  * frame that the peer received.
  */
 export class Flow {
-  /** While false, no new credit is granted. Used when there is no buffer space for the responses. */
+  /**
+   * While false, the peer is granted no new flow control credit. Cleared when there is no buffer space for responses.
+   */
   granting = true
-  /** The wall clock to send with standalone acknowledgements, so that the peer notices a clock step. 0 sends none. */
+  /**
+   * The wall clock reading to attach to acknowledgement-only packets, so that the peer notices if this node's clock
+   * jumps. 0 attaches none.
+   */
   wallMs = 0
   readonly #options: LinkOptions
   readonly #meters: LinkMetrics
@@ -42,7 +50,10 @@ export class Flow {
   #written = 0
   /** Number of the last frame written to any connection. */
   #writtenMax = 0
-  /** Number of the last frame that was queued when a connection broke. Frames up to it are flagged as late. */
+  /**
+   * Sequence number of the last frame that was queued when a connection broke. Frames up to it are flagged as `late`,
+   * so that the receiver can drop abandoned requests.
+   */
   #brokenAt = 0
   #queuedEnd = 0
   #ackedEnd = 0
@@ -52,7 +63,7 @@ export class Flow {
   #receivedEnd = 0
   #consumedEnd = 0
   #credit: number
-  /** The receive position and credit last sent to the peer. */
+  /** The number of received bytes and the flow control credit that were last reported to the peer. */
   readonly #advertised = { end: 0, credit: 0 }
   #ackDueMs = Number.POSITIVE_INFINITY
   #ackNow = false
@@ -101,7 +112,8 @@ export class Flow {
     this.#attached = true
     this.#lastReceivedMs = nowMs
     this.#pinged = false
-    // The handshake has already carried our acknowledgement and credit.
+    // No separate acknowledgement is needed after a reconnect, because the handshake already carried the
+    // acknowledgement and the flow control credit.
     this.#markAdvertised()
     return true
   }
@@ -196,7 +208,10 @@ export class Flow {
     return this.bufferedBytes > 0 && nowMs - this.#lastReceivedMs >= PROBE_MS_MAX
   }
 
-  /** When {@link take} or {@link check} should be called at the latest. */
+  /**
+   * The time by which {@link take} or {@link check} must next be called to send due acknowledgements and check the
+   * keepalive.
+   */
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY
     const { keepaliveMs, silenceMsMax } = this.#options
@@ -207,7 +222,8 @@ export class Flow {
     if (!this.granting) return
     this.#credit = this.#consumedEnd + this.#options.windowBytes
     if (!this.#attached) return
-    // Send a large grant immediately, even if everything is acknowledged, because the peer may be blocked on credit.
+    // If a quarter of the receive window has been freed, grant that credit immediately, even with nothing to
+    // acknowledge, because the peer may be blocked waiting for it.
     if (this.#credit - this.#advertised.credit >= this.#options.windowBytes / 4) this.#ackNow = true
     else if (this.#credit > this.#advertised.credit && this.#ackDueMs === Number.POSITIVE_INFINITY) {
       this.#ackDueMs = nowMs + this.#options.ackDelayMs

@@ -3,7 +3,10 @@ import { assert } from '../../../base/assert.ts'
 import type { OutFrame } from './flow.ts'
 import { FRAME_HEADER_BYTES } from './packet.ts'
 
-/** Frames share large slabs. With one buffer per frame, each small unacknowledged frame would hold 64 KiB. */
+/**
+ * Outgoing frames are built in shared buffers (slabs) of this size. With one buffer per frame, each small
+ * unacknowledged frame would hold 64 KiB.
+ */
 const SLAB_BYTES = 256 * 1024
 
 /**
@@ -25,18 +28,24 @@ export class FrameWriter {
     this.#bodyBytesMax = bodyBytesMax
   }
 
-  /** Body bytes of the open frame. */
+  /** Size in bytes of the body of the frame that is being built. */
   get openBytes(): number {
     return this.#messages === 0 ? 0 : this.#at - this.#start - FRAME_HEADER_BYTES
   }
 
-  /** True if `bytes` more fit into the open frame. An empty frame accepts up to the maximum body size. */
+  /**
+   * True if `bytes` more bytes fit into the frame that is being built. An empty frame accepts up to the maximum body
+   * size.
+   */
   fits(bytes: number): boolean {
     if (this.#messages === 0) return bytes <= this.#bodyBytesMax
     return this.openBytes + bytes <= this.#bodyBytesMax && this.#at + bytes <= this.slab.length
   }
 
-  /** Returns the offset in {@link slab} at which to write `bytes`, which must fit. They join the frame on `commit`. */
+  /**
+   * Reserves `bytes` in the current frame and returns the offset in {@link slab} at which to write them. The caller
+   * must check `fits` first, and call `commit` afterwards.
+   */
   reserve(bytes: number): number {
     if (this.#messages === 0) this.#begin(bytes)
     return this.#at
@@ -49,7 +58,7 @@ export class FrameWriter {
     this.#messages++
   }
 
-  /** Closes and returns the open frame, or returns null if it is empty. */
+  /** Finishes and returns the frame that is being built, or returns null if it is empty. */
   seal(): OutFrame | null {
     if (this.#messages === 0) return null
     const frame = {
@@ -64,7 +73,7 @@ export class FrameWriter {
 
   #begin(bytes: number): void {
     const freeBytes = this.slab.length - this.#start - FRAME_HEADER_BYTES
-    // Start a new slab if the rest of this one would only hold a small frame.
+    // Allocate a new buffer if the space left in the current one would only hold a small frame.
     if (freeBytes < bytes || freeBytes < this.#bodyBytesMax / 8) {
       this.slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
       this.#start = 0

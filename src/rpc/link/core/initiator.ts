@@ -34,40 +34,51 @@ export interface InitiatorOptions extends LinkOptions {
   meters: LinkMetrics
 }
 
-/** `connection` is the number from {@link InitiatorReady.dial}. Inputs for earlier connections are ignored. */
+/**
+ * The inputs of the link's dialling side. `connection` is the number that {@link InitiatorReady.dial} assigned, and
+ * inputs for earlier connections are ignored.
+ */
 export type InitiatorInput =
   | { type: 'frame'; frame: OutFrame }
   | { type: 'connected'; connection: number }
   | { type: 'packet'; connection: number; bytes: Buffer }
   | { type: 'closed'; connection: number }
-  /** This many bytes of the received `bodies` have been processed. */
+  /**
+   * The driver has processed this many bytes of received frame bodies, so the peer can be granted as much new credit.
+   */
   | { type: 'consumed'; bytes: number }
   | { type: 'tick' }
   /** The peer may be reachable again or may have restarted, so reconnect or ping without waiting. */
   | { type: 'hint' }
   /** The peer's process has ended and another has started. The old one used no incarnation above `lastIncarnation`. */
   | { type: 'restarted'; lastIncarnation: number }
-  /** If the link is stalled, reset it so that the frames in flight are flagged as late. */
+  /**
+   * A caller has abandoned a request. If the link is stalled, its connection is reset, so that the frames in flight are
+   * resent with the `late` flag and the peer can drop such requests.
+   */
   | { type: 'lapse' }
   /** Ends the link, because the peer was removed or this node is closing. */
   | { type: 'close'; reason: DiscardReason }
 
-/** Effects, to be performed in this order. */
+/** The effects that the driver must perform, in the order of these fields. */
 export interface InitiatorReady {
   /** A connection to close. Its later events are ignored. */
   hangUp: number | null
-  /** The number of a new connection to open. */
+  /** If set, the driver opens a new connection and identifies it by this number. */
   dial: number | null
   /** Packets to write to the current connection. */
   writes: readonly Buffer[]
-  /** Received frame bodies, in order. Report each as `consumed` after processing it. */
+  /**
+   * The bodies of received frames, in order. After processing a body, the driver reports it as `consumed`, which
+   * returns flow control credit.
+   */
   bodies: readonly Buffer[]
   /**
-   * Set if the session was lost, with its unacknowledged frames, which may have arrived. Later frames use a new
-   * session.
+   * Set if the link's session was lost. Holds the unacknowledged frames, which may or may not have reached the peer.
+   * Later frames use a new session.
    */
   lost: { reason: DiscardReason; frames: readonly OutFrame[] } | null
-  /** The result of a clock comparison, if this step made one. */
+  /** The result of comparing the peer's clock with the local one, or null if this step made no comparison. */
   clock: ClockVerdict | null
   /** The new link state, or null if unchanged. */
   state: LinkState | null
@@ -92,7 +103,10 @@ export class Initiator {
   #state: LinkState = 'idle'
   readonly #options: InitiatorOptions
   #session: Session
-  /** The session offered in the current handshake. It is a new one if the peer has restarted. */
+  /**
+   * The link session proposed to the peer in the current handshake: the existing one, or a new one if the peer has
+   * restarted.
+   */
   #offer: Session
   #peerIncarnation: number | null = null
   #offeredIncarnation = 0
@@ -102,7 +116,10 @@ export class Initiator {
   #deadlineMs = Number.POSITIVE_INFINITY
   #hello: Buffer = NOTHING
   #challenge: Buffer = NOTHING
-  /** When the hello was sent, which starts the round trip for the clock comparison. */
+  /**
+   * When the handshake's hello packet was sent. The round-trip time from then on bounds the error of the clock
+   * comparison.
+   */
   #helloSentMs = 0
   #wallMs = 0
   #time: ClockSample | undefined
@@ -125,14 +142,15 @@ export class Initiator {
     return this.#session.flow.bufferedBytes
   }
 
-  /** The latest time at which the next `tick` is needed. */
+  /** The time by which the driver must next send a `tick` input. */
   get wakeAtMs(): number {
     return this.#phase === 'open' ? this.#session.flow.wakeAtMs : this.#deadlineMs
   }
 
   /**
-   * @param wallMs the wall clock in ms since 1970, or 0 to neither send nor compare it
-   * @param time cluster time, if this node has a cluster clock
+   * Applies one input to the state machine.
+   * @param wallMs the wall clock in ms since 1970, or 0 to skip the clock comparison with the peer
+   * @param time the current cluster time, if this node has a cluster clock
    */
   step(input: InitiatorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     if (this.#closed) return
@@ -296,7 +314,10 @@ export class Initiator {
     } else this.#violation(nowMs)
   }
 
-  /** Handles excessive clock skew. To callers, the peer looks unreachable rather than refusing. */
+  /**
+   * Handles a peer whose clock differs too much from the local one. Callers see the peer as unreachable, not as having
+   * refused the handshake.
+   */
   #onClockSkew(nowMs: number): void {
     this.#options.meters.refusals++
     this.#ready.clock = { ...this.#clock, agree: false }
@@ -304,8 +325,8 @@ export class Initiator {
   }
 
   /**
-   * True if the wall clocks have moved apart since the handshake. The margin allows for a delayed packet. Reconnecting
-   * then compares them precisely.
+   * True if the peer's wall clock has diverged from the local one since the handshake, by more than a delayed packet
+   * could explain. The link then reconnects to compare the clocks precisely.
    */
   #hasClockJumped(peerMs: number): boolean {
     if (peerMs === 0 || this.#wallMs === 0 || sharesTime(this.#time, this.#clock.peer.time)) return false
@@ -354,8 +375,8 @@ export class Initiator {
   }
 
   /**
-   * Ends a session with the peer's old process now. The next handshake would end it too, but would also drop the frames that are
-   * queued until then, which are meant for the new process.
+   * Discards the session with a restarted peer's old process immediately. Waiting for the next handshake to discard it
+   * would also drop the frames queued in the meantime, which are meant for the new process.
    */
   #restarted(lastIncarnation: number, nowMs: number): void {
     if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return

@@ -23,12 +23,12 @@ export class LinkMetrics {
   violations = 0
   refusals = 0
   sessionsLost = 0
-  /** Messages discarded with a lost session. They may have arrived. */
+  /** Messages discarded because their link session was lost. They may or may not have reached the peer. */
   messagesDiscarded = 0
   bytesDiscarded = 0
   /** Messages rejected because the send buffer was full. */
   messagesRefused = 0
-  /** Time from a frame's first message until the frame was first written. */
+  /** Time from queuing a frame's first message until the frame was first written to a connection. */
   readonly queueSeconds = new Histogram(SECONDS)
   readonly batchMessages = new Histogram(SIZES)
 }

@@ -1,7 +1,7 @@
 import type { LinkKind } from '../../contract.ts'
 
 export interface LinkOptions {
-  /** Maximum size of a frame's body. The open frame is flushed when the next message does not fit. */
+  /** Maximum size of a frame's body. A frame is sent early when the next message would not fit into it. */
   frameBytesMax: number
   /** The receive window: how many bytes the peer may send beyond those consumed. At least two frames. */
   windowBytes: number
@@ -18,9 +18,11 @@ export interface LinkOptions {
    * It is sent earlier once a quarter of the window has been received.
    */
   ackDelayMs: number
-  /** The initiator sends a ping after this much silence. */
+  /** The dialling node sends a ping if it has received nothing for this long. */
   keepaliveMs: number
-  /** The connection counts as broken after this much silence. At least twice {@link keepaliveMs}. */
+  /**
+   * The connection counts as broken if nothing is received for this long. Must be at least twice {@link keepaliveMs}.
+   */
   silenceMsMax: number
   /** Time limit for connecting and completing the handshake. */
   handshakeMsMax: number

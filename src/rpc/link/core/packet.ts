@@ -12,19 +12,25 @@ export interface FramePacket {
   number: number
   /** The highest frame number received in order. */
   ack: number
-  /** The total body bytes that the receiver of this packet may send, counted from the start of the session. */
+  /**
+   * Flow control credit: the total number of body bytes that the receiver of this packet may send, counted from the
+   * start of the session.
+   */
   credit: number
-  /** Requests an immediate acknowledgement. */
+  /** If true, the receiver of this frame must acknowledge it immediately instead of delaying the acknowledgement. */
   ping: boolean
   /** The frame was queued or in flight when a connection broke, so its senders may have abandoned their requests. */
   late: boolean
-  /** The acceptor's wall clock in ms since 1970, sent with standalone acknowledgements. Otherwise 0. */
+  /**
+   * The accepting node's wall clock in ms since 1970. It is sent only in acknowledgement-only packets, and is 0
+   * otherwise.
+   */
   wallMs: number
-  /** A view into the packet. */
+  /** The frame's body, as a view into the received packet. */
   body: Buffer
 }
 
-/** The initiator's first packet. */
+/** The first packet of the handshake, sent by the node that opened the connection. */
 export interface HelloPacket {
   type: 'hello'
   version: number
@@ -44,11 +50,14 @@ export interface ChallengePacket {
   nonce: Buffer
   /** The acceptor's wall clock in ms since 1970, or 0 if not sent. */
   wallMs: number
-  /** Cluster time. Earlier releases do not send it, and skip it. */
+  /** The accepting node's cluster time. Earlier releases do not send this field, and ignore it when they receive it. */
   time?: ClockSample | undefined
 }
 
-/** One side's encoded {@link Terms}, and its proof over the hello, the challenge and those terms. */
+/**
+ * A handshake packet with one side's encoded session parameters ({@link Terms}), and a MAC over the hello, the
+ * challenge and those parameters.
+ */
 export interface SealedTerms {
   type: 'proof' | 'welcome'
   terms: Buffer
@@ -60,9 +69,12 @@ export interface Terms {
   session: number
   /** Number of the last frame received. */
   seen: number
-  /** As {@link FramePacket.credit}. */
+  /** The flow control credit granted to the other side. See {@link FramePacket.credit}. */
   credit: number
-  /** From the initiator: the session was accepted before. From the acceptor: it is resumed or new, rather than lost. */
+  /**
+   * From the dialling node, true means that the session was accepted on an earlier connection. From the accepting node,
+   * true means that the session is resumed or new, and false that it was lost.
+   */
   established: boolean
   /** The initiator's wall clock in ms since 1970, or 0 if not sent. */
   wallMs: number
