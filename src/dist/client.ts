@@ -132,7 +132,7 @@ export class DistClient implements Dist {
     return count
   }
 
-  /** See {@link DistService.ready}. */
+  /** True once all route ranges are open and loaded on this node. Until then, matches may miss routes. */
   ready(): boolean {
     return this.#table.ready()
   }

@@ -26,8 +26,9 @@ export interface Dist {
    */
   hasMatchLease(tenant: TenantId): boolean
   /**
-   * Calls `done` in an event loop turn in which {@link hasMatchLease} is true, or with NO_QUORUM within 5 s. `bytes` is the
-   * size of the waiting publish. If too many bytes are already waiting, the call fails immediately.
+   * Waits until the local route table is known to be up to date. Calls `done` in an event loop turn in which {@link
+   * hasMatchLease} is true, or with NO_QUORUM within 5 s. `bytes` is the size of the waiting publish. If too many bytes
+   * are already waiting, the call fails immediately.
    */
   awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
@@ -37,7 +38,10 @@ export interface Dist {
   isStarting?(tenant: TenantId): boolean
   /** Invalidates the cached entries that `filter` matches. Call it when the local subscribers of that filter change. */
   touch(tenant: TenantId, filter: string): void
-  /** Charges the match cache for about `bytes` more, which the caller has stored in the entry's `derived` field. */
+  /**
+   * Adds `bytes` to the size that a cached match result counts against the cache limit, because the caller has stored
+   * that much in its `derived` field.
+   */
   addCacheCost(entry: TopicEntry, bytes: number): void
   /** Lists a tenant's routes page by page, for `explain` and the admin listings. */
   routes(
@@ -50,12 +54,12 @@ export interface Dist {
 export interface SharedGroup {
   tenant: TenantId
   group: string
-  /** Without the `$share/group/` prefix. */
+  /** The topic filter, without the `$share/group/` prefix. */
   filter: string
   ordered: boolean
 }
 
-/** Which shared groups have a queue, according to this node's routes. */
+/** Reports which shared subscription groups have a persistent queue, according to this node's route table. */
 export interface GroupQueues {
   /**
    * Calls `listener` with the incarnation of the group's queue: immediately if there is one, and whenever it changes. Null means
@@ -66,10 +70,13 @@ export interface GroupQueues {
 
 export interface Route {
   tenant: TenantId
-  /** Without the `$share/group/` prefix. */
+  /** The topic filter, without the `$share/group/` prefix. */
   filter: string
   receiver: Receiver
-  /** Increased by the owner of the receiver. Of two conflicting changes, the one with the higher incarnation wins. */
+  /**
+   * A version number that the owner of the route's receiver increases. Of two conflicting changes to a route, the one
+   * with the higher number wins.
+   */
   incarnation: number
 }
 
@@ -102,15 +109,18 @@ export interface TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
   /**
-   * False once a matching route has changed; the caller must then match again. The receiver lists are emptied after the
-   * current event loop turn.
+   * False once a route that matches this topic has changed; the caller must then match the topic again. The receiver
+   * lists are emptied after the current event loop turn.
    */
   alive: boolean
   /** One element per node, with the matching filters that the node has subscribers for. */
   readonly nodes: readonly MatchedNode[]
-  /** One element per inbox. Overlapping subscriptions are merged (highest QoS, all identifiers). */
+  /**
+   * The matching persistent sessions, one element per inbox. Overlapping subscriptions are merged (highest QoS, all
+   * identifiers).
+   */
   readonly inboxes: readonly MatchedInbox[]
-  /** One element per (group, filter) pair. */
+  /** The matching shared subscriptions, one element per pair of group and filter. */
   readonly groups: readonly MatchedGroup[]
   readonly plugins: readonly MatchedPlugin[]
   /** A slot where the MQTT layer caches data derived from this entry. Null initially and after invalidation. */
@@ -145,7 +155,7 @@ export interface MatchedGroup {
   members: readonly GroupMember[]
 }
 
-/** A matching route to a receiver of a plugin's sub-broker. */
+/** A matching route whose subscriber is managed by a plugin. */
 export interface MatchedPlugin {
   broker: string
   receiver: string
@@ -163,8 +173,8 @@ export interface DistStats {
   cacheMisses: number
   invalidations: number
   /**
-   * Publishes currently waiting for a match lease. The next two fields count all that have waited, and those that were
-   * rejected.
+   * The number of publishes now waiting for the route table to be confirmed up to date. The next two fields count all
+   * that have ever waited, and those that were rejected.
    */
   publishesWaiting: number
   publishesWaited: number

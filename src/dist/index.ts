@@ -15,13 +15,18 @@ export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { findRoute, verifyDist } from './store/verify.ts'
 
 export interface DistOptions extends RouteTableOptions {
-  /** Opens the `dist` ranges in the node's store. It must report them to the observer before it returns. */
+  /**
+   * Opens the route ranges in the node's store. The function must report the opened ranges to the observer before it
+   * returns.
+   */
   serve: (
     coprocessor: RouteCoprocessor,
     observer: RangeObserver<RouteChange>,
     options: ServeOptions<RouteCommand>,
   ) => RouteRanges
-  /** Absent on a standalone node, which needs no match leases. */
+  /**
+   * The leases that confirm that the local route table is up to date. Absent on a standalone node, which needs none.
+   */
   leased?: { leases: RouteLeases; clock: Clock }
   changed?: RouteChanged
 }
@@ -41,8 +46,8 @@ export interface DistService extends Dist {
  */
 const COMMAND_BYTES = 300
 /**
- * Timeout of one attempt. A response may wait 1.5 s for the previous leader's leases to expire, so an earlier retry
- * would be useless.
+ * Timeout of one attempt to change a route. A response may wait 1.5 s for the previous leader's leases to expire, so an
+ * earlier retry would be useless.
  */
 const ATTEMPT_MS = 2_000
 

@@ -45,21 +45,24 @@ interface Waiting {
  * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
  */
 export class MatchBarrier {
-  /** Total number of publishes that had to wait. */
+  /** Total number of publishes that had to wait for the route table to be confirmed up to date. */
   waited = 0
   /** Total number of waiting publishes that were rejected. */
   refused = 0
   readonly #options: MatchBarrierOptions
-  /** Monotonic time in ms until which leases cover the whole key space. */
+  /** The monotonic time in ms until which this node holds leases on all route ranges. */
   #untilMs = Number.NEGATIVE_INFINITY
-  /** Lease expiry per tenant, used while leases cover only part of the key space. */
+  /**
+   * The time at which the leases on each tenant's routes expire. Used while this node holds leases on only some of the
+   * route ranges.
+   */
   readonly #tenants = new Map<TenantId, number>()
   readonly #waiting = new Fifo<Waiting>()
   readonly #waitingOf = new Map<TenantId, number>()
   #waitingBytes = 0
   /** Number of active suspensions. While it is above zero, QoS 1 and 2 publishes wait even if the leases are valid. */
   #suspensions = 0
-  /** True until this node first holds all leases, or a wait for them first times out. */
+  /** True until this node first holds leases on all route ranges, or a wait for those leases first times out. */
   #starting = true
   #scheduled = false
   #stopPoll: (() => void) | null = null
@@ -116,7 +119,7 @@ export class MatchBarrier {
   #holds(tenant: TenantId, nowMs: number): boolean {
     if (this.#suspensions > 0) return false
     if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#checkLeases(tenant, nowMs)) return true
-    // Request a renewal and check again: a single voter grants its own lease synchronously.
+    // Request a lease renewal and check again, because a range with a single voter grants its own lease synchronously.
     this.#options.leases.want()
     return this.#checkLeases(tenant, nowMs)
   }

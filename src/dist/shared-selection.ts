@@ -14,7 +14,10 @@ export interface PickOptions {
   creditOf: (node: string) => number
 }
 
-/** Selection weight of a group's own inbox. A node's weight is its member count. */
+/**
+ * The weight of a shared group's persistent queue when a receiver is picked at random. A node's weight is its number of
+ * group members.
+ */
 const INBOX_WEIGHT = 1
 
 /**

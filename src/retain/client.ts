@@ -19,7 +19,8 @@ import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
 export type RetainRanges = RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult>
 
 /**
- * Maximum queries per `match` call. After that it returns an empty page, which lets the caller cancel a long search.
+ * Maximum number of range queries per `match` call. After that many, the call returns an empty page, which lets the
+ * caller cancel a long search.
  */
 const SLICES_MAX = 64
 
@@ -45,8 +46,8 @@ export class RetainClient implements Retain {
     const key = keyOf(tenant, message.topic)
     checkLimits(options)
     const ended = this.#pendingWrites.begin(tenant)
-    // The range keeps the message with the later timestamp. So this one is acknowledged only when no node can stamp a
-    // later publish with an earlier time. The wait runs in parallel with the commit.
+    // Of two retained messages for a topic, the later timestamp wins. So this publish is acknowledged only once no node
+    // can give a later publish an earlier timestamp. The wait runs in parallel with the commit.
     const propagated = this.#clocks?.propagate() ?? null
     let hasFailed = false
     let { received } = options
@@ -129,7 +130,8 @@ export class RetainClient implements Retain {
     const { payload, timestamp } = message
     // Encode now, because the payload may be a view into a buffer that is reused after this call.
     const slot = payload.length === 0 ? null : messageSlot(message)
-    // A clear waits for the quota lookup too, so that it cannot overtake a waiting set of the same topic.
+    // Clearing a retained message also waits for the quota lookup, so that it cannot overtake an earlier write to the
+    // same topic that is still waiting.
     const rest = this.#quota.limitsFor(tenant, key, options)
     const { topicsMax, bytesMax } = rest instanceof Promise ? await rest : rest
     if (slot === null) return this.#change(tenant, key, { type: 'clear', key, timestamp }, options)

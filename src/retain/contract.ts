@@ -25,7 +25,10 @@ export interface Retain {
   expire(tenant: TenantId, olderThanSeconds: number): Promise<number>
   /** Returns the tenant's usage, summed over all ranges. */
   usage(tenant: TenantId): Promise<RetainStats>
-  /** @param led the ranges to count; by default, all ranges on this node */
+  /**
+   * Returns the number and size of retained messages. @param led the ranges to count; by default, all ranges on this
+   * node
+   */
   stats(led?: ReadonlySet<string>): RetainStats
   /** Like {@link stats}, but per tenant. Tenants without retained messages are omitted. */
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
@@ -57,7 +60,7 @@ export interface RetainPageRequest {
 
 export interface RetainPage {
   messages: Message[]
-  /** Null after the last page. */
+  /** The cursor for requesting the next page, or null after the last page. */
   next: Uint8Array | null
 }
 

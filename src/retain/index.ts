@@ -22,7 +22,7 @@ export interface RetainOptions {
     options: { commandBytes: (command: RetainCommand) => number },
   ) => RetainRanges
   clock: Pick<Clock, 'after'>
-  /** Absent on a standalone node. */
+  /** Access to the cluster's other nodes. Absent on a standalone node. */
   others?: OtherNodes | undefined
 }
 

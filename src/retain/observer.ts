@@ -27,15 +27,15 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * The parent rebuilds its usage index and reports the result as effects. A range too narrow for an index is not
-   * counted.
+   * After a split, the original range recounts its retained messages and reports the totals later. A range whose key
+   * span is too narrow to store usage counters is not counted.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)
     this.opened(child, reader)
   }
 
-  /** The left range rebuilds its usage index and reports the result as effects. */
+  /** After a merge, the surviving range recounts its retained messages and reports the totals later. */
   merged(_left: RangeDescriptor, right: RangeDescriptor): void {
     this.closed(right)
   }

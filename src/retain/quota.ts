@@ -5,19 +5,19 @@ import type { RetainLimits } from './contract.ts'
 import { afterSubtree, tenantStart } from './store/schema.ts'
 import type { Usage } from './store/usage-index.ts'
 
-/** The usage of a tenant's other ranges is refreshed after this many messages. */
+/** A tenant's retained message usage in other ranges is queried again after this many writes. */
 const REFRESH_EVERY = 256
 const TENANTS_MAX = 1_024
 /** Maximum number of ranges queried for one tenant. */
 const RANGES_MAX = 1_024
 
 interface RangeUsage extends Usage {
-  /** The range's boundary version at the last refresh. */
+  /** The version of the range's key boundaries when its usage was last queried. */
   version: number
 }
 
 interface TenantUsage {
-  /** By range id. */
+  /** The tenant's retained message usage in each range, by range id. */
   usages: Map<string, RangeUsage>
   messages: number
   asking: Promise<void> | null
@@ -115,7 +115,8 @@ export class RetainQuota {
     try {
       known.usages = await this.usages(tenant)
     } catch {
-      // The ranges are moving or unavailable. Each range still enforces the quota on its own messages.
+      // The usage query failed because ranges are moving or unavailable. Each range still enforces the quota on its own
+      // messages.
     }
   }
 }

@@ -3,8 +3,8 @@ import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../rpc/ind
 import { type PendingWrites, WAIT_MS } from './pending-writes.ts'
 
 /**
- * The request is a tenant name. The empty response is sent once the node's pending writes for that tenant have
- * finished.
+ * The RPC that waits for a node's pending retained message writes. The request is a tenant name, and the empty response
+ * is sent once that tenant's writes have finished.
  */
 const STORED: RequestChannel<Uint8Array, Uint8Array> = {
   type: 'request',
@@ -63,7 +63,7 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: HostId, tenant: TenantId): Promise<void> {
-    // Skip an unreachable node: it cannot have routed its pending messages to this node.
+    // Do not wait for an unreachable node, because it cannot have delivered its pending retained messages to this node.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

@@ -7,7 +7,7 @@ import { TopicTrie } from './topic-trie.ts'
 
 interface TenantTopics {
   readonly entries: Map<string, CachedTopic>
-  /** Root in the topic trie. */
+  /** The tenant's root node in the trie of cached topics. */
   readonly root: number
 }
 
@@ -105,7 +105,8 @@ export class MatchCache {
     topics.entries.set(entry.topic, entry)
     this.#count++
     this.#bytes += entry.bytes
-    // Evict after adding, so that the tenant's root survives even if all its other entries are evicted.
+    // Evict only after the new entry is added, so that the tenant's root node in the trie is not freed when all its
+    // other entries are evicted.
     this.#evict(entry)
   }
 

@@ -30,9 +30,12 @@ export class CachedTopic implements TopicEntry {
   groups: readonly MatchedGroup[] = NO_GROUPS
   plugins: readonly MatchedPlugin[] = NO_PLUGINS
   derived: unknown = null
-  /** The CLOCK reference bit: set on a cache hit, cleared when the hand passes. */
+  /**
+   * The reference bit of the CLOCK eviction algorithm: set on a cache hit, and cleared when the eviction scan passes
+   * this entry.
+   */
   used = false
-  /** Index in the cache's ring, or -1 if the entry is not cached. */
+  /** The entry's index in the cache's eviction ring, or -1 if the entry is not cached. */
   slot = -1
   /** The terminal node of this topic in the cache's topic trie. */
   end = 0
@@ -99,14 +102,14 @@ class RouteMerger {
     this.#routes = routes
   }
 
-  /** Adds every route of one filter. */
+  /** Adds the receivers of all routes of one matching filter to the match result. */
   read(head: number, filter: string): void {
     const inboxesBefore = this.inboxes.length
     if (inboxesBefore > 0 && this.#byInbox === null) {
       this.#byInbox = new Map()
       for (const inbox of this.inboxes) this.#byInbox.set(inbox.inbox, inbox)
     }
-    /** Maps a group key to its element of `groups`. */
+    /** Maps each shared subscription group's numeric key to that group's element in the match result. */
     let byGroup: Map<number, MergedGroup> | null = null
     this.bytes += filter.length + FILTER_BYTES
     for (let id = head; id !== 0; id = this.#routes.next(id)) {
@@ -137,7 +140,10 @@ class RouteMerger {
       this.#byInbox.set(this.inboxes[i]!.inbox, this.inboxes[i]!)
   }
 
-  /** Uses a linear search: the list is no longer than the cluster has nodes, so this is faster than a map. */
+  /**
+   * Adds a matching node to the result. The list has at most one element per cluster node, so a linear search is faster
+   * than a map.
+   */
   #addNode(node: string, filter: string): void {
     this.bytes += NODE_BYTES
     for (const known of this.nodes) {
@@ -157,7 +163,8 @@ class RouteMerger {
     const known = this.#byInbox?.get(inbox)
     if (known === undefined) this.inboxes.push(newInbox(inbox, incarnation, subscription))
     else if (known.incarnation === incarnation) mergeInto(known, subscription)
-    // The routes seen so far belong to an earlier session. Only the newest incarnation's subscriptions count.
+    // The inbox's routes collected so far belong to an earlier session of the same client. Discard them, because only
+    // the newest session's subscriptions count.
     else if (known.incarnation < incarnation) Object.assign(known, newInbox(inbox, incarnation, subscription))
   }
 

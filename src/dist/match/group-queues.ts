@@ -19,7 +19,7 @@ export class GroupQueueIndex implements GroupQueues {
     }
   }
 
-  /** Ignores routes of other kinds. */
+  /** Records that the route to a shared group's queue was added or removed. Routes of other kinds are ignored. */
   update({ tenant, filter, receiver, incarnation }: Route, exists: boolean): void {
     if (receiver.kind !== 'group' || receiver.member.kind !== 'inbox') return
     this.#set(nameOf(tenant, receiver.group, filter, receiver.ordered), exists ? incarnation : null)

@@ -123,7 +123,10 @@ export class Interner {
 /** A reusable buffer for the level ids and level offsets of one topic or filter. */
 export class LevelBuffer {
   ids = new Int32Array(64)
-  /** `starts[count]` is one past the end, as if a level followed. */
+  /**
+   * The offset at which each topic level starts. `starts[count]` is one past the end of the topic, as if another level
+   * followed.
+   */
   starts = new Int32Array(65)
   count = 0
 

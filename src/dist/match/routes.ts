@@ -5,20 +5,26 @@ import { packOptions, unpackOptions } from '../subscription-options.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { Interner } from './interner.ts'
 
-/** The trie list that contains the route; see `trie.ts`. */
+/** Field of a route record: the id of the list that holds all routes of the same topic filter. */
 const LIST = 0
-/** Name of the node, inbox, plugin's receiver or group member. */
+/** Field of a route record: the interned name of the receiver (a node, inbox, plugin's receiver or group member). */
 const NAME = 1
-/** The id of the group or plugin broker name, with the receiver kind in the low 3 bits. */
+/**
+ * Field of a route record: the interned name of the shared group or plugin, with the kind of receiver in the low 3
+ * bits.
+ */
 const KIND = 2
-/** The packed subscription options of an inbox, or the member count of a node in a group. */
+/**
+ * Field of a route record: the packed subscription options of an inbox, or a node's number of members in a shared
+ * group.
+ */
 const DETAIL = 3
 const INCARNATION_HIGH = 4
 const INCARNATION_LOW = 5
 const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
-/** Sequence number of the last range load that saw this route. */
+/** Field of a route record: the sequence number of the last load from storage that found this route. */
 const STAMP = 9
 const STRIDE = 10
 
@@ -27,7 +33,7 @@ export const KIND_INBOX = 1
 export const KIND_PLUGIN = 2
 export const KIND_GROUP_NODE = 3
 export const KIND_GROUP_INBOX = 4
-/** Added to a group kind if the group is ordered. */
+/** Added to the receiver kind of a shared group's route if the group is ordered (`$oshare`). */
 const ORDERED = 2
 const KIND_BITS = 3
 const KIND_MASK = 7
@@ -152,7 +158,7 @@ export class RouteLists {
     return this.#names.text(this.#records.get(id, NAME))
   }
 
-  /** Name of the group or of the plugin's broker. */
+  /** Returns the name of the shared group or plugin that the route belongs to. */
   owner(id: number): string {
     return this.#names.text(this.#records.get(id, KIND) >>> KIND_BITS)
   }
@@ -191,7 +197,7 @@ function hashOf(list: number, name: number, kind: number): number {
   return mix(mix(list, name), kind)
 }
 
-/** Whether match results include the incarnation for this kind of receiver. */
+/** Whether match results include the route's incarnation (version) number for this kind of receiver. */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN
 }

@@ -21,7 +21,7 @@ export interface RouteTableOptions {
   seed: number
 }
 
-/** Maximum duration of one slice of loading or sweeping, in ms. */
+/** Maximum time in ms that loading routes or removing stale ones may run before it yields to the event loop. */
 const SLICE_MS = 10
 /** Number of routes processed between two clock reads. */
 const ROUTES_PER_CLOCK_READ = 128
@@ -34,8 +34,8 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * Sequence number of this load. A route within the range's boundaries that has a lower stamp is no longer stored in
-   * it.
+   * The sequence number of this load of a range, which is stamped on each route it finds. A route inside the range that
+   * has a lower stamp is no longer in storage.
    */
   stamp: number
   /** The next key to load, or null once the range is fully loaded. */
@@ -63,7 +63,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   #leftovers = false
   /** True while routes of a closed range may lie within a range that has opened since. */
   #mayHaveStaleRoutes = false
-  /** The next route id to sweep, or 0 if no sweep is in progress. */
+  /** The route id at which the scan for stale routes continues, or 0 if no scan is in progress. */
   #sweep = 0
   #scheduled = false
 
@@ -141,7 +141,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#load({ descriptor, reader, stamp: ++this.#stamp, next: descriptor.start ?? new Uint8Array(0) })
   }
 
-  /** Keeps the loaded routes after a split. The child loads only the keys that the parent had not reached. */
+  /**
+   * Keeps the loaded routes after a range split. The new range loads only the keys that the original range had not
+   * loaded yet.
+   */
   split(parent: RangeDescriptor, descriptor: RangeDescriptor, reader: Reader): void {
     const from = this.#ranges.get(parent.id)
     if (from === undefined) return this.opened(descriptor, reader)
@@ -236,7 +239,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     })
   }
 
-  /** Runs one slice of background work: loading first, then sweeping. */
+  /**
+   * Runs one time slice of background work: first loading routes from storage, then removing the routes of closed
+   * ranges.
+   */
   #work(): void {
     const until = this.#options.now() + SLICE_MS
     while (this.#loading.length > 0) {

@@ -4,7 +4,9 @@ import { type Interner, LevelBuffer } from './interner.ts'
 const PARENT = 0
 const LEVEL = 1
 const CHAIN = 2
-/** The first child. In a terminal node, this field holds the topic's number instead. */
+/**
+ * Field of a trie node: its first child. In the node that ends a topic, this field holds the topic's number instead.
+ */
 const CHILD = 3
 const NEXT = 4
 const PREVIOUS = 5
@@ -14,7 +16,10 @@ const PEER_PREVIOUS = 8
 const CHILDREN = 9
 const STRIDE = 10
 
-/** Fields of a peer list. Peers are the nodes under one root that have the same level text at the same depth. */
+/**
+ * Fields of a record that lists the "peers" in a trie: the nodes under one root that have the same topic level at the
+ * same depth.
+ */
 const PEERS_ROOT = 0
 const PEERS_DEPTH = 1
 const PEERS_LEVEL = 2
@@ -68,14 +73,14 @@ export class TopicTrie {
   /** Pairs of (node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * For each level of the filter: the peer list of the rarest literal from that level on (0 if only wildcards follow),
-   * and its depth.
+   * For each level of the filter being searched: the list of trie nodes for the rarest literal level from there on (0
+   * if only wildcards follow), and that literal's depth.
    */
   readonly #rarest: number[] = []
   /** Number of nodes visited by the current search. */
   #visited = 0
 
-  /** @param levels shared with the route trie */
+  /** @param levels the interner of topic levels, which is shared with the route trie */
   constructor(levels: Interner) {
     this.#levels = levels
   }
@@ -88,7 +93,7 @@ export class TopicTrie {
     return this.#nodes.alloc()
   }
 
-  /** The root must have no topics left. */
+  /** Frees the root node of a tenant's trie, which must have no topics left. */
   removeRoot(root: number): void {
     this.#nodes.free(root)
   }
@@ -213,8 +218,8 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the search past a `+`: down through the node's children, or up from the peers of the rarest later
-   * literal.
+   * Continues the trie search past a `+` wildcard: either down through the node's children, or up from all nodes that
+   * match the filter's rarest later literal level.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
@@ -229,7 +234,10 @@ export class TopicTrie {
     }
   }
 
-  /** Pushes the peers at `peerDepth` whose path up to `node` (at `depth`) matches the filter. */
+  /**
+   * Queues for the search each node of the list `peers` (at `peerDepth`) whose path up to `node` (at `depth`) matches
+   * the filter.
+   */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes
     const { ids } = this.#buffer

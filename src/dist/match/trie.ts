@@ -5,16 +5,19 @@ import { type Interner, LevelBuffer } from './interner.ts'
 import { RouteLists } from './routes.ts'
 
 const PARENT = 0
-/** Level id; 0 for a `+` and for a tenant's root. */
+/** Field of a trie node: the interned id of its filter level; 0 for a `+` and for a tenant's root. */
 const LEVEL = 1
 const CHAIN = 2
-/** The child `+`. */
+/** Field of a trie node: its child for the `+` wildcard. */
 const PLUS = 3
-/** First route of the filter that ends here. */
+/** Field of a trie node: the first route of the filter that ends at this node. */
 const ROUTES = 4
-/** First route of the filter that ends with `#` below this node. `#` has no node of its own. */
+/**
+ * Field of a trie node: the first route of the filter that continues with `#` after this node. `#` has no node of its
+ * own.
+ */
 const HASH_ROUTES = 5
-/** Number of children other than `+`. */
+/** Field of a trie node: the number of its children other than `+`. */
 const CHILDREN = 6
 const STRIDE = 7
 
@@ -223,7 +226,7 @@ export class RouteTrie {
     return node
   }
 
-  /** Takes over the caller's interner reference to `level`. */
+  /** Adds a child node to the trie. The child takes over the caller's reference to the interned string `level`. */
   #addChild(parent: number, level: number): number {
     const node = this.#nodes.alloc()
     this.#nodes.set(node, PARENT, parent)

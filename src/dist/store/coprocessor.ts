@@ -6,7 +6,10 @@ import type { Route, RouteChange } from '../contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand } from './codec.ts'
 import { incarnationOf, keyAfter, readRoute, tenantEnd, tenantStart } from './schema.ts'
 
-/** `stale`: the stored route has a newer incarnation. `unchanged`: the route is already in the requested state. */
+/**
+ * The result of a route change. `stale` means that the stored route has a newer incarnation, and `unchanged` that the
+ * route is already in the requested state.
+ */
 export type RouteOutcome = 'applied' | 'unchanged' | 'stale'
 
 /** Requests one page of a tenant's routes. */
@@ -25,7 +28,7 @@ export interface RouteQueryResult {
 
 export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuery, RouteQueryResult, RouteChange>
 
-/** A response ends with the route that takes it past this size. */
+/** The size limit of one page of routes. The route that exceeds the limit is the last one in the page. */
 const ANSWER_BYTES_MAX = 256 * 1024
 
 /**
@@ -39,7 +42,8 @@ export const routeCoprocessor: RouteCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  // Routes are small, and a reader needs them to drain its queue, so they are accepted when the disk is almost full.
+  // Route changes are accepted even when the disk is almost full, because they are small and a subscriber needs its
+  // route to drain its queue.
   grows: () => false,
   mutate,
   query,
@@ -51,7 +55,7 @@ function mutate(commands: readonly RouteCommand[], reader: Reader): Mutation<Rou
   const writes: Write[] = []
   const responses: RouteOutcome[] = []
   const effects: RouteChange[] = []
-  // Writes of this batch so far, which the reader does not see yet. Null means deleted.
+  // The routes written by this batch so far, which the storage reader does not see yet. Null marks a deleted route.
   const written = new Map<string, Uint8Array | null>()
   for (const command of commands) {
     const name = commands.length === 1 ? '' : Buffer.from(command.key).toString('latin1')

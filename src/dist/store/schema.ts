@@ -105,7 +105,10 @@ function memberKey(member: GroupMember): string {
   return member.kind === 'node' ? `\x01${member.node}` : `\x02${member.inbox}`
 }
 
-/** Returns the u32 that follows the head in the value, or null if this kind of receiver has none. */
+/**
+ * Returns the 32-bit detail that is stored with a route (subscription options or member count), or null if this kind of
+ * receiver has none.
+ */
 function detailOf(receiver: Receiver): number | null {
   if (receiver.kind === 'inbox') return packOptions(receiver.options)
   return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.count : null

@@ -32,13 +32,16 @@ export interface RangeClient<Command, Response, Query, Answer> {
 /** A command's completion callback. `error` is null on success. It is called once, outside the range's loop. */
 export type Done<Response> = (error: Error | null, response: Response | null, tag: number) => void
 
-/** An early acknowledgement callback. Like {@link Done}, it is passed the command's `tag`. */
+/**
+ * A callback for the early acknowledgement that a quorum has a command in memory. It is passed the `tag` that the
+ * caller gave with the command.
+ */
 export type Received = (tag: number) => void
 
 export interface CallOptions {
   /**
-   * Timeout in ms. When it expires, the call fails together with all later calls to the same range. While the range is
-   * still responding to earlier calls, it is extended by twice the default. Default 10,000.
+   * The call's timeout in ms (default 10,000). When it expires, the call fails together with all later calls to the
+   * same range. While the range is still responding to earlier calls, the timeout is extended by twice the default.
    */
   deadlineMs?: number
 }
@@ -58,7 +61,8 @@ export interface QueryOptions extends CallOptions {
    */
   linearizable?: boolean
   /**
-   * Tries the local replica first, if there is one. That avoids the network but may return stale data. Default false.
+   * If true, the query tries the local replica first, if there is one. That avoids the network but may return stale
+   * data. Default false.
    */
   here?: boolean
 }

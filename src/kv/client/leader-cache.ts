@@ -13,7 +13,7 @@ export class LeaderCache {
     return this.#leaders.get(id) ?? firstVoter(replicas)
   }
 
-  /** Records the leader hint of an error. Returns true if it changed the cache. */
+  /** Records the leader that a redirect error names. Returns true if that changed the cache. */
   learn(error: BrokerError | null): boolean {
     const { range, leader } = (error?.hint ?? {}) as { range?: string; leader?: string | null }
     if (range === undefined || leader === undefined || leader === null) return false
@@ -38,4 +38,13 @@ export function suggestsWrongLeader({ code }: BrokerError): boolean {
 
 function firstVoter(replicas: RangeDescriptor['replicas']): string {
   return (replicas.find(({ role }) => role === 'voter') ?? replicas[0])?.store ?? ''
+}
+
+/**
+ * Returns the error code for a call that timed out: NO_QUORUM if the last replica contacted knew no leader, otherwise
+ * TIMEOUT.
+ */
+export function overdueCode(last: Error | null): 'NO_QUORUM' | 'TIMEOUT' {
+  if (!(last instanceof BrokerError) || last.code !== 'NOT_LEADER') return 'TIMEOUT'
+  return (last.hint as { leader?: string | null } | null)?.leader == null ? 'NO_QUORUM' : 'TIMEOUT'
 }

@@ -12,12 +12,12 @@ export interface Call<Command, Response> {
   /** The caller's id for the command; see {@link Done}. */
   readonly tag: number
   readonly bytes: number
-  /** Monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
+  /** The command's deadline in monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
   readonly deadlineMs: number
   number: number
   /** The early acknowledgement callback; null if none was requested or it has been called. */
   received: Received | null
-  /** Whether the response has arrived. It is delivered only after those of all earlier calls. */
+  /** Whether the command's response has arrived. The response is delivered only after those of all earlier commands. */
   answered: boolean
   response: Response | typeof LOST | null
 }
@@ -52,30 +52,38 @@ export interface ProposalStreamLimits {
 export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
   stream: string
-  /** The current attempt's number. Errors from earlier attempts are ignored. */
+  /** The number of the current attempt to send the pending commands. Errors from earlier attempts are ignored. */
   attempt = 0
-  /** Consecutive failures. */
+  /** The number of send attempts that have failed in a row. */
   failures = 0
   lastError: Error | null = null
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
-  /** Whether this attempt followed a backoff. If so, a redirect to another leader is followed immediately. */
+  /**
+   * Whether the current send attempt followed a backoff. If so, a redirect to another leader is followed immediately.
+   */
   waited = false
-  /** Whether the stream is in the client's flush list. */
+  /** Whether the stream is already queued for the client's next flush. */
   dirty = false
   /** Monotonic ms of the last response or the start of the current attempt. */
   progressMs = 0
   /** Monotonic ms of the last response, or of the first call since the stream was idle. */
   answeredMs = 0
-  /** Monotonic ms of the last response; 0 if there was none. */
+  /** The monotonic time in ms of the last response from the range; 0 if there was none. */
   servedMs = 0
   bytes = 0
   /** Calls rejected because the stream was full, whose callers have not been notified yet. */
   refusals = 0
-  /** 0 if the stream accepts new calls. Otherwise it is draining, and lower values drain first. */
+  /**
+   * 0 if the stream accepts new commands. Otherwise the stream only drains commands moved by a split or merge, and
+   * streams with lower values drain first.
+   */
   age = 0
   closed = false
-  /** All forks that share this stream id, including this one; null if there are no others. */
+  /**
+   * All streams that share this stream's id because a split or merge moved some of its commands, including this one.
+   * Null if there are no others.
+   */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
   #answered = 0
@@ -90,7 +98,10 @@ export class ProposalStream<Command, Response> {
     this.stream = stream
   }
 
-  /** Creates a fork for calls that now belong to another range. It inherits the acknowledged sequence number. */
+  /**
+   * Creates a stream with the same id for pending commands that now belong to another range. The new stream inherits
+   * the last acknowledged sequence number.
+   */
   fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
     const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
     fork.#answered = this.#answered
@@ -124,7 +135,7 @@ export class ProposalStream<Command, Response> {
     return this.#sent
   }
 
-  /** The size of the calls sent in the current attempt. */
+  /** The total bytes of the commands sent since the last retry. */
   get sentBytes(): number {
     return this.#sentBytes
   }
@@ -134,7 +145,10 @@ export class ProposalStream<Command, Response> {
     this.adopt(call)
   }
 
-  /** Adds a call that already has a sequence number, which must be higher than all others here. */
+  /**
+   * Adds a pending command that already has a sequence number. That number must be higher than all others in this
+   * stream.
+   */
   adopt(call: Call<Command, Response>): void {
     const last = this.#calls[this.#calls.length - 1] ?? null
     assert(last === null || last.number < call.number, 'The sequence numbers of a stream must increase')
@@ -175,7 +189,7 @@ export class ProposalStream<Command, Response> {
     return batch
   }
 
-  /** Starts a new attempt from the first pending call. */
+  /** Starts a new send attempt, which resends everything from the first pending command. */
   rewind(): void {
     this.attempt++
     this.#sent = 0
@@ -192,7 +206,7 @@ export class ProposalStream<Command, Response> {
     this.rewind()
   }
 
-  /** Records the responses to a run, ignoring calls that have left this stream. */
+  /** Records the responses to a batch of commands, ignoring commands that have since moved to another stream. */
   answer(run: Run, responses: readonly (Response | typeof LOST)[]): void {
     const calls = this.#calls
     const end = run.first + run.count
@@ -205,7 +219,9 @@ export class ProposalStream<Command, Response> {
     }
   }
 
-  /** Calls `notify` for each call of the run that wants an early acknowledgement. */
+  /**
+   * Calls `notify` for each command of the batch that asked to be acknowledged as soon as a quorum has it in memory.
+   */
   receive(run: Run, notify: (call: Call<Command, Response>) => void): void {
     const calls = this.#calls
     const end = run.first + run.count
@@ -271,8 +287,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Marks the numbers pending in other forks in `run`, so that the range treats them as neither abandoned nor
-   * acknowledged.
+   * Lists in the outgoing batch the sequence numbers that a split left pending on other ranges, so that this range
+   * treats them as neither abandoned nor acknowledged.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []
@@ -296,7 +312,7 @@ export class ProposalStream<Command, Response> {
     if (family.size === 1) for (const last of family) last.#forks = null
   }
 
-  /** Index of the first call with a number >= `number`. */
+  /** Returns the index of the first pending command whose sequence number is at least `number`. */
   #indexOf(number: number): number {
     const calls = this.#calls
     let low = this.#head

@@ -10,9 +10,9 @@ import type { RangeCache } from './range-cache.ts'
  * first.
  */
 export class ProposalStreams<Command, Response> {
-  /** The open streams, by range id. */
+  /** The command streams that accept new commands, by range id. */
   readonly #open = new Map<string, ProposalStream<Command, Response>>()
-  /** The draining streams, oldest first. */
+  /** The streams that only finish sending commands moved by a split or merge, oldest first. */
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
 
@@ -40,14 +40,17 @@ export class ProposalStreams<Command, Response> {
     return false
   }
 
-  /** Returns the streams that are waiting for this one; see {@link isHeld}. */
+  /** Returns the command streams of the same range that may not send until this one has drained. */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
     const { id } = stream.descriptor
     return [...this.all()].filter(({ descriptor, age }) => descriptor.id === id && (age === 0 || age > stream.age))
   }
 
-  /** Closes the streams that have finished draining. Returns true if there were any, so that others may proceed. */
+  /**
+   * Closes the streams that have delivered all their commands after a split or merge. Returns true if there were any,
+   * because newer streams may then send.
+   */
   settle(): boolean {
     if (!this.#draining.some((stream) => stream.length === 0)) return false
     for (const stream of this.#draining) if (stream.length === 0) stream.close()
@@ -72,7 +75,8 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // Make the target's open stream drain too, so that future calls queue behind the moved ones.
+    // Close the target range's current stream to new commands too, so that future commands queue behind the ones moved
+    // to that range.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue
@@ -112,7 +116,10 @@ export class ProposalStreams<Command, Response> {
   }
 }
 
-/** Returns the newest descriptor of each range. The cache may also hold a fragment of an older one. */
+/**
+ * Returns the newest descriptor of each range. The range cache may also hold part of an outdated descriptor of the same
+ * range.
+ */
 function newest(ranges: readonly RangeDescriptor[]): Map<string, RangeDescriptor> {
   const current = new Map<string, RangeDescriptor>()
   for (const each of ranges) {

@@ -2,11 +2,16 @@ import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
-import type { LeaderCache } from './leader-cache.ts'
-import { CUT_OFF_MS, overdueCode } from './timeout-code.ts'
+import { type LeaderCache, overdueCode } from './leader-cache.ts'
 import type { RangeTransport } from './transport.ts'
 
-/** What the owning client provides to its queries. */
+/**
+ * A call fails after this many ms without a response if no quorum of its range is reachable, so a partitioned node
+ * rejects requests within 5 s. If a quorum is reachable the call waits longer, to allow for an election.
+ */
+const CUT_OFF_MS = 4_000
+
+/** The routing state and callbacks that the range client provides for sending queries. */
 interface QueriesContext {
   locate(key: Uint8Array): RangeDescriptor | undefined
   learn(error: BrokerError | null): boolean

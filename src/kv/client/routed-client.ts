@@ -5,12 +5,11 @@ import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, MutateOptions, QueryOptions, RangeClient } from './client.ts'
-import { LeaderCache, suggestsWrongLeader } from './leader-cache.ts'
+import { LeaderCache, overdueCode, suggestsWrongLeader } from './leader-cache.ts'
 import { type Call, ProposalStream } from './proposal-stream.ts'
 import { ProposalStreams } from './proposal-streams.ts'
 import { Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
-import { overdueCode } from './timeout-code.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
 export interface RoutedClientOptions<Command, Response, Query, Answer> {
@@ -25,8 +24,8 @@ export interface RoutedClientOptions<Command, Response, Query, Answer> {
   commandBytes?: ((command: Command) => number) | undefined
   limits?: Partial<ClientLimits>
   /**
-   * Whether a command needs disk space, and so is rejected by a store whose disk is almost full. Default: all commands
-   * do.
+   * Whether a command needs disk space, and so is rejected by a store whose disk is almost full. By default, every
+   * command is assumed to need space.
    */
   grows?: ((command: Command) => boolean) | undefined
   /** Returns an error to fail a command immediately without sending it, or null to accept it. */
@@ -182,8 +181,8 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   /**
-   * Whether the stream rejects new calls. It also does while a rejection is undelivered, or a smaller command could
-   * overtake the rejected one's retry.
+   * Whether the command stream is full and rejects new commands. It stays full until earlier rejections have been
+   * delivered; otherwise a smaller command could overtake the retry of a rejected one.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -201,8 +200,8 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   /**
-   * Routes the calls whose range was unknown, in order and ahead of later calls. Calls that wait for the same range
-   * expire together, as in {@link #expire}.
+   * Routes the commands whose range was unknown when they were submitted, in order and ahead of later commands.
+   * Commands that wait for the same range time out together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -338,7 +337,10 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return new BrokerError('UNAVAILABLE', message)
   }
 
-  /** Handles a failed batch. `answered` is the stream's acknowledged number at the time the batch was sent. */
+  /**
+   * Handles a failed batch of commands. `answered` is the stream's last acknowledged sequence number at the time the
+   * batch was sent.
+   */
   #failed(stream: ProposalStream<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     stream.lastError = error
     const growth = refusesGrowth(error)
@@ -353,8 +355,8 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // If the range reports less than it had already acknowledged, it has evicted the stream rather than missed a
-      // batch. None of the pending calls was applied there.
+      // If the range reports a lower applied sequence number than it had already acknowledged, it has evicted this
+      // client stream rather than missed a batch. None of the pending commands was applied there.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
@@ -407,7 +409,10 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return true
   }
 
-  /** Whether to refresh the range cache. That includes an unresponsive replica, which may have been removed. */
+  /**
+   * Whether an error calls for refreshing the range cache. A replica that does not respond counts too, because it may
+   * have been removed.
+   */
   #shouldRefreshCache(error: BrokerError | null): boolean {
     if (error === null || error.code === 'EPOCH_MISMATCH' || error.code === 'RANGE_NOT_FOUND') return true
     if (!suggestsWrongLeader(error) || this.#now() < this.#nextRefreshMs) return false
@@ -444,7 +449,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
         this.#retry(stream, false)
       }
     }
-    // Check this last, because the cache updates above may have moved calls to new streams.
+    // Check for pending commands last, because the range cache updates above may have moved commands to new streams.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
     // A callback above may have made a new call and so already restarted the timer.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())

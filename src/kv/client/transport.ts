@@ -28,12 +28,12 @@ export interface RangeTransport<Command, Response, Query, Answer> {
   schedule(flush: () => void): void
 }
 
-/** The hint of an OVERLOADED error from a store that still accepts commands that need no disk space. */
+/** The detail attached to an OVERLOADED error when a store rejects only commands that need disk space. */
 export const GROWTH_REFUSED = { growth: 'refused' } as const
 
 /**
- * Whether an error has the {@link GROWTH_REFUSED} hint. Compares by value, because the error may have crossed the
- * network.
+ * Whether an error says that the store rejects only commands that need disk space. The detail is compared by value,
+ * because the error may have crossed the network.
  */
 export function refusesGrowth({ code, hint }: BrokerError): boolean {
   return code === 'OVERLOADED' && (hint as Partial<typeof GROWTH_REFUSED> | null)?.growth === GROWTH_REFUSED.growth
@@ -44,12 +44,12 @@ export interface CommandBatch<Command> {
   /** The boundary version that the client used for routing. */
   epochVersion: number
   run: Run
-  /** One key per command. */
+  /** The routing key of each command in the batch. */
   keys: readonly Uint8Array[]
   commands: readonly Command[]
   /** Approximate size of the commands. */
   bytes: number
-  /** Whether the client wants an early acknowledgement; see {@link BatchCallback}. */
+  /** Whether the client wants an early acknowledgement as soon as a quorum has the batch in memory. */
   early: boolean
 }
 

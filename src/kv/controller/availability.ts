@@ -2,7 +2,7 @@ import type { HealthReason } from '../../base/health.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { hasMajority, isCutOff } from './quorum-check.ts'
 
-/** One node, as the local node sees it. */
+/** The health of one cluster node, as the local node sees it. */
 export interface NodeView {
   id: string
   name: string
@@ -43,7 +43,7 @@ export interface AvailabilityView {
 export interface FailureTolerance {
   /** How many more nodes may fail, whichever they are, before a range loses its quorum. */
   nodeFailures: number
-  /** The ranges with the least margin (at most 10). */
+  /** The ranges (at most 10) that can tolerate the fewest further node failures. */
   limitedBy: string[]
   /** How many ranges have no quorum now. A service with unknown ranges counts as one. */
   rangesWithoutQuorum: number
@@ -52,18 +52,21 @@ export interface FailureTolerance {
 /** Maximum ranges or nodes that one report lists by name. */
 const LISTED_MAX = 10
 
-/** How well a node can use a range. The sum over all data ranges ranks the nodes. */
+/**
+ * Scores for how well a node can use a range: not at all, only for writes that need no disk space, or fully. Nodes are
+ * ranked by the sum over all data ranges.
+ */
 const ACCESS = { none: 0, rejectsGrowth: 1, full: 2 } as const
 
 interface RatedRange extends RangeState {
   voters: string[]
-  /** The leader if it has a quorum. Otherwise the voters that could win an election. */
+  /** The range's leader, if it can reach a quorum. Otherwise, the voters that could win an election. */
   leaders: NodeView[]
 }
 
 /**
- * Computes which ranges each node can use, without side effects. All nodes that gossip with each other rank the same
- * view in the same way, so at least one of them finds no better node and stays ready.
+ * Computes which ranges each node can use, for the readiness probe. All nodes that gossip with each other compute the
+ * same ranking of nodes, so at least one of them finds no better node and stays ready.
  */
 export class Availability {
   readonly #view: AvailabilityView
@@ -241,7 +244,10 @@ export class Availability {
   }
 }
 
-/** Each node dials its own links, and Raft and the leases need both directions. */
+/**
+ * Whether two nodes can connect to each other. Each node opens its own outgoing links, and Raft and the leases need
+ * both directions.
+ */
 function isConnected(a: NodeView, b: NodeView): boolean {
   return !a.failedLinks.has(b.id) && !b.failedLinks.has(a.id)
 }

@@ -42,11 +42,14 @@ export interface BalanceControllerOptions {
 }
 
 const ROUND_MS = 1_000
-/** The delay of an early round, which follows a completed action or a new report from another node. */
+/** The delay before an extra balancing round, which follows a completed action or a new report from another node. */
 const EARLY_ROUND_MS = 100
-/** An action that takes longer is no longer awaited. The next round plans from whatever state it left. */
+/**
+ * The controller stops waiting for a balancing action after this time. The next round plans from whatever state the
+ * action left.
+ */
 const ACTION_MS_MAX = 30_000
-/** The interval at which a drain checks its progress. */
+/** How often a node that is transferring its leaderships away checks its progress. */
 const DRAIN_POLL_MS = 20
 
 interface Load {
@@ -67,7 +70,7 @@ const LOAD_MS = 5_000
 export class BalanceController {
   readonly #options: BalanceControllerOptions
   readonly #loads = new Map<string, Load>()
-  /** The start time of the action in flight, by range. */
+  /** The start time of each range's balancing action in flight. */
   readonly #acting = new Map<string, number>()
   readonly #unknownStores = new UnknownStores()
   #draining = false

@@ -19,7 +19,7 @@ export interface MetaBootstrapOptions {
   services: readonly string[]
   /** The feature gates that this release supports. */
   features: readonly string[]
-  /** Called on the founder once the cluster's founding records are durable. */
+  /** Called on the node that founds the cluster, once the cluster's first metadata records are durable. */
   founded(): void
   /** Called if the cluster permanently refuses this node. */
   banned(error: Error): void
@@ -54,7 +54,7 @@ export class MetaBootstrap {
     return this.#done
   }
 
-  /** Starts the registration. Call it again after joining a different cluster. */
+  /** Starts registering this node in the cluster metadata. Call it again after joining a different cluster. */
   start(): void {
     this.#done = false
     if (!this.#running) void this.#run()
@@ -80,7 +80,7 @@ export class MetaBootstrap {
     }
   }
 
-  /** Returns false if the write must be retried. */
+  /** Writes this node's startup records to the cluster metadata. Returns false if the write must be retried. */
   async #write(clusterId: string): Promise<boolean> {
     const { underlay, services, clusterName, features, incarnation, log } = this.#options
     const { id: host } = underlay.self

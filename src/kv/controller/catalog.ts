@@ -8,7 +8,10 @@ import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 export interface CatalogOptions {
   keys: Pick<Keys, 'set' | 'delete' | 'entries'>
   services: readonly ServiceName[]
-  /** The ranges that a live leader advertises. Returns the same array until one of them changes. */
+  /**
+   * Returns the ranges of a service that a live leader advertises by gossip. The same array is returned until one of
+   * them changes.
+   */
   advertised(service: ServiceName): readonly RangeDescriptor[]
   /** The replicas in this node's store. */
   local(): RangeDescriptor[]
@@ -23,11 +26,14 @@ export interface Leaderless {
   gaps: ServiceName[]
 }
 
-/** Overlay key prefix. Nodes that do not know it ignore it. */
+/** The prefix of the gossip keys that advertise ranges without a leader. Older releases ignore these keys. */
 const LEADERLESS = 'leaderless/'
 /** A range that lacks a leader for longer than this is not in an ordinary election. */
 const ELECTION_MS = 3_000
-/** Maximum ranges that one node advertises as leaderless. The others show up as gaps. */
+/**
+ * Maximum number of leaderless ranges that one node advertises by gossip. Any further ones are reported as gaps in the
+ * key space.
+ */
 const ADVERTISED_MAX = 256
 
 /**
@@ -74,7 +80,10 @@ export class RangeCatalog {
     return sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= ELECTION_MS
   }
 
-  /** Advertises the local replicas of stuck ranges. Call it periodically. */
+  /**
+   * Advertises by gossip the local replicas of ranges that have had no leader for longer than an election takes. Call
+   * it periodically.
+   */
   tick(): void {
     const { keys, local, clock } = this.#options
     const nowMs = clock.monotonic()
@@ -90,7 +99,7 @@ export class RangeCatalog {
       const epoch = `${range.epoch.version}/${range.epoch.confVersion}`
       if (this.#published.get(id) === epoch) continue
       this.#published.set(id, epoch)
-      // Learners are left out: there may be one on every node, and they do not count towards a quorum.
+      // Advertise only the voters. There may be a learner on every node, and learners do not count towards a quorum.
       const replicas = range.replicas.filter(({ role }) => role === 'voter')
       keys.set(LEADERLESS + id, encodeDescriptor({ ...range, replicas }))
     }
@@ -113,7 +122,8 @@ export class RangeCatalog {
       try {
         return [decodeDescriptor(value)]
       } catch {
-        // A format of a later release. The range shows up as a gap instead.
+        // The advertisement uses the format of a later release. Ignore it, so that the range is reported as a gap in
+        // the key space.
         return []
       }
     })

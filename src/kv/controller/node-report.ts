@@ -10,7 +10,7 @@ export interface NodeReport {
 
 export const NO_FAULTS: NodeReport = { blocked: false, failedLinks: [], halted: [] }
 
-/** These limits keep a report below the 16 KiB that an overlay value may have. */
+/** Limits on the lists in a node's fault report. They keep the report below the 16 KiB maximum of a gossiped value. */
 const LINKS_MAX = 256
 const HALTED_MAX = 64
 
@@ -19,7 +19,7 @@ export function encodeReport({ blocked, failedLinks, halted }: NodeReport): stri
   return JSON.stringify({ blocked, failedLinks: failedLinks.slice(0, LINKS_MAX), halted: halted.slice(0, HALTED_MAX) })
 }
 
-/** A report that is missing or malformed counts as one without faults. */
+/** Decodes a node's fault report. A missing or malformed report is treated as reporting no faults. */
 export function decodeReport(bytes: Uint8Array | null): NodeReport {
   if (bytes === null) return NO_FAULTS
   try {

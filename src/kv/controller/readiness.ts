@@ -27,17 +27,20 @@ export interface ReadinessOptions {
   log: Logger
 }
 
-/** Overlay key of a node's report. */
+/** The gossip key under which a node publishes its fault report. */
 const REPORT = 'health'
 const TICK_MS = 500
-/** A link that is down for longer has failed. A restart or a single broken connection takes less. */
+/**
+ * A link between nodes counts as failed after it has been down for this long. A restart or a single broken connection
+ * takes less.
+ */
 const LINK_DOWN_MS = 2_000
 /**
  * Another node must be better able to serve clients for this long before this node fails its readiness probe. A fault
  * that hits all nodes, such as a shared disk filling up, takes a moment to show in all reports.
  */
 const GOSSIP_DELAY_MS = 3_000
-/** The links that clients depend on. The third kind carries only bulk transfers. */
+/** The kinds of node-to-node link that clients depend on. The link for bulk transfers is not among them. */
 const LINK_KINDS = ['raft', 'deliveries'] as const
 
 /**
@@ -50,7 +53,10 @@ export class Readiness implements MetricSource {
   /** When the link to each live node was first seen down, in monotonic ms. */
   #linkDownSinceMs = new Map<HostId, number>()
   #worseSinceMs: number | null = null
-  /** True until the node has been ready once. A starting node has no clients to keep, so it gets no grace period. */
+  /**
+   * True until the node has been ready once. A starting node has no clients to keep, so a fault fails its readiness
+   * probe without a grace period.
+   */
   #starting = true
   #published = encodeReport(NO_FAULTS)
   #loggedState = 'ready'
@@ -89,7 +95,8 @@ export class Readiness implements MetricSource {
     const living = livingHosts(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // A new cluster's ranges wait on the founder until a node with the role joins. Such a cluster is still being set up.
+      // In a new cluster, a service's ranges stay on the founding node until a node with the service's role joins.
+      // Until then, a starting node reports not ready.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
@@ -157,14 +164,15 @@ export class Readiness implements MetricSource {
     const { underlay, peers, store } = this.#options
     const view = this.#viewOf(underlay.self, true, this.#report())
     view.diskFull = store.health().some(({ part }) => part === 'disk')
-    // A starting node has to show that its links work at all.
+    // A starting node counts a peer as connected only once a link to that peer has actually opened.
     const isOpen = ({ id }: HostRecord) => LINK_KINDS.some((kind) => peers.linkState(id, kind) === 'open')
     if (this.#starting && !others.some(isOpen)) view.failedLinks = new Set(others.map(({ id }) => id))
     return view
   }
 
   #peerView(host: HostView): NodeView {
-    // A suspect whose links still work will probably refute the suspicion.
+    // A node that gossip suspects still counts as up while its links work, because it will probably refute the
+    // suspicion.
     const up = host.state === 'alive' || (host.state === 'suspect' && !this.#isLinkDown(host.id))
     return this.#viewOf(host, up, decodeReport(this.#options.keys.get(host.id, REPORT)))
   }

@@ -22,14 +22,17 @@ export function rulesOf(replication: Replication, state: MetaState): Rules {
   return rulesFromTexts(replication, textsOf(state))
 }
 
-/** @param replication null to ignore the configuration */
+/**
+ * Builds the balancer rules from their texts. @param replication the configured voter counts, or null to ignore the
+ * configuration
+ */
 export function rulesFromTexts(replication: Replication | null, texts: readonly RuleText[]): Rules {
   const configured = replication === null ? [] : configuredTexts(replication)
   const own: RuleText[] = [
     // Every node has a replica of the meta range, so that it can read the cluster metadata from memory.
     ['services.cluster.learnersOn', ROLES.join()],
-    // Messages are matched on the node that receives them. Inboxes need no local replica, because their leader pushes
-    // messages.
+    // Every node that matches publishes has a replica of the routes, because messages are matched where they are
+    // received. Inboxes need no local replica, because their leader pushes messages.
     ['services.dist.learnersOn', MATCHING],
   ]
   const rules = rulesFrom([...configured, ...own, ...texts])

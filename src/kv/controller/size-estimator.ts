@@ -14,7 +14,9 @@ interface Scan {
   /** The key at which the scan continues. */
   from: Uint8Array | undefined
   bytes: number
-  /** Sampled keys, each with the number of bytes before it. The middle is chosen among them. */
+  /**
+   * Keys sampled during the scan, each with the number of bytes before it. The range's middle key is chosen among them.
+   */
   marks: { key: Uint8Array; before: number }[]
   markEvery: number
 }
@@ -26,13 +28,16 @@ interface Scan {
 const SCAN_BYTES_MIN = 64 * 2 ** 20
 /** How long a range's measured size is cached. */
 const KEEP_MS = 10 * 60_000
-/** How long the size of a column family is cached. It is needed once for each of its ranges. */
+/**
+ * How long the size of a column family is cached. Without the cache, it would be read once for each range in that
+ * family.
+ */
 const FAMILY_MS = 1_000
 /** A background scan works for 2 ms and then pauses for 400 ms, which uses 0.5 % of a core. */
 const SLICE_MS = 2
 const SLICE_RECORDS = 512
 const PAUSE_MS = 400
-/** The pause between slices when a caller is waiting for the result. */
+/** The pause between the time slices of a range size scan when a caller is waiting for the result. */
 const URGENT_PAUSE_MS = 2
 const MARKS_MAX = 256
 
@@ -82,7 +87,7 @@ export class SizeEstimator {
     return bytes
   }
 
-  /** Scans the range now, with short pauses, which uses a significant part of a core. */
+  /** Measures the range's size now. The scan pauses only briefly, so it uses a significant part of a CPU core. */
   measure(descriptor: RangeDescriptor): Promise<RangeSize> {
     const scan: Scan = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 1 }
     return new Promise((resolve) => {
@@ -120,7 +125,7 @@ export class SizeEstimator {
     this.#stopTimer = this.#clock.after(PAUSE_MS, () => this.#slice())
   }
 
-  /** Scans one slice. Returns true at the end of the range. */
+  /** Scans the range's keys for one time slice. Returns true at the end of the range. */
   #step(scan: Scan): boolean {
     const { service, end } = scan.descriptor
     const untilMs = this.#clock.monotonic() + SLICE_MS

@@ -15,7 +15,7 @@ export interface RangeLeaderReport
 /** A store's report on its own disk and state. */
 export interface StoreStateReport {
   freeBytes: number
-  /** 0 if the report comes from a release that does not send it. */
+  /** The total size of the store's disk, or 0 if the report comes from a release that does not send it. */
   diskBytes: number
   full: boolean
   draining: boolean

@@ -49,7 +49,9 @@ export class StoreReports {
   readonly #unwatch: () => void
   #ownStore = ''
   #watcher = () => {}
-  /** The latest report of each range, cached. Null after a change. */
+  /**
+   * A cache of the latest gossiped report of each range. Null when a report has changed and the cache must be rebuilt.
+   */
   #latest: Map<string, { leader: HostId; report: RangeLeaderReport }> | null = null
   readonly #rangesByService = new Map<ServiceName, RangeDescriptor[]>()
 

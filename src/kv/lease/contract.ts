@@ -3,13 +3,13 @@
  * reordered.
  */
 export interface LeaseRequest {
-  /** The requesting node or replica. */
+  /** The node or replica that requests the lease. */
   holder: string
   /** The holder's incarnation, which changes with every start of its process. */
   incarnation: number
-  /** The sequence number of this request within the incarnation. */
+  /** The sequence number of this lease request, counted per start of the requesting process. */
   ask: number
-  /** For a match lease, the holder's applied index. Otherwise 0. */
+  /** For a match lease, the last log index that the requesting replica has applied. For a node lease, 0. */
   applied: number
   /** For a node lease, the version of the range's boundaries that the holder knows. Otherwise 0. */
   version: number
@@ -20,7 +20,7 @@ export interface LeaseGranted {
   holder: string
   incarnation: number
   ask: number
-  /** The lease is valid once the holder has applied this index. */
+  /** The granted lease becomes valid once its holder has applied the Raft log up to this index. */
   index: number
   /** The lease's duration, counted on the holder's clock from when it sent the request. */
   forMs: number

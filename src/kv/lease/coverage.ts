@@ -1,10 +1,13 @@
 import { compareBytes } from '../engine/bytes.ts'
 
-/** A range's boundaries as the holder has applied them, and whether the holder has a valid lease on it. */
+/**
+ * The key boundaries of a range as the local replica knows them, and whether that replica has a valid lease on the
+ * range.
+ */
 export interface Span {
-  /** Inclusive; undefined = from the first key. */
+  /** The first key of the range (inclusive). Undefined means no lower bound. */
   start?: Uint8Array | undefined
-  /** Exclusive; undefined = to the last key. */
+  /** The end key of the range (exclusive). Undefined means no upper bound. */
   end?: Uint8Array | undefined
   held: boolean
 }
@@ -15,7 +18,7 @@ export interface Span {
  */
 export function leasesCover(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   let at = start
-  // Each pass advances by at least one span, so the spans need not be sorted.
+  // Each pass finds the leased key span that covers the next uncovered key, so the spans need not be sorted.
   for (let passes = 0; passes <= spans.length; passes++) {
     let reached: Uint8Array | undefined = at
     for (const span of spans) {

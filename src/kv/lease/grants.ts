@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts'
 import { checkOptions, grantMaxMs, type LeaseOptions, onLeadersClock } from './options.ts'
 
 interface Grant {
-  /** The lease is valid once the holder has applied this index. */
+  /** The granted lease becomes valid once its holder has applied the Raft log up to this index. */
   index: number
   /** The latest time at which the lease can expire, on the leader's clock. */
   endMs: number
@@ -20,7 +20,7 @@ const GRANTS_MAX = 16
  */
 export class LeaseGrants {
   readonly options: LeaseOptions
-  /** Other leaders may have granted leases up to this time. */
+  /** The time up to which earlier leaders, or the leader of a merged range, may have granted leases. */
   #othersMs: number
   readonly #byHolder = new Map<string, Grant[]>()
   #confirmedMs = Number.NEGATIVE_INFINITY
@@ -42,7 +42,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Records that the term's first entry is applied, so that the commit index is at least that of any earlier leader.
+   * Records that the leader has applied the first entry of its term. From then on, its commit index is at least that of
+   * any earlier leader.
    */
   ready(): void {
     this.#ready = true
@@ -68,18 +69,22 @@ export class LeaseGrants {
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // Drop earlier grants that the new one supersedes: those that end no later and have no lower index.
+    // Drop the holder's earlier leases that the new lease supersedes: those that expire no later and are valid from no
+    // lower log index.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs
   }
 
-  /** Returns the holders whose leases may still be valid. */
+  /** Returns the lease holders whose leases may not have expired yet. */
   holders(nowMs: number): string[] {
     return [...this.#byHolder.keys()].filter((holder) => this.#unexpired(holder, nowMs).length > 0)
   }
 
-  /** Returns the lowest index among the holder's unexpired leases, or Infinity if it has none. */
+  /**
+   * Returns the lowest log index from which one of the holder's unexpired leases is valid, or Infinity if the holder
+   * has no lease.
+   */
   countsFrom(holder: string, nowMs: number): number {
     return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
   }
@@ -106,12 +111,15 @@ export class LeaseGrants {
     return this.#othersMs + this.options.leaseMs
   }
 
-  /** Call this after a merge. The absorbed range may have granted leases up to `nowMs`. */
+  /**
+   * Call this after a range merge. The leader of the absorbed range may have granted leases up to `nowMs`, and this
+   * leader must wait for them to expire.
+   */
   adopt(nowMs: number): void {
     this.#othersMs = Math.max(this.#othersMs, nowMs)
   }
 
-  /** Returns the holder's unexpired grants and discards the rest, which keeps the list short. */
+  /** Returns a holder's unexpired leases, and discards its expired ones to keep the list short. */
   #unexpired(holder: string, nowMs: number): Grant[] {
     const grants = this.#byHolder.get(holder)
     if (grants === undefined) return []
@@ -122,7 +130,10 @@ export class LeaseGrants {
   }
 }
 
-/** Limits the list by merging the two oldest grants into one with the lower index and the later expiry. */
+/**
+ * Bounds a holder's list of leases by merging the two oldest into one that has the lower log index and the later
+ * expiry.
+ */
 function bounded(grants: Grant[]): Grant[] {
   if (grants.length <= GRANTS_MAX) return grants
   const [a, b, ...rest] = grants

@@ -12,7 +12,10 @@ import { PendingLeaseRequests } from './pending-requests.ts'
 export class MatchHolder {
   readonly #requests: PendingLeaseRequests
   #applied: number
-  /** Leases that are granted but not yet valid, because their index is not applied. */
+  /**
+   * Leases that are granted but not yet valid, because this replica has not applied the log index that each one
+   * requires.
+   */
   #pending: { index: number; untilMs: number }[] = []
   #untilMs = Number.NEGATIVE_INFINITY
 
@@ -61,7 +64,7 @@ export class MatchHolder {
     return nowMs < this.#untilMs
   }
 
-  /** When the current lease expires. In the past if there is no valid lease. */
+  /** The time at which the current lease expires. The time is in the past if there is no valid lease. */
   get untilMs(): number {
     return this.#untilMs
   }

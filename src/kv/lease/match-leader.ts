@@ -11,10 +11,10 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
  */
 export class MatchLeader {
   readonly #grants: LeaseGrants
-  /** The highest index that any incarnation of each holder has applied. */
+  /** The highest log index that each lease holder has reported as applied, across all restarts of that holder. */
   readonly #applied = new Map<string, number>()
 
-  /** @param electedMs see {@link LeaseGrants} */
+  /** @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
     this.#grants = new LeaseGrants(electedMs, options)
   }
@@ -27,12 +27,12 @@ export class MatchLeader {
     this.#grants.ready()
   }
 
-  /** Call this when the monotonic clock may have stalled, as after a machine suspend. */
+  /** Notifies the leader's lease tracking that the monotonic clock may have stalled, as after a machine suspend. */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
   }
 
-  /** See {@link LeaseGrants.adopt}. */
+  /** Call this after a range merge, so that the leader waits for the absorbed range's leases to expire. */
   adopt(nowMs: number): void {
     this.#grants.adopt(nowMs)
   }
@@ -50,9 +50,9 @@ export class MatchLeader {
   }
 
   /**
-   * Records a holder's applied index. A report from an older incarnation that had applied more is harmless: the new
-   * incarnation's leases are valid only from the commit index at their grant, which includes everything the older one
-   * applied.
+   * Records the log index that a lease holder has applied. A higher index reported before the holder restarted is
+   * harmless: a new lease is valid only from the commit index at its grant, which includes everything applied before
+   * the restart.
    */
   applied({ holder, applied }: AppliedReport): void {
     if (this.#grants.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
@@ -74,7 +74,10 @@ export class MatchLeader {
     return least
   }
 
-  /** Returns the next time at which a lease expiry may raise {@link releasable}, or null if there is none. */
+  /**
+   * Returns the next time at which a lease expires and so may allow more route changes to be acknowledged, or null if
+   * there is none.
+   */
   nextMs(nowMs: number): number | null {
     return this.#grants.nextMs(nowMs)
   }

@@ -16,17 +16,20 @@ export interface MatchReplicaOptions {
   name: string
   /** The incarnation of this process, which changes with every start. */
   incarnation: number
-  /** The index up to which the local route table is applied. */
+  /** The last Raft log index that has been applied to the local route table. */
   applied: number
-  /** Maximum number of withheld acknowledgements. Further mutations go straight to `givenUp`. */
+  /**
+   * Maximum number of route changes whose acknowledgement the leader withholds. Further changes are returned in
+   * `givenUp`, and their clients must retry.
+   */
   heldMax: number
   lease?: LeaseOptions
 }
 
-/** The effects that the driver must execute, in this order. */
+/** The effects of the lease state machine. The driver must execute them in the order of these fields. */
 export interface MatchReady<Held> {
   messages: { to: string; message: MatchMessage }[]
-  /** Mutations that may now be acknowledged, because no node can match without them any more. */
+  /** Route changes that may now be acknowledged, because every node that may match publishes has applied them. */
   released: Held[]
   /**
    * Committed mutations that this replica cannot acknowledge, because it lost leadership or withholds too many. The
@@ -48,7 +51,7 @@ export class MatchReplica<Held> {
   readonly #lease: LeaseOptions
   readonly #holder: MatchHolder
   #leader: MatchLeader | null = null
-  /** Withheld acknowledgements, in index order. */
+  /** The acknowledgements of route changes that the leader is withholding, in log index order. */
   readonly #held = new Fifo<{ index: number; held: Held }>()
   #ready: MatchReady<Held> = { messages: [], released: [], givenUp: [] }
   /** The current leader, if known. */
@@ -64,12 +67,18 @@ export class MatchReplica<Held> {
     this.#commit = applied
   }
 
-  /** True if QoS 1 and 2 messages may be matched against the local table now. */
+  /**
+   * True if this replica has a valid lease, so that QoS 1 and 2 messages may be matched against the local route table
+   * now.
+   */
   holds(nowMs: number): boolean {
     return this.#holder.holds(nowMs)
   }
 
-  /** When the current lease expires unless it is renewed. In the past if there is no valid lease. */
+  /**
+   * The time at which the current lease expires unless it is renewed. The time is in the past if there is no valid
+   * lease.
+   */
   get untilMs(): number {
     return this.#holder.untilMs
   }
@@ -130,7 +139,7 @@ export class MatchReplica<Held> {
     this.#leader?.adopt(nowMs)
   }
 
-  /** Makes the next {@link tick} request a lease, regardless of when it last did. */
+  /** Makes the next {@link tick} request a lease immediately, without waiting for the renewal interval. */
   requestNow(): void {
     this.#holder.requestNow()
   }
@@ -183,7 +192,10 @@ export class MatchReplica<Held> {
     return Math.min(ask, release ?? Number.POSITIVE_INFINITY)
   }
 
-  /** Call this before anything else when the monotonic clock may have stalled, as after a machine suspend. */
+  /**
+   * Drops this replica's leases because the monotonic clock may have stalled, as after a machine suspend. Call this before
+   * any other method.
+   */
   clockStalled(nowMs: number): void {
     this.#holder.clockStalled()
     this.#leader?.clockStalled(nowMs)
@@ -205,7 +217,9 @@ export class MatchReplica<Held> {
     }
   }
 
-  /** Queues a message. A message to this replica itself is handled immediately. */
+  /**
+   * Queues a lease message for another replica. A message that this replica addresses to itself is handled immediately.
+   */
   #send(to: string, message: MatchMessage, nowMs: number): void {
     if (to === this.#options.name) this.#handle(to, message, nowMs)
     else this.#ready.messages.push({ to, message })

@@ -7,7 +7,10 @@ import { ACTIVE_MS } from './takeover.ts'
 export type NodeState =
   /** The node serves sessions and acknowledges requests. */
   | 'serving'
-  /** A range has fenced this incarnation, so the node needs a new one. */
+  /**
+   * A range's leader has fenced this node (it rejects all of the node's requests), so the node must take a new
+   * incarnation number.
+   */
   | 'fenced'
   /** The node has a new incarnation and is registering its sessions and routes again. */
   | 'registering'
@@ -23,7 +26,7 @@ interface RangeLease {
   version: number
   /** When the lease expires. */
   untilMs: number
-  /** Open connections may depend on this lease. */
+  /** True if open client connections may depend on this lease, and so must be closed when it expires. */
   open: boolean
 }
 
@@ -56,15 +59,18 @@ export class NodeHolder {
     return this.#incarnation
   }
 
-  /** False from the moment the node learns that it is fenced until it has registered everything again. */
+  /**
+   * Whether this node may acknowledge client requests. False from the moment it learns that it is fenced until it has
+   * registered its sessions and routes again.
+   */
   get mayAcknowledge(): boolean {
     return this.#state === 'serving'
   }
 
   /**
-   * Starts leasing a range in which the node has sessions or is about to attach one.
-   *
-   * @param from the range that had these sessions before a split or merge. Its lease still covers them.
+   * Starts requesting leases from a range in which this node has sessions or is about to attach one.
+   * @param from the range that stored these sessions before a split or merge. The lease from that range still covers
+   * them.
    */
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
@@ -114,7 +120,10 @@ export class NodeHolder {
     return next === Number.POSITIVE_INFINITY ? null : next
   }
 
-  /** Returns when the first connections must close unless a lease is renewed, or Infinity if none are open. */
+  /**
+   * Returns the earliest time at which client connections must close unless a lease is renewed, or Infinity if no
+   * connection is open.
+   */
   endsMs(): number {
     let first = Number.POSITIVE_INFINITY
     for (const held of this.#ranges.values()) {
@@ -152,7 +161,10 @@ export class NodeHolder {
     return open
   }
 
-  /** Switches to a new incarnation. All connections of the old one must be closed first. */
+  /**
+   * Switches this node to a new incarnation number after it was fenced. All client connections of the old incarnation
+   * must be closed first.
+   */
   reincarnate(incarnation: number): void {
     assert(this.#state === 'fenced', 'Only a fenced node changes its incarnation without a restart')
     assert(incarnation > this.#incarnation, `Incarnation ${incarnation} is not after ${this.#incarnation}`)
@@ -167,8 +179,8 @@ export class NodeHolder {
   }
 
   /**
-   * True if the node may serve this range's sessions, in either direction. `nowMs` must be read after the message to be
-   * handled has arrived.
+   * True if this node has a valid lease to send and receive messages for the range's sessions. `nowMs` must be read
+   * after the message to be handled has arrived.
    */
   holds(range: string, nowMs: number): boolean {
     const held = this.#ranges.get(range)

@@ -4,11 +4,17 @@ import { type LeaseOptions, NODE_LEASE } from './options.ts'
 
 interface Tracked {
   incarnation: number
-  /** The node has a session in this range. When its leases expire it is fenced, rather than just forgotten. */
+  /**
+   * True if the node has a session in this range. When the leases of such a node expire, the leader fences it and
+   * detaches its sessions.
+   */
   attached: boolean
-  /** The time by which any lease from another leader has expired. */
+  /** The time by which any lease that another leader granted to this node has expired. */
   untilMs: number
-  /** The node is being fenced. This cannot be undone, because a proposed fence may still commit. */
+  /**
+   * True once the leader has decided to fence the node. The decision cannot be undone, because the proposed Raft entry
+   * may still commit.
+   */
   fencing: boolean
 }
 
@@ -28,12 +34,12 @@ export class NodeLeader {
   readonly #nodes = new Map<string, Tracked>()
   /** Old incarnations of restarted nodes that still have sessions here. */
   #replaced: NodeIncarnation[] = []
-  /** The highest fenced incarnation of each node. All earlier ones are fenced too. */
+  /** The highest fenced incarnation number of each node. All lower incarnations of that node are fenced too. */
   readonly #fenced = new Map<string, number>()
   #ready = false
   #version = 0
 
-  /** @param electedMs see {@link LeaseGrants} */
+  /** @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist */
   constructor(electedMs: number, options: LeaseOptions = NODE_LEASE) {
     this.#options = options
     this.#electedMs = electedMs
@@ -60,15 +66,18 @@ export class NodeLeader {
   }
 
   /**
-   * Call this when the clock may have stalled or requests may be unread. Every node gets a full lease period, as after
-   * an election.
+   * Call this when the leader's clock may have stalled or lease requests may be waiting unread. Every node then gets a
+   * full lease period before it is fenced, as after an election.
    */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
     for (const node of this.#nodes.values()) node.untilMs = nowMs + this.#options.leaseMs
   }
 
-  /** Starts tracking the nodes of a merged neighbour's sessions, whose leases may still be valid. */
+  /**
+   * After a range merge, starts tracking the nodes that serve the absorbed range's sessions, because their leases may
+   * still be valid.
+   */
   adopt(attached: readonly NodeIncarnation[], version: number, nowMs: number): void {
     this.#version = version
     for (const { host, incarnation } of attached) {
@@ -78,7 +87,7 @@ export class NodeLeader {
     }
   }
 
-  /** Sets the version of the range's boundaries. Requests with another version are refused. */
+  /** Sets the version of the range's key boundaries. Lease requests that carry another version are refused. */
   bounded(version: number): void {
     this.#version = version
   }
@@ -101,7 +110,10 @@ export class NodeLeader {
     return { type: 'granted', holder, incarnation, ask: ask.ask, index: 0, forMs }
   }
 
-  /** True if a session may be attached to that node. Checked before the attach is proposed. */
+  /**
+   * True if the node has a valid lease, so that a session may be attached to it. The leader checks this before it
+   * proposes the attachment.
+   */
   mayAttach(host: string, incarnation: number, nowMs: number): boolean {
     return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
   }
@@ -127,13 +139,19 @@ export class NodeLeader {
     this.#replaced = this.#replaced.filter((other) => other.host !== host || other.incarnation !== incarnation)
   }
 
-  /** Fences this incarnation although its lease has not expired. The caller knows that it has suspended its sessions. */
+  /**
+   * Fences a node's incarnation before its lease has expired. The caller must know that the node has already suspended
+   * its sessions.
+   */
   fenceEarly(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation && node.attached) node.fencing = true
   }
 
-  /** Returns the nodes to fence. Each is returned again until its fence is applied. */
+  /**
+   * Returns the nodes for which the leader must propose a fence entry. Each node is returned again until that entry is
+   * applied.
+   */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
     const gone = [...this.#replaced]
@@ -149,14 +167,17 @@ export class NodeLeader {
     return gone
   }
 
-  /** Records that the fence of this incarnation, and of all earlier ones, is applied. */
+  /** Records that the Raft entry that fences this incarnation of a node, and all earlier ones, has been applied. */
   fenced(host: string, incarnation: number): void {
     this.#fenced.set(host, Math.max(incarnation, this.#fenced.get(host) ?? incarnation))
     if ((this.#nodes.get(host)?.incarnation ?? Number.POSITIVE_INFINITY) <= incarnation) this.#nodes.delete(host)
     this.#replaced = this.#replaced.filter((other) => other.host !== host || other.incarnation > incarnation)
   }
 
-  /** Returns the next time at which a lease expiry may add to {@link toFence}, or null if there is none. */
+  /**
+   * Returns the next time at which a node's lease expires, so that the node may have to be fenced. Null if there is no
+   * such time.
+   */
   nextMs(nowMs: number): number | null {
     const ends: number[] = []
     for (const [host, node] of this.#nodes) {
@@ -178,7 +199,10 @@ export class NodeLeader {
     return incarnation < node.incarnation || (incarnation === node.incarnation && node.fencing)
   }
 
-  /** Starts tracking an incarnation. An older incarnation of the same node that has sessions is queued for fencing. */
+  /**
+   * Starts tracking the leases of a node's incarnation. If an older incarnation of that node still has sessions, it is
+   * queued for fencing.
+   */
   #track(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return

@@ -16,11 +16,14 @@ export interface LeaseOptions {
   closeMs: number
   /** The tolerated clock rate error, in percent. 1 % is ten thousand times the error of a good clock. */
   driftPercent: number
-  /** Maximum number of holders per leader. Further ones are refused. */
+  /** Maximum number of lease holders per leader. Requests from further holders are refused. */
   holdersMax: number
 }
 
-/** The lease that lets a replica of `dist` match QoS 1 and 2 messages locally. */
+/**
+ * The timing of the match lease, which lets a node match QoS 1 and 2 messages against its local copy of the
+ * subscription routes.
+ */
 export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, askMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**

@@ -11,8 +11,8 @@ export class PendingLeaseRequests {
   readonly incarnation: number
   readonly #options: LeaseOptions
   /**
-   * Send times by sequence number. Requests older than a lease period are dropped, because their lease would have
-   * expired.
+   * The send time of each pending lease request, by sequence number. Requests older than a lease period are dropped,
+   * because their lease would have expired.
    */
   readonly #sentMs = new Map<number, number>()
   #last = 0
@@ -35,14 +35,14 @@ export class PendingLeaseRequests {
     return { holder: this.holder, incarnation: this.incarnation, ask: this.#last, applied, version }
   }
 
-  /** Returns when {@link tick} will create the next request. */
+  /** Returns the time at which {@link tick} will create the next lease request. */
   nextMs(): number {
     return this.#nextMs
   }
 
   /**
-   * Consumes a response and returns the send time of its request. Null if it is a duplicate, too old or for another
-   * incarnation.
+   * Consumes a lease response and returns the send time of its request. Returns null if the response is a duplicate,
+   * too old, or meant for an earlier run of this process.
    */
   handleResponse({ holder, incarnation, ask }: LeaseResponse, nowMs: number): number | null {
     if (holder !== this.holder || incarnation !== this.incarnation) return null

@@ -1,13 +1,17 @@
 import type { NodeIncarnation } from './contract.ts'
 
-/** Feature gate: every node suspends its sessions after {@link ACTIVE_MS}, so a leader may fence after {@link SILENT_MS}. */
+/**
+ * The feature gate for fast session takeover. Once it is enabled, every node suspends its sessions {@link ACTIVE_MS}
+ * after its last granted lease request, so a leader may safely fence a node after {@link SILENT_MS} without a request.
+ */
 export const FAST_TAKEOVER = 'fast-takeover'
 
 /** A node that has sent no lease request for this long is fenced if a client waits for one of its sessions. */
 export const SILENT_MS = 3_000
 /**
- * A node acts on its sessions only this long after a request that was granted. Then it suspends their connections until
- * the next grant. The difference to {@link SILENT_MS} covers 2 % of clock drift and 500 ms of undetected machine sleep.
+ * A node serves its sessions only for this long after it sent a lease request that was granted. Then it suspends their
+ * connections until the next grant. The margin to {@link SILENT_MS} covers 2 % of clock drift and 500 ms of undetected
+ * machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
@@ -23,7 +27,10 @@ const GRACE_MS = 750
  * and resume without losing a connection.
  */
 export class Takeovers {
-  /** Requests that were granted before this time may be unknown to this leader. */
+  /**
+   * The time from which this leader counts a node's silence. It may not know of lease requests that were granted
+   * earlier.
+   */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()
   readonly #wanted = new Map<string, { incarnation: number; sinceMs: number }>()
@@ -32,23 +39,29 @@ export class Takeovers {
     this.#startMs = nowMs
   }
 
-  /** Counts silence from now: the range's boundary changed, or this leader could not receive requests. */
+  /**
+   * Restarts the timers that measure how long each node has sent no lease request. Call it when the range's boundary
+   * changed, or when this leader could not receive requests.
+   */
   restart(nowMs: number): void {
     this.#startMs = nowMs
   }
 
-  /** A lease request arrived. Must be called before the request is granted. */
+  /** Records that a node's lease request arrived. Must be called before the request is granted. */
   requested(host: string, nowMs: number): void {
     this.#lastRequestMs.set(host, nowMs)
     this.#wanted.delete(host)
   }
 
-  /** A client on another node waits for a session that this incarnation holds. */
+  /**
+   * Records that a client on another node is waiting to take over a session that this incarnation of `host` still
+   * holds.
+   */
   wanted(host: string, incarnation: number, nowMs: number): void {
     if (this.#wanted.get(host)?.incarnation !== incarnation) this.#wanted.set(host, { incarnation, sinceMs: nowMs })
   }
 
-  /** Returns the nodes that may be fenced now, each once. */
+  /** Returns the nodes that may now be fenced before their leases expire. Each node is returned only once. */
   takeDue(nowMs: number): NodeIncarnation[] {
     const due: NodeIncarnation[] = []
     for (const [host, { incarnation, sinceMs }] of this.#wanted) {

@@ -56,7 +56,10 @@ function writeCommand(writer: ByteWriter, command: MetaCommand): void {
   }
 }
 
-/** A flag byte says whether a value follows. `expected` is written as 0 for null, otherwise as the version plus one. */
+/**
+ * Encodes a change of a setting. A flag byte says whether a value follows. The expected version is written as 0 for
+ * null, and otherwise as the version plus one.
+ */
 function writeChange(writer: ByteWriter, { section, name, value, expected }: SettingChange): void {
   writer.text(section)
   writer.text(name)
@@ -122,7 +125,10 @@ function readTexts(reader: ByteReader): string[] {
   return readList(reader, (each) => each.text())
 }
 
-/** Does not preallocate, so a corrupt count fails when the bytes run out instead of exhausting memory. */
+/**
+ * Decodes a list without preallocating it, so that a corrupt count fails when the bytes run out instead of exhausting
+ * memory.
+ */
 function readList<T>(reader: ByteReader, item: (reader: ByteReader) => T): T[] {
   const items: T[] = []
   for (let left = reader.varint(); left > 0; left--) items.push(item(reader))

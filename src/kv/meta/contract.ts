@@ -1,11 +1,11 @@
 import type { HostId } from '../../base/ids.ts'
 
-/** The cluster's identity, written once by its founder. */
+/** The cluster's identity, written once by the node that founded the cluster. */
 export interface ClusterRecord {
   id: string
   name: string
   founder: HostId
-  /** Unix time in ms. */
+  /** When the cluster was founded, as Unix time in ms. */
   foundedMs: number
 }
 
@@ -13,7 +13,10 @@ export interface ClusterRecord {
 export interface Origin {
   service: string
   store: HostId
-  /** True once the range was created. It must never be created again, even if the store no longer finds it. */
+  /**
+   * True once the service's first range has been created. That range must never be created again, even if the store has
+   * lost it.
+   */
   created: boolean
 }
 
@@ -23,16 +26,18 @@ export interface Setting {
   section: string
   name: string
   value: Uint8Array
-  /** The revision that wrote it. */
+  /** The revision of the cluster metadata in which this setting was last written. */
   version: number
 }
 
 /** A node that belongs to the cluster. */
 export interface MetaMember {
   host: HostId
-  /** The latest registered incarnation. All earlier ones are fenced. */
+  /** The node's latest registered incarnation number. Requests from all earlier incarnations are rejected (fenced). */
   incarnation: number
-  /** True if the latest incarnation is fenced too. */
+  /**
+   * True if the node's latest incarnation is fenced, so that its requests are rejected until it registers a new one.
+   */
   fenced: boolean
   /** The feature gates that the node's release supports. */
   features: readonly string[]
@@ -43,7 +48,7 @@ export interface MetaMember {
 /** A decommissioned node. Its id is never accepted again. */
 export interface GoneHost {
   host: HostId
-  /** Unix time in ms. */
+  /** When the node was decommissioned, as Unix time in ms. */
   goneMs: number
 }
 
@@ -67,7 +72,7 @@ export interface SettingChange {
 }
 
 export type MetaCommand =
-  /** Founds the cluster. This is its first command. */
+  /** Records the identity of a new cluster. This is the first command that any cluster applies. */
   | { type: 'found'; id: string; name: string; founder: HostId; services: readonly string[] }
   /** Reassigns the creation of a service's first range from `expected`, which has not created it, to `store`. */
   | { type: 'assign'; service: string; store: HostId; expected: HostId | null }
@@ -76,7 +81,7 @@ export type MetaCommand =
   | { type: 'set'; changes: readonly SettingChange[] }
   /** Registers a new incarnation of a node, which fences all earlier ones. */
   | { type: 'register'; host: HostId; incarnation: number; features: readonly string[] }
-  /** Fences this incarnation and all earlier ones. */
+  /** Fences the given incarnation of a node and all earlier ones, so that their requests are rejected. */
   | { type: 'fence'; host: HostId; incarnation: number }
   /** Starts decommissioning a node, so that its replicas move away. `leaving: false` cancels it. */
   | { type: 'leave'; host: HostId; leaving: boolean }
@@ -105,8 +110,8 @@ export type MetaResponse =
 
 export type MetaQuery =
   /**
-   * `unless` is the revision that the caller already has. `from` is where the previous page ended, or null for the
-   * first.
+   * Requests a page of the cluster metadata, unless the revision is still `unless`, which the caller already has.
+   * `from` is where the previous page ended, or null for the first page.
    */
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }

@@ -80,7 +80,7 @@ class Entry {
   readonly #effects: MetaChange[] = []
   readonly #totals: MetaTotals
   readonly #revision: number
-  /** The writes of the current command. */
+  /** The storage writes of the command that is being applied. */
   #pending: Write[] = []
 
   constructor(reader: Reader, context: MutateContext) {
@@ -144,7 +144,10 @@ class Entry {
     return null
   }
 
-  /** Uses compare-and-set, so that two stores can never both be assigned to create a service's first range. */
+  /**
+   * Assigns the store that may create a service's first range. It uses compare-and-set, so that two stores can never
+   * both be assigned.
+   */
   #assign({ service, store, expected }: MetaCommand & { type: 'assign' }): MetaResponse | null {
     const known = this.#get(originKey(service))
     const origin = known?.type === 'origin' ? known.origin : null
@@ -255,7 +258,10 @@ class Entry {
     return null
   }
 
-  /** Enables every feature gate that all members support. From then on, a node must support it to join. */
+  /**
+   * Enables every feature gate that all members support. From then on, a node must support that feature to join the
+   * cluster.
+   */
   #openGates(): void {
     if (this.#setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return
     const [first, ...rest] = this.#members()
@@ -309,7 +315,10 @@ class Entry {
     this.#effects.push(effect)
   }
 
-  /** Reads a record, including the writes of earlier commands and of the current one. */
+  /**
+   * Reads a metadata record. The read sees the uncommitted writes of the current command and of earlier commands in the
+   * same Raft entry.
+   */
   #get(key: Uint8Array): MetaChange | null {
     const value = this.#view().get(key)
     return value === undefined ? null : readRecord(key, value)

@@ -14,7 +14,10 @@ export const META_LIMITS = {
   membersMax: 256,
 } as const
 
-/** The size that each command is charged in queues. A constant suffices because commands are rare and mostly small. */
+/**
+ * The size in bytes that each metadata command counts against queue limits. A constant suffices because these commands
+ * are rare and mostly small.
+ */
 export const META_RANGE_BYTES = 1_024
 
 /** Validates a command before it is proposed. Throws INVALID_ARGUMENT. */

@@ -13,7 +13,7 @@ export class MetaObserver implements RangeObserver<MetaChange> {
   #state = new MetaState()
   readonly #listeners = new Set<MetaListener>()
 
-  /** The state as of the last applied entry. */
+  /** The cluster metadata as of the last applied Raft entry. */
   get state(): MetaState {
     return this.#state
   }

@@ -29,7 +29,7 @@ const LEAVING = 2
 
 export const clusterKey = Buffer.from([CLUSTER])
 export const totalsKey = Buffer.from([TOTALS])
-/** The bounds of the records that a snapshot includes. */
+/** The lower and upper key bounds of the metadata records that are sent in a snapshot. */
 export const recordsStart = Buffer.from([CLUSTER])
 export const recordsEnd = Buffer.from([TOTALS])
 
@@ -107,7 +107,7 @@ export function goneValue({ goneMs }: GoneHost): Uint8Array {
 }
 
 export interface MetaTotals {
-  /** The number of Raft entries that have changed something. */
+  /** The revision of the cluster metadata: the number of Raft entries that have changed it. */
   revision: number
   settings: number
   /** The total size of the settings' keys and values. */
@@ -127,7 +127,10 @@ export function readTotals(value: Uint8Array | undefined): MetaTotals {
   return read(value, (reader) => ({ revision: reader.varint(), settings: reader.varint(), bytes: reader.varint() }))
 }
 
-/** Decodes a record as the change that creates it. Throws STORAGE_FAILED if it is corrupt. */
+/**
+ * Decodes a stored metadata record into the change that would create it. Throws STORAGE_FAILED if the record is
+ * corrupt.
+ */
 export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
   const name = Buffer.from(key.buffer, key.byteOffset, key.length).toString('utf8', 1)
   switch (key[0]) {

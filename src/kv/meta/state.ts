@@ -55,7 +55,7 @@ export class MetaState {
     return incarnation < member.incarnation || (incarnation === member.incarnation && member.fenced)
   }
 
-  /** Returns the changes that build this state from an empty one. */
+  /** Returns the list of changes that rebuilds this cluster metadata from an empty state. */
   changes(): MetaChange[] {
     const settings = [...this.settings.values()].flatMap((section) => [...section.values()])
     return [
@@ -93,8 +93,8 @@ export function difference(before: MetaState, after: MetaState): MetaChange[] {
 }
 
 /**
- * Returns a key that is equal for equal changes. A setting is identified by its version, so values need not be
- * compared.
+ * Returns a string that is equal for equal metadata changes. A setting is identified by its version, so its value need
+ * not be compared.
  */
 function identity(change: MetaChange): string {
   switch (change.type) {

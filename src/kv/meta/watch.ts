@@ -33,7 +33,8 @@ export class MetaWatch {
   /** Handles a response. Returns the changes once a snapshot is complete, and an empty array before that. */
   handleResponse(answer: MetaQueryResult): MetaChange[] {
     if (answer.type !== 'page') return []
-    // This replica may lag behind the one that was queried before.
+    // Discard the pages if the revision went back or changed between them. The responding replica may lag behind the
+    // one that was queried before.
     if (answer.revision < this.#state.revision || (this.#from !== null && answer.revision !== this.#revision)) {
       this.#begin()
       return []

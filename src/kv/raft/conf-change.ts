@@ -27,7 +27,7 @@ export class Membership {
     return this.state.outgoing.length > 0
   }
 
-  /** Whether `id` is a voter in either half of the configuration. */
+  /** Whether `id` is a voter. In a joint configuration, both the old and the new voter set count. */
   isVoter(id: ReplicaId): boolean {
     return this.#voters.has(id)
   }
@@ -54,7 +54,9 @@ export class Membership {
     return null
   }
 
-  /** Returns the configuration after `change`, which must have no {@link objection}. */
+  /**
+   * Returns the Raft configuration after `change`. The caller must have validated the change with {@link objection}.
+   */
   after(change: ConfigChange): Membership {
     return this.joint ? this.#left() : this.#changed(change)
   }

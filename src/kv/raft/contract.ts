@@ -10,7 +10,7 @@ export interface HardState {
   term: number
   vote: ReplicaId | null
   /**
-   * The highest index known to be committed. It is written only together with other changes. Each persisted entry is
+   * The highest log index known to be committed. It is persisted only together with other writes. Each entry on disk is
    * thus accompanied by the commit index known when it arrived, which safe configuration changes rely on.
    */
   commit: number
@@ -32,7 +32,7 @@ export interface ConfState {
   /** The voters before a joint change. While it is not empty, every decision needs a majority of both voter sets. */
   outgoing: readonly ReplicaId[]
   learners: readonly ReplicaId[]
-  /** Voters of `outgoing` that become learners when the joint configuration is left. */
+  /** Voters of the old configuration (`outgoing`) that become learners when the joint configuration is left. */
   learnersNext: readonly ReplicaId[]
   /** Whether the leader leaves the joint configuration automatically. */
   autoLeave: boolean
@@ -85,7 +85,7 @@ export interface LogStorage {
 interface Envelope {
   from: ReplicaId
   to: ReplicaId
-  /** The sender's term. In a pre-vote, the term that it would campaign in. */
+  /** The sender's Raft term. In a pre-vote request, the term that the sender would campaign in. */
   term: number
 }
 
@@ -117,9 +117,15 @@ export interface ReceivedMessage extends Envelope {
 export interface AppendAnswer extends Envelope {
   type: 'append-answer'
   accepted: boolean
-  /** If accepted, the logs match up to this index. If rejected, the `previousIndex` of the rejected append. */
+  /**
+   * If the append was accepted, the follower's log matches the leader's up to this index. If it was rejected, the
+   * `previousIndex` of that append.
+   */
   index: number
-  /** If rejected, the last index at which the logs may match, and its term; 0 if unknown. */
+  /**
+   * If the append was rejected, the last index at which the follower's log may match the leader's, and the term at that
+   * index; 0 if unknown.
+   */
   hintIndex: number
   hintTerm: number
 }
@@ -145,7 +151,7 @@ export interface HeartbeatAnswer extends Envelope {
  */
 interface VoteEnvelope extends Envelope {
   commit: number
-  /** The term of the entry at `commit`. */
+  /** The term of the log entry at the sender's commit index. */
   commitTerm: number
 }
 
@@ -165,8 +171,8 @@ export interface VoteAnswer extends VoteEnvelope {
 }
 
 /**
- * The sender's driver transfers the data and reports the result. The recipient's driver delivers this message once it
- * has all the data.
+ * A Raft snapshot message, which carries no data. The sender's driver transfers the data separately and reports the
+ * result. The recipient's driver delivers this message once all the data has arrived.
  */
 export interface SnapshotMessage extends Envelope {
   type: 'snapshot'
@@ -228,9 +234,15 @@ export type Input =
    * paused.
    */
   | { type: 'snapshot-report'; id: ReplicaId; arrived: boolean }
-  /** The driver knows from another source that the entry at `index` is committed, if its term is `term`. */
+  /**
+   * Reports that the log entry at `index` is committed, provided that its term is `term`. The driver has learned this
+   * outside Raft.
+   */
   | { type: 'committed'; index: number; term: number }
-  /** The group does not quiesce while the driver has leases outstanding. */
+  /**
+   * Reports whether the driver has granted leases that are still valid. While it has, the Raft group keeps sending
+   * heartbeats even when idle.
+   */
   | { type: 'lease'; held: boolean }
 
 export interface Accepted {
@@ -241,7 +253,10 @@ export interface Accepted {
 
 export interface Refused {
   context: number
-  /** NOT_LEADER, OVERLOADED, CONFLICT or INVALID_ARGUMENT. Nothing was appended. */
+  /**
+   * Why the request was rejected: NOT_LEADER, OVERLOADED, CONFLICT or INVALID_ARGUMENT. Nothing was appended to the
+   * log.
+   */
   code: ErrorCode
   message: string
 }
@@ -274,15 +289,18 @@ export interface Ready {
   entries: readonly Entry[]
   hardState: HardState | null
   /**
-   * Pass this to `step` once the three fields above are on disk; null if there is nothing to write. A later report
-   * covers all earlier ones.
+   * The driver passes this object to `step` once the hard state, snapshot and entries of this Ready are on disk. Null
+   * if there is nothing to write. A later report covers all earlier ones.
    */
   persisted: Persisted | null
   /** Messages that can be sent immediately. They may be lost. */
   messages: readonly Message[]
   /** Messages to send once the writes of this and all earlier Readys are on disk. They may be lost. */
   afterPersist: readonly Message[]
-  /** Entries to apply, in order. Their writes must come after the writes above. */
+  /**
+   * Committed entries to apply, in order. Their writes must reach the disk after the hard state, snapshot and log
+   * entries of this Ready.
+   */
   committed: readonly Entry[]
   /** The configuration after each `config` entry in `committed`. Store it with the applied index. */
   configs: readonly AppliedConfig[]
@@ -301,8 +319,8 @@ export interface Ready {
   /** The new role, term and leader; null if unchanged. */
   leadership: Leadership | null
   /**
-   * A size limit was reached, so call `ready` again soon. False if the storage had no entries available; call again
-   * when it has.
+   * True if a size limit cut this Ready short, so the driver should call `ready` again soon. If the log storage had no
+   * entries available, it is false, and the driver calls again once they are.
    */
   more: boolean
 }
@@ -314,14 +332,16 @@ export interface PeerStatus {
   state: ProgressState
   match: number
   next: number
-  /** The index of the snapshot being sent in state `snapshot`; otherwise 0. */
+  /** The log index of the snapshot that is being sent to the peer, or 0 if none is. */
   snapshotIndex: number
-  /** Whether the peer is receiving a snapshot or still needs entries that were appended since. */
+  /**
+   * Whether the peer is receiving a snapshot, or has installed one and still needs the log entries appended after it.
+   */
   catchesUp: boolean
   active: boolean
   /**
    * Whether the peer rejects entries that it had acknowledged, which means that its disk lost writes. If this persists,
-   * it must be replaced under a new id. A delayed message can set it briefly.
+   * the peer must be replaced by a replica with a new id. A delayed message can set the flag briefly.
    */
   lost: boolean
 }

@@ -1,14 +1,15 @@
 /**
- * Maximum ticks tracked. Further writes are merged into the last record, which overestimates their age and so is safe.
+ * Maximum number of ticks for which pending disk writes are tracked separately. Further writes are merged into the last
+ * record, which overestimates their age and so is safe.
  */
 const TICKS_KEPT_MAX = 64
 
 /** Tracks how long this replica's disk writes have been in flight, in ticks. */
 export class DiskStallTracker {
   #tick = 0
-  /** The last write started in each tick, oldest first. */
+  /** For each Raft tick with pending disk writes, the number of the last write started in that tick. Oldest first. */
   #pending: { tick: number; write: number }[] = []
-  /** The last pending write that contains a vote; 0 if all votes are on disk. */
+  /** The number of the last pending disk write that contains a Raft vote; 0 if all votes are on disk. */
   #vote = 0
 
   tick(): void {
@@ -29,12 +30,12 @@ export class DiskStallTracker {
     while (this.#pending.length > 0 && this.#pending[0]!.write <= write) this.#pending.shift()
   }
 
-  /** Whether a vote is being written. */
+  /** Whether a Raft vote is currently being written to disk. */
   get hasVote(): boolean {
     return this.#vote > 0
   }
 
-  /** The age of the oldest pending write; 0 if there is none. */
+  /** The age of the oldest pending disk write, in ticks; 0 if there is none. */
   get oldestTicks(): number {
     return this.#pending.length === 0 ? 0 : this.#tick - this.#pending[0]!.tick
   }

@@ -118,8 +118,9 @@ export function learnCommit(
 }
 
 /**
- * Reports this replica's floor to the leader as committed. A replica cleared for a snapshot accepts no snapshot before
- * its floor, and a leader that needs it for a quorum could not commit that far by itself.
+ * Sends the leader the position of this replica's unfinished snapshot install, which is known to be committed. The
+ * replica accepts no older snapshot, and a leader that needs this replica for a quorum could not commit that far by
+ * itself.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica
@@ -127,7 +128,8 @@ export function reportFloor(replica: RaftState, to: ReplicaId): void {
 }
 
 /**
- * Returns the highest known committed position. The floor counts, because a snapshot contains only committed entries.
+ * Returns the highest log position known to be committed. The position of an unfinished snapshot install counts,
+ * because a snapshot contains only committed entries.
  */
 function committed({ log, floor }: RaftState): { commit: number; commitTerm: number } {
   if (floor.index > log.commit) return { commit: floor.index, commitTerm: floor.term }

@@ -20,7 +20,10 @@ export function takeAppend(replica: RaftState, message: AppendMessage): void {
   accept(replica, message.from, last)
 }
 
-/** Handles a heartbeat. The response needs no disk write and is sent immediately, unless the replica quiesces. */
+/**
+ * Handles a heartbeat from the leader. The response needs no disk write and is sent immediately. A follower that goes
+ * idle (quiesces) on this heartbeat sends none.
+ */
 export function takeHeartbeat(replica: RaftState, message: HeartbeatMessage): void {
   const { log, id, term } = replica
   if (message.commit <= log.lastIndex) log.commitTo(message.commit)
@@ -68,7 +71,10 @@ function accept(replica: RaftState, to: number, index: number): void {
   })
 }
 
-/** Notifies a leader whose commit index assumes entries here that this replica has been cleared for a snapshot. */
+/**
+ * Notifies the leader that this follower's log was cleared for a snapshot. The leader's heartbeat shows that it still
+ * assumes the follower has the old entries.
+ */
 function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatMessage): void {
   const { id: from, term, log } = replica
   if (log.lastIndex > 0) return

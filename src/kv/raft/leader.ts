@@ -32,7 +32,7 @@ export class Leader {
   readonly #reads = new ReadIndex()
   readonly #transfer: Transfer
   readonly #idleness: QuiesceTimer
-  /** The size of this term's entries that have not yet been returned as committed. */
+  /** The total bytes of the log entries from this leader's term that have not yet been returned as committed. */
   #uncommittedBytes = 0
   /**
    * The index that must be applied before the next configuration change: the previous change, or the term's first
@@ -115,7 +115,10 @@ export class Leader {
     if (peers.has(from) && index <= this.#replica.log.lastIndex) receipts.take(from, index)
   }
 
-  /** Computes {@link Ready.received}. The leader's own entries count as soon as they are appended. */
+  /**
+   * Returns the highest log index that a quorum has received in memory, for {@link Ready.received}. The leader's own
+   * entries count as soon as they are appended.
+   */
   received(): number {
     const { receipts } = this.#replication
     if (!receipts.waits) return 0

@@ -21,18 +21,21 @@ export function entryBytes(entry: Entry): number {
  */
 export class RaftLog {
   commit: number
-  /** The last index returned in a Ready for applying. */
+  /** The last log index that has been handed to the driver to apply. */
   applied: number
   readonly #storage: LogStorage
   #entries: Entry[] = []
   #offset: number
   #bytes = 0
   #persisted: number
-  /** The last index returned in a Ready for writing. */
+  /** The last log index that has been handed to the driver to write to disk. */
   #issued: number
-  /** The number of the last write issued. */
+  /** The sequence number of the last disk write that was handed to the driver. */
   #write = 0
-  /** Completions of writes up to this number are ignored, because their entries have been replaced. */
+  /**
+   * Completions of disk writes up to this sequence number are ignored, because a new leader has overwritten their log
+   * entries.
+   */
   #barrier = 0
   /** A snapshot that is being installed and is not in the storage yet. */
   #snapshot: SnapshotMeta | null = null
@@ -187,13 +190,16 @@ export class RaftLog {
     return from === 0 ? this.#entries.slice() : this.#entries.slice(from)
   }
 
-  /** Returns the report that the driver passes back once everything issued so far is on disk. */
+  /**
+   * Starts a disk write. Returns the completion report that the driver passes back once this write and all earlier ones
+   * are on disk.
+   */
   startWrite(hardTerm: number): Persisted {
     const term = this.term(this.#issued) ?? 0
     return { type: 'persisted', write: ++this.#write, index: this.#issued, term, hardTerm }
   }
 
-  /** Handles a write completion, unless its entries have been replaced since. */
+  /** Marks log entries as persisted when their disk write completes, unless a new leader has overwritten them since. */
   confirm(report: Persisted): void {
     if (!this.isCurrent(report)) return
     this.#snapshot = null

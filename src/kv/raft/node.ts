@@ -128,7 +128,7 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // If the storage had no committed entries available, the driver calls again when it has.
+    // If the log storage could not supply the committed entries yet, the driver calls `ready` again once it can.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -267,7 +267,8 @@ export class RaftNode {
       case 'snapshot':
         return this.#takeFromLeader(message)
       case 'timeout-now':
-        // Campaign in `ready`, because entries committed along with this message must be applied first.
+        // Defer the campaign to the next call of `ready`, because entries committed along with this message must be
+        // applied first.
         this.#isTransferTarget = true
         return
       case 'vote-answer':
@@ -311,8 +312,8 @@ export class RaftNode {
   #takeVoteRequest(request: VoteRequest): void {
     const replica = this.#replica
     if (!shouldConsiderVote(replica, request)) return refuseVote(replica, request)
-    // Ignore pre-votes while a vote is being written. That vote may decide the election, and one in a new term could
-    // not be persisted sooner.
+    // Ignore pre-vote requests while this replica is writing a vote to disk. That vote may decide the election, and a
+    // vote in a new term could not be persisted any sooner.
     if (request.pre && replica.writes.hasVote) return
     if (request.term > replica.term && !request.pre) this.#becomeFollower(request.term, null)
     answerVote(replica, request)
@@ -322,7 +323,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // The rival refused while it still had a leader. Now that it is campaigning itself, it would grant the pre-vote.
+    // Restart the pre-vote. The rival candidate refused it while it still had a leader, but would grant it now that it
+    // is campaigning itself.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

@@ -7,10 +7,10 @@ export interface RaftLimits {
   /** Minimum election timeout in ticks. Each timeout is chosen randomly from [electionTicks, 2 * electionTicks). */
   electionTicks: number
   heartbeatTicks: number
-  /** The range of the election timeout while the leader's node is suspected, in ticks. */
+  /** The minimum and maximum election timeout, in ticks, while the leader's node is suspected to have failed. */
   suspectTicksMin: number
   suspectTicksMax: number
-  /** The group quiesces after this many ticks without a request; 0 means never. */
+  /** The Raft group stops its heartbeats (quiesces) after this many ticks without a request; 0 means never. */
   quiesceTicks: number
   /** Maximum bytes of entries per append. A single larger entry is still sent. */
   appendBytesMax: number
@@ -43,13 +43,13 @@ export interface RaftOptions {
   id: ReplicaId
   storage: LogStorage
   random: Random
-  /** As last written; a new replica has `{ term: 0, vote: null, commit: 0 }`. */
+  /** The Raft hard state as last written to disk. A new replica has `{ term: 0, vote: null, commit: 0 }`. */
   hardState: HardState
   /** The index of the last entry applied to the driver's state. */
   applied: number
   /**
-   * The configuration as of `applied`. The founding members start with a state at an index above 0. A replica that
-   * joins later starts at 0 with {@link NO_CONFIG}, so it always receives a snapshot before any entries.
+   * The Raft configuration as of the applied index. The founding members of a group start at an index above 0. A
+   * replica that joins later starts at 0 with {@link NO_CONFIG}, so it always receives a snapshot before any entries.
    */
   config: ConfState
   /**

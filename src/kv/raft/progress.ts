@@ -57,7 +57,7 @@ export class Progress {
   /** The follower has persisted the leader's log up to this index. */
   match = 0
   next: number
-  /** The leader's tick at the follower's last response. */
+  /** The leader's tick count at the time of the follower's last response. */
   heardTick: number
   /** The last tick at which the follower was late in persisting entries. */
   lateTick = Number.NEGATIVE_INFINITY
@@ -65,11 +65,16 @@ export class Progress {
   round = 0
   /** The index of the snapshot in flight. */
   snapshotIndex = 0
-  /** Whether the follower is receiving a snapshot or the entries appended since. */
+  /**
+   * Whether the follower is catching up: it is receiving a snapshot, or the log entries appended after that snapshot.
+   */
   catchesUp = false
   /** The commit index last sent to the follower, capped at the entries sent to it. */
   sentCommit = 0
-  /** `waiting`: a probe is in flight. `due`: an append must be sent, even an empty one, to detect lost messages. */
+  /**
+   * `waiting` is true while a probe append to the follower is unanswered. `due` is true if an append must be sent, even
+   * an empty one, to detect lost messages.
+   */
   waiting = false
   due = false
   /** Whether the follower rejects entries that it had acknowledged. */
@@ -117,9 +122,9 @@ export class Progress {
   }
 
   /**
-   * Handles the rejection of an append after `index`; the logs match at `hint` at best. A rejection is stale if that
-   * index has been acknowledged since, or is not the one being probed. If it does not lower `next`, the probe is not
-   * repeated immediately.
+   * Handles a follower's rejection of the append after `index`. `hint` is the highest index at which the logs may
+   * match. A rejection is ignored as stale if `index` has been acknowledged since, or is not the one being probed. If
+   * the rejection does not lower `next`, the probe is not repeated immediately.
    */
   refused(index: number, hint: number): void {
     if (this.state === 'replicate') {
@@ -142,7 +147,10 @@ export class Progress {
     if (this.state !== 'snapshot') this.probe()
   }
 
-  /** Switches to probing, from the last index known to match. */
+  /**
+   * Switches the follower to the probe state, in which the leader sends one append at a time, starting after the last
+   * index known to match.
+   */
   probe(): void {
     this.next = Math.max(this.match, this.state === 'snapshot' ? this.snapshotIndex : 0) + 1
     this.state = 'probe'

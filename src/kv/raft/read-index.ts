@@ -8,9 +8,9 @@ import { Fifo } from '../../base/fifo.ts'
  * Source: Ongaro, thesis, 6.4.
  */
 export class ReadIndex {
-  /** The number of the last round started. */
+  /** The number of the last heartbeat round that was started to confirm leadership for reads. */
   round = 0
-  /** Reads waiting for the next round. */
+  /** Linearizable reads that are waiting for the next heartbeat round. */
   #queued: number[] = []
   readonly #rounds = new Fifo<{ round: number; index: number; contexts: readonly number[] }>()
   #count = 0
@@ -25,7 +25,7 @@ export class ReadIndex {
     this.#count++
   }
 
-  /** Starts a round for the queued reads. Returns false if there are none. */
+  /** Starts a heartbeat round to confirm leadership for the queued reads. Returns false if no read is queued. */
   begin(commit: number): boolean {
     if (this.#queued.length === 0) return false
     this.#rounds.push({ round: ++this.round, index: commit, contexts: this.#queued })
@@ -33,7 +33,10 @@ export class ReadIndex {
     return true
   }
 
-  /** Grants the reads of `round`, which a quorum has acknowledged, and of all earlier rounds. */
+  /**
+   * Grants the linearizable reads of heartbeat round `round`, which a quorum has acknowledged, and those of all earlier
+   * rounds.
+   */
   confirm(round: number, grant: (context: number, index: number) => void): void {
     for (let first = this.#rounds.peek(); first !== undefined && first.round <= round; first = this.#rounds.peek()) {
       this.#rounds.shift()

@@ -7,25 +7,31 @@ import type { Quorum } from './quorum.ts'
  * The result is only reported to the driver. It never affects what is persisted, committed or resent.
  */
 export class ReceivedIndexTracker {
-  /** The first and last index of the entries that want an early acknowledgement. */
+  /**
+   * The first and last log index of the entries whose proposers want an early acknowledgement, sent once a quorum has
+   * the entry in memory.
+   */
   #from = 0
   #to = 0
-  /** The last quorum-received index reported to the driver. */
+  /** The last log index that was reported to the driver as received in memory by a quorum. */
   #reported = 0
   readonly #marks = new Map<ReplicaId, number>()
 
-  /** Whether an early acknowledgement is outstanding. */
+  /** Whether a proposal is still waiting to be acknowledged as received in memory by a quorum. */
   get waits(): boolean {
     return this.#reported < this.#to
   }
 
-  /** Requests an early acknowledgement for the entry that was just appended. */
+  /** Marks the entry that was just appended, so that it is reported as soon as a quorum has it in memory. */
   expect(index: number): void {
     if (!this.waits) this.#from = index
     this.#to = index
   }
 
-  /** Whether an append of these entries should ask for an immediate `received` response. */
+  /**
+   * Whether an append of these entries should ask the follower to confirm receipt immediately, before it writes them to
+   * disk.
+   */
   asks(first: number, last: number): boolean {
     return this.waits && first <= this.#to && last >= this.#from
   }
@@ -34,14 +40,17 @@ export class ReceivedIndexTracker {
     if (index > (this.#marks.get(from) ?? 0)) this.#marks.set(from, index)
   }
 
-  /** Resets a replica that rejected an append or was removed. It may have lost its in-memory entries. */
+  /**
+   * Forgets which entries a follower has received, because it rejected an append or was removed and may have lost its
+   * in-memory entries.
+   */
   forget(from: ReplicaId): void {
     this.#marks.delete(from)
   }
 
   /**
-   * Returns the index that a quorum has received, if it acknowledges further waiting entries, and otherwise 0. `stored`
-   * gives each replica's match index.
+   * Returns the highest log index that a quorum has received in memory, or 0 if that acknowledges no further waiting
+   * proposal. `stored` returns each replica's match index.
    */
   news(quorum: Quorum, stored: (id: ReplicaId) => number): number {
     const index = quorum.agreed((id) => Math.max(this.#marks.get(id) ?? 0, stored(id)))

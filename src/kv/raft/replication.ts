@@ -19,7 +19,9 @@ export class Replication {
   readonly receipts = new ReceivedIndexTracker()
   readonly #replica: RaftState
   #tick = 0
-  /** The last log index at each recent tick, oldest first. */
+  /**
+   * The leader's last log index at each recent tick, oldest first. It shows how long followers take to persist entries.
+   */
   readonly #ends: number[] = []
 
   constructor(replica: RaftState) {
@@ -83,8 +85,8 @@ export class Replication {
   }
 
   /**
-   * Resumes probing after a snapshot succeeded or failed. The first probe waits for a response, because the follower
-   * may still be writing.
+   * Resumes probing a follower after its snapshot transfer succeeded or failed. The first probe waits for a response
+   * from the follower, which may still be writing the snapshot.
    */
   snapshotReport(id: ReplicaId, arrived: boolean): void {
     const peer = this.peers.get(id)
@@ -185,7 +187,7 @@ export class Replication {
     return this.#tick - peer.heardTick < this.#replica.limits.electionTicks
   }
 
-  /** Whether more of the entries sent to the follower are committed than it has been told. */
+  /** Whether the follower has been sent entries that are now committed, but has not been sent that commit index yet. */
   #needsCommitUpdate({ state, sentCommit, next }: Progress): boolean {
     return state === 'replicate' && sentCommit < Math.min(this.#replica.log.commit, next - 1)
   }

@@ -22,7 +22,10 @@ export class RaftState {
   /** Whether the group is quiesced and needs no ticks. */
   quiescent = false
   leaseHeld = false
-  /** The position of the snapshot that this replica was cleared for; see {@link RaftOptions.emptiedFor}. */
+  /**
+   * The log position of the snapshot for which this replica's log was cleared, if the install did not finish; see
+   * {@link RaftOptions.emptiedFor}.
+   */
   readonly floor: { index: number; term: number }
 
   constructor(options: RaftOptions) {

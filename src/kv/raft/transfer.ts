@@ -9,7 +9,7 @@ import type { ReplicaId } from './contract.ts'
 export class Transfer {
   readonly #ticksMax: number
   readonly #refuse: (context: number, why: string) => void
-  /** The requests waiting for this transfer. */
+  /** The ids of the requests that are waiting for this leadership transfer to finish. */
   #contexts: number[] = []
   #to: ReplicaId | null = null
   #ticks = 0
@@ -26,8 +26,8 @@ export class Transfer {
   }
 
   /**
-   * Starts a transfer. Repeating it for the same target does not extend the timeout, or proposals could be blocked
-   * indefinitely.
+   * Starts a leadership transfer. Repeating it for the same target does not extend the timeout, because proposals could
+   * then be blocked indefinitely.
    */
   start(to: ReplicaId, context: number | null = null): void {
     if (this.#to !== to) this.stop('a transfer to another replica was requested')
@@ -49,7 +49,10 @@ export class Transfer {
     if (this.#to !== null && ++this.#ticks >= this.#ticksMax) this.stop('it did not take over in time')
   }
 
-  /** Returns true, once, when the target has the whole log. */
+  /**
+   * Returns true when the target of the leadership transfer has caught up with the leader's log. It does so only once
+   * per transfer.
+   */
   isDue(match: number, lastIndex: number): boolean {
     if (this.#to === null || this.#timeoutNowSent || match < lastIndex) return false
     this.#timeoutNowSent = true

@@ -23,9 +23,14 @@ export interface ApplyResult<Response, Effect> {
   /** Writes to the service's column family. They go in the same engine batch as `metaWrites`. */
   writes: readonly Write[]
   metaWrites: Write[]
-  /** Passed to the observer once the writes are readable. */
+  /**
+   * The state machine's side effects. They are passed to the service's observer once the entry's writes are readable.
+   */
   effects: readonly Effect[]
-  /** One result per run, in order. Clients get these responses after the observer has been notified. */
+  /**
+   * One result for each client's group of commands in the entry, in order. Clients get these responses after the
+   * service's observer has been notified.
+   */
   runs: RunResult<Response>[]
   /** Why a split or merge entry was rejected; null if it took effect. */
   error: BrokerError | null
@@ -33,7 +38,7 @@ export interface ApplyResult<Response, Effect> {
   child: RangeChild | null
   /** The range's new merge state, if the entry changed it. */
   merge: MergeState | null
-  /** The absorbed right range, if the entry committed a merge. */
+  /** If the entry committed a merge, the descriptor of the right-hand range that was absorbed. */
   merged: RangeDescriptor | null
 }
 

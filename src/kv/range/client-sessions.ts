@@ -15,7 +15,7 @@ export interface StreamLimits {
    * Maximum responses cached per stream; the oldest are evicted. Default 65,536, the most a client may have in flight.
    */
   answersMax: number
-  /** Above this many streams, those idle for `idleMsMax` are evicted. Default 256. */
+  /** Above this many client command streams, those that have been idle for `idleMsMax` are evicted. Default 256. */
   streamsMax: number
   /**
    * Idle time after which a stream may be evicted. It far exceeds any client deadline, so no retry can still arrive.
@@ -36,14 +36,17 @@ export interface CachedResponses {
 }
 
 interface Stream {
-  /** Storage key of the stream's mark. */
+  /** The storage key of the record that holds the stream's highest applied sequence number. */
   readonly key: Uint8Array
   mark: Mark
   answers: CachedResponses[]
   count: number
 }
 
-/** The deduplication verdict on a run: how many of its commands are duplicates, or why the whole run is rejected. */
+/**
+ * The result of checking a client's batch of commands for duplicates: how many were already applied, or why the whole
+ * batch is rejected.
+ */
 export type RunAdmission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
 
 /**
@@ -65,7 +68,7 @@ export class ClientSessions {
   readonly #limits: StreamLimits
   readonly #streams = new Map<string, Stream>()
 
-  /** Without a codec, responses are cached in memory only. */
+  /** @param codec serializes cached responses for storage. If null, responses are cached in memory only. */
   constructor(owner: { service: string; range: string }, codec: ResponseCodec | null, limits: StreamLimits) {
     this.#service = owner.service
     this.#range = owner.range
@@ -77,7 +80,7 @@ export class ClientSessions {
     return this.#streams.size
   }
 
-  /** Restores a stream's mark from disk at startup. */
+  /** Restores a client stream's highest applied sequence number from disk at startup. */
   load(stream: string, mark: Mark): void {
     this.#streams.set(stream, { key: this.#key(stream), mark, answers: [], count: 0 })
   }
@@ -97,11 +100,15 @@ export class ClientSessions {
     return number === 0 || (known !== undefined && isApplied(known.mark, number))
   }
 
-  /** Checks a run for duplicates and gaps, and advances the stream's mark past its new commands. */
+  /**
+   * Checks a client's batch of commands for duplicates and gaps, and advances the stream's highest applied sequence
+   * number past the new commands.
+   */
   admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
     const applied = known?.mark.number ?? 0
-    // A rejected run must not change the table: nothing is written for it, so a restarted replica would differ.
+    // A rejected batch must not change the in-memory session table: nothing is written to disk for it, so a restarted
+    // replica would differ from the others.
     if (!this.has(run.stream, run.previous)) {
       const message = `Cannot apply command ${run.first} of stream "${run.stream}": command ${run.previous} is missing; resend from ${applied + 1}`
       return { repeated: 0, error: new BrokerError('SEQUENCE_GAP', message, { hint: { applied } }) }
@@ -113,7 +120,10 @@ export class ClientSessions {
     return { repeated, error: null }
   }
 
-  /** Caches the responses to a run's new commands, and evicts those that the client has acknowledged. */
+  /**
+   * Caches the responses to a batch's newly applied commands, and evicts cached responses that the client has
+   * acknowledged.
+   */
   record(run: Run, repeated: number, responses: readonly unknown[], writes: Write[]): void {
     const stream = this.#streams.get(run.stream)!
     const first = run.first + repeated
@@ -136,7 +146,7 @@ export class ClientSessions {
     if (drop > 0) stream.answers.splice(0, drop)
   }
 
-  /** Returns the cached responses to the first `count` commands of a run. */
+  /** Returns the cached responses to the first `count` commands of a retried batch. */
   recall(run: Run, count: number): unknown[] {
     const responses = new Array<unknown>(count).fill(LOST)
     for (const each of this.#streams.get(run.stream)!.answers) {
@@ -149,7 +159,7 @@ export class ClientSessions {
     return responses
   }
 
-  /** Copies all marks and cached responses to the new range of a split. */
+  /** Copies every client stream's applied sequence number and cached responses to the new range of a split. */
   copyTo(child: ClientSessions, writes: Write[]): void {
     for (const [name, { mark, answers, count }] of this.#streams) {
       const key = child.#key(name)
@@ -163,7 +173,7 @@ export class ClientSessions {
     }
   }
 
-  /** Merges in the table of the right range of a merge. */
+  /** When two ranges merge, adds the right-hand range's client session table to this one. */
   absorb(right: ClientSessions, writes: Write[]): void {
     for (const [name, { mark, answers }] of right.#streams) {
       const known = this.#streams.get(name)
@@ -172,7 +182,8 @@ export class ClientSessions {
       stream.mark = united(stream.mark, mark)
       writes.push({ type: 'put', key: stream.key, value: encodeMark(stream.mark) })
       for (const { first, responses } of answers) {
-        // Both ranges have the responses that were cached before they split.
+        // Skip cached responses that this range already has. Both ranges keep the responses that were cached before
+        // they split.
         if (stream.answers.some((each) => each.first === first)) continue
         insert(stream.answers, { first, responses })
         stream.count += responses.length
@@ -211,7 +222,10 @@ function isApplied({ number, open }: Mark, which: number): boolean {
   return which <= number && (open === undefined || !holds(open, which))
 }
 
-/** Counts the duplicates in a run. They always form a prefix, because commands are applied in order. */
+/**
+ * Counts the commands of a batch that were already applied. They always form a prefix of the batch, because commands
+ * are applied in order.
+ */
 function countApplied(mark: Mark, run: Run): number {
   if (mark.open === undefined) return Math.max(0, Math.min(run.count, mark.number - run.first + 1))
   let count = 0
@@ -219,13 +233,16 @@ function countApplied(mark: Mark, run: Run): number {
   return count
 }
 
-/** Returns the mark after applying a run whose first `repeated` commands are duplicates. */
+/**
+ * Returns a stream's record of applied sequence numbers after a batch whose first `repeated` commands are duplicates.
+ */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // Skipped numbers count as applied, except those that the client reports as pending on another range.
+  // Sequence numbers that the client skipped count as applied, except those that it reports as pending on another
+  // range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)
@@ -246,7 +263,7 @@ function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Interval
   return join(open, [above])
 }
 
-/** Inserts responses in sequence order. The position is nearly always the end. */
+/** Inserts cached responses into a list sorted by sequence number. The position is nearly always the end. */
 function insert(answers: CachedResponses[], added: CachedResponses): void {
   let at = answers.length
   while (at > 0 && answers[at - 1]!.first > added.first) at--

@@ -23,8 +23,8 @@ export interface Coprocessor<Command, Response, Query, Answer, Effect> {
   /** Decodes a batch of commands. Throws a BrokerError if the bytes are corrupt. */
   decode(entry: Uint8Array): Command[]
   /**
-   * Whether a command needs disk space, and so is rejected while the disk is almost full or overloaded. If omitted, all
-   * commands do.
+   * Whether a command needs disk space, and so is rejected while the disk is almost full or overloaded. If this method
+   * is omitted, every command is assumed to need space.
    */
   grows?(command: Command): boolean
   /**
@@ -33,8 +33,9 @@ export interface Coprocessor<Command, Response, Query, Answer, Effect> {
    */
   cutNear?(key: Uint8Array): Uint8Array | null
   /**
-   * Called by the leader before it proposes commands in an entry with the timestamp `nowMs`. Clamps the timestamps in
-   * them once for all replicas, because the sender's clock may be ahead. If omitted, commands are proposed unchanged.
+   * Called by the leader before it proposes commands in an entry with the timestamp `nowMs`. Clamps the commands'
+   * timestamps once for all replicas, because the sender's clock may be ahead. If omitted, commands are proposed
+   * unchanged.
    */
   dated?(commands: readonly Command[], nowMs: number): readonly Command[]
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
@@ -55,7 +56,10 @@ export interface Coprocessor<Command, Response, Query, Answer, Effect> {
    * merged boundary. Must be deterministic, like {@link mutate}. If omitted, a merge writes nothing.
    */
   merge?(reader: Reader, boundary: Bounds, right: Bounds): Write[]
-  /** When {@link due} should next be called, in ms since 1970. Null if nothing can be due before the next mutation. */
+  /**
+   * Returns when the next scheduled command may become due, in ms since 1970. Null if nothing can be due before the
+   * next write.
+   */
   nextDueMs(reader: Reader, boundary: Bounds): number | null
 }
 
@@ -76,7 +80,10 @@ export interface MutateContext {
   /** Log index of the entry. */
   index: number
   boundary: Bounds
-  /** The logic version recorded in the entry. It is at most {@link Coprocessor.version}, which is also the default. */
+  /**
+   * The version of the state machine logic that the log entry requires. It is at most {@link Coprocessor.version},
+   * which is also the default.
+   */
   logic?: number
 }
 
@@ -89,7 +96,7 @@ export interface Mutation<Response, Effect> {
   writes: Write[]
   /** One response per command, in order. */
   responses: Response[]
-  /** Passed to the {@link RangeObserver} once the entry is applied. */
+  /** Side effects that are passed to the {@link RangeObserver} once the log entry is applied. */
   effects: Effect[]
 }
 
@@ -105,16 +112,16 @@ export interface RangeObserver<Effect> {
   opened(range: RangeDescriptor, reader: Reader): void
   applied(range: RangeDescriptor, applied: Applied<Effect>): void
   /**
-   * `parent` was split at `child.start`; both descriptors are the new ones. Derived state need not change. If omitted,
-   * `opened(child)` is called instead.
+   * Called when `parent` was split at `child.start`, with both new descriptors. The observer can keep its in-memory
+   * state. If omitted, `opened(child)` is called instead.
    */
   split?(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void
   /**
-   * `right` was merged into `left`, and `reader` reads the merged range. Derived state need not change. If omitted,
-   * `closed(right)` and then `opened(left)` are called instead.
+   * Called when `right` was merged into `left`; `reader` reads the merged range. The observer can keep its in-memory
+   * state. If omitted, `closed(right)` and then `opened(left)` are called instead.
    */
   merged?(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void
-  /** The replica moved away or was closed. */
+  /** Called when the local replica of the range was closed or moved to another node. */
   closed(range: RangeDescriptor): void
 }
 
@@ -145,9 +152,9 @@ export interface RangeDescriptor {
   id: string
   service: ServiceName
   epoch: Epoch
-  /** Inclusive; undefined = from the first key. */
+  /** The first key of the range (inclusive). Undefined means no lower bound. */
   start?: Uint8Array | undefined
-  /** Exclusive; undefined = to the last key. */
+  /** The end key of the range (exclusive). Undefined means no upper bound. */
   end?: Uint8Array | undefined
   replicas: readonly ReplicaDescriptor[]
 }

@@ -26,7 +26,7 @@ interface EntryHead {
 export interface CommandsEntry<Command> extends EntryHead {
   type: 'commands'
   runs: readonly Run[]
-  /** The commands of all runs, concatenated in order. */
+  /** The commands of all client batches in this log entry, concatenated in order. */
   commands: readonly Command[]
 }
 
@@ -41,20 +41,20 @@ export interface SplitEntry extends EntryHead {
 export interface MergeBeginEntry extends EntryHead {
   type: 'merge-begin'
   right: string
-  /** The right range's boundary version. */
+  /** The version of the key boundaries of the right-hand range that is to be merged. */
   version: number
-  /** This range's replica set version at proposal time. */
+  /** The version of this range's replica set at the time the merge was proposed. */
   confVersion: number
-  /** The stores that hold the right range's replicas. */
+  /** The stores that hold the replicas of the right-hand range that is to be merged. */
   stores: readonly string[]
 }
 
 /** Completes a merge. It is proposed only once all replicas of the right range have persisted its log up to `index`. */
 export interface MergeCommitEntry extends EntryHead {
   type: 'merge-commit'
-  /** The right range's descriptor when it was frozen. */
+  /** The descriptor of the right-hand range at the time it was frozen for the merge. */
   right: RangeDescriptor
-  /** Log index of the right range's `freeze` entry. */
+  /** The log index at which the right-hand range was frozen for the merge. */
   index: number
   term: number
 }
@@ -96,8 +96,8 @@ export interface Run {
   /** The client has received all responses up to this number, so they can be evicted from the cache. */
   answered: number
   /**
-   * The numbers between `previous` and `first` that are pending on another range after a split. They may arrive at this
-   * range after a merge.
+   * The sequence numbers between `previous` and `first` whose commands are pending on another range after a split.
+   * Those commands may still arrive at this range after a merge.
    */
   apart?: Intervals
 }
@@ -246,7 +246,10 @@ function decodeAdminEntry(
   }
 }
 
-/** Appends the `apart` intervals of the runs that have any. Almost no run does, so they form an optional trailer. */
+/**
+ * Encodes, for each client batch, the sequence numbers that are pending on another range. Almost no batch has any, so
+ * they form an optional trailer of the entry.
+ */
 function encodeApart(writer: ByteWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {
     if (apart === undefined || apart.length === 0) return

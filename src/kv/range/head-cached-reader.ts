@@ -13,9 +13,9 @@ import type { Reader } from './coprocessor.ts'
 export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
-  /** No key exists between `#start` and this key. Undefined if unknown. */
+  /** The cached first key of the index: no key exists between `#start` and it. Undefined if unknown. */
   #head: Uint8Array | undefined
-  /** True if the key `#head` is known to exist. */
+  /** True if the cached first key (`#head`) is known to exist in storage. */
   #headExists = false
 
   constructor(below: Reader) {
@@ -26,7 +26,10 @@ export class HeadCachedReader implements Reader {
     return this.below.get(key)
   }
 
-  /** The cursor sees new writes until it moves past the first key, so use it only within one loop iteration. */
+  /**
+   * Opens a cursor that uses the cached first key. The cursor sees new writes until it moves past that key, so use it
+   * only within one event loop iteration.
+   */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds
     if (start === undefined || end === undefined) return this.below.cursor(bounds)
@@ -43,7 +46,7 @@ export class HeadCachedReader implements Reader {
     })
   }
 
-  /** Updates the cached head for writes that have just become visible in the underlying reader. */
+  /** Updates the cached first key for writes that have just become visible in the underlying reader. */
   wrote(writes: readonly Write[]): void {
     for (const write of writes) {
       if (this.#head === undefined) return
@@ -81,7 +84,9 @@ interface HeadCursorOptions {
   found(key: Uint8Array | null): void
 }
 
-/** A cursor that opens the underlying cursor only when the cached head is not enough. */
+/**
+ * A cursor that returns the cached first key, and opens a storage cursor only when the caller needs more than that key.
+ */
 class HeadCursor implements Cursor {
   readonly #options: HeadCursorOptions
   #below: Cursor | null = null

@@ -24,14 +24,17 @@ export interface MergeState {
 /** The left range's record of an attempt to absorb its right neighbour. */
 export interface MergeAttempt {
   right: string
-  /** The right range's boundary version. Together with the two range ids, it identifies the attempt. */
+  /** The boundary version of the right-hand range. Together with the two range ids, it identifies the merge attempt. */
   version: number
-  /** The stores that hold the replicas of both ranges. */
+  /** The stores that hold the replicas of the two ranges being merged. */
   stores: readonly string[]
   cancelled: boolean
 }
 
-/** The right range's record of being frozen by the entry at `index`. After that entry only `thaw` takes effect. */
+/**
+ * Records that a range was frozen for a merge by the log entry at `index`. After that entry, only a `thaw` entry takes
+ * effect.
+ */
 export interface Frozen {
   left: string
   index: number

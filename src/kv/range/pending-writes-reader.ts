@@ -4,9 +4,9 @@ import type { Reader } from './coprocessor.ts'
 
 interface Pending {
   readonly key: Uint8Array
-  /** Null if the key is deleted. */
+  /** The value of the pending write, or null if it deletes the key. */
   readonly value: Uint8Array | null
-  /** The next key with the same hash. */
+  /** The next pending write whose key has the same hash. */
   readonly next: Pending | null
 }
 
@@ -18,9 +18,9 @@ interface Pending {
  */
 export class PendingWritesReader implements Reader {
   readonly #below: Reader
-  /** Writes by entry, oldest first. */
+  /** The pending writes, grouped by log entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
-  /** How many of `#entries` have been added to `#pending` and `#deleted`. */
+  /** How many log entries of `#entries` have had their writes added to the lookup tables `#pending` and `#deleted`. */
   #indexed = 0
   /** Pending writes by key hash. */
   #pending = new Map<number, Pending>()
@@ -36,7 +36,7 @@ export class PendingWritesReader implements Reader {
     if (writes.length > 0) this.#entries.push({ index, writes })
   }
 
-  /** Drops the writes of entries up to `index`, which the engine now has. */
+  /** Drops the pending writes of log entries up to `index`, because the storage engine now contains them. */
   persisted(index: number): void {
     const kept = this.#entries.filter((entry) => entry.index > index)
     if (kept.length === this.#entries.length) return
@@ -82,7 +82,8 @@ export class PendingWritesReader implements Reader {
 
   #put(key: Uint8Array, value: Uint8Array | null): void {
     const hash = hashOfKey(key)
-    // Create a new object, because open cursors still refer to the old one.
+    // Create a new record for the pending write instead of updating the old one, because open cursors still refer to
+    // the old one.
     this.#pending.set(hash, { key, value, next: without(this.#pending.get(hash) ?? null, key) })
   }
 
@@ -183,7 +184,7 @@ class OverlayCursor implements Cursor {
     return this.#settle()
   }
 
-  /** Moves to the smallest key of either source that is not deleted. */
+  /** Moves the cursor to the smallest key, among stored keys and pending writes, that is not deleted. */
   #settle(): boolean {
     for (;;) {
       const pending = this.#pending[this.#at]

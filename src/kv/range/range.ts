@@ -52,7 +52,10 @@ interface Published {
   children: readonly RangeDescriptor[]
 }
 
-/** How many recent split children an EPOCH_MISMATCH error lists for a client with a stale range cache. */
+/**
+ * Maximum number of recently split-off ranges that an EPOCH_MISMATCH error lists, so that a client can update its stale
+ * range cache.
+ */
 const CHILDREN_MAX = 16
 
 /**
@@ -79,8 +82,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
   /**
-   * The descriptors that clients see. They change only after the entry is written, because a split's child is not
-   * served before then.
+   * The range descriptors that clients see. They change only after a split's log entry is written, because the new
+   * range is not served before then.
    */
   #published: Published
   /** Descriptor changes to publish once the entry at `index` is written, oldest first. */
@@ -88,10 +91,15 @@ export class Range<Command, Response, Query, Answer, Effect> {
   /** Reads the keys inside the boundary, including the writes of all applied entries. */
   #reader: Reader
   #headCache: HeadCachedReader
-  /** Readers limited to the published boundary, with and without pending writes. */
+  /**
+   * Two readers limited to the key boundary that clients see: one that includes pending writes, and one that does not.
+   */
   #publishedReaders: { over: Reader; landed: Reader }
   #persistedIndex: number
-  /** Entries up to this index were applied before they were committed. */
+  /**
+   * Log entries up to this index were applied before they were committed, which is safe for a range with a single
+   * voter.
+   */
   #aheadIndex: number
   readonly #visible: Reader = {
     get: (key) => this.#visibleReader().get(key),
@@ -152,7 +160,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     this.#halted ??= reason
   }
 
-  /** Reads the range's committed state. The object stays the same when the boundary changes. */
+  /** A reader of the range's committed state. The same reader object stays valid when the range's boundary changes. */
   get reader(): Reader {
     return this.#visible
   }
@@ -205,7 +213,10 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return { ...step, ...this.#head(nowMs) }
   }
 
-  /** Whether this `merge-commit` will take effect. If so, {@link apply} needs the {@link FrozenRange}. */
+  /**
+   * Whether applying this `merge-commit` entry will complete the merge. If so, {@link apply} must be given the frozen
+   * right-hand range.
+   */
   takes(entry: MergeCommitEntry): boolean {
     if (this.#halted !== null || entry.logic > this.#coprocessor.version || this.#merge.frozen !== null) return false
     if (entry.epochVersion !== this.#descriptor.epoch.version) return false
@@ -227,8 +238,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
     if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // A frozen range does not even advance its time, so its state is the same however many entries a replica has
-      // applied.
+      // A range frozen for a merge does not even advance its timestamp, so its state is the same however many entries a
+      // replica has applied.
       return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }
     const nowMs = Math.max(entry.nowMs, this.#applied.nowMs)
@@ -255,7 +266,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
     this.#descriptor = { ...this.#descriptor, epoch: { ...epoch, confVersion: epoch.confVersion + 1 }, replicas }
     this.#publishOncePersisted()
     const { taking } = this.#merge
-    // Leaders reject replica changes during a merge. Cancel it anyway, because both ranges must be on the same stores.
+    // Cancel a pending merge when the replica set changes, because both ranges must be on the same stores. This is a
+    // safeguard: leaders already reject replica changes during a merge.
     if (taking !== null) this.#setMerge({ ...this.#merge, taking: { ...taking, cancelled: true } }, outcome)
     const { service, id } = this.#descriptor
     const value = encodeDescriptor(this.#descriptor)
@@ -280,7 +292,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
   checkQuery(epochVersion: number, key: Uint8Array, linearizable = true): BrokerError | null {
     const { descriptor } = this.#published
     if (epochVersion !== descriptor.epoch.version || !within(key, descriptor)) return this.#epochError()
-    // The left range may already have taken over these keys and accepted newer writes.
+    // A range frozen for a merge rejects linearizable reads, because the absorbing range may already have accepted
+    // newer writes to its keys.
     if (linearizable && this.#merge.frozen !== null) return this.#frozenError()
     return this.#halted === null ? null : this.#haltedError()
   }
@@ -431,7 +444,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return { over: new BoundedReader(this.#overlay, bounds), landed: new BoundedReader(this.#options.stored, bounds) }
   }
 
-  /** Advances the applied state past the entry and completes its outcome. */
+  /** Advances the applied index, timestamp and checksum past the log entry, and completes the entry's result. */
   #advance(outcome: ApplyResult<Response, Effect>, nowMs: number): ApplyResult<Response, Effect> {
     const index = this.#applied.index + 1
     this.#applied = { index, nowMs, hash: hashWrites(this.#applied.hash, outcome.writes) }
@@ -444,7 +457,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return outcome
   }
 
-  /** Returns an outcome without writes, in which every run gets `error`. */
+  /** Returns the result of an entry that writes nothing and fails each of its client batches with `error`. */
   #emptyOutcome(runs: readonly Run[], error: BrokerError | null): ApplyResult<Response, Effect> {
     const { index, nowMs } = this.#applied
     const answers = runs.map(() => ({ error, responses: [] }))

@@ -88,7 +88,7 @@ export interface AppliedState {
   index: number
   /** Timestamp of the last applied entry, in ms since 1970. */
   nowMs: number
-  /** Rolling hash of all writes. */
+  /** A rolling hash of all writes that the range has applied, used to detect diverged replicas. */
   hash: number
 }
 
@@ -106,11 +106,14 @@ export function decodeApplied(bytes: Uint8Array): AppliedState {
 }
 
 export interface Mark {
-  /** The highest applied sequence number. */
+  /** The highest sequence number of a client stream that the range has applied. */
   number: number
-  /** Timestamp of the entry that last advanced the mark. */
+  /** The timestamp of the log entry that last applied a command of this client stream. */
   nowMs: number
-  /** Numbers below `number` that were not applied here, because a split sent them to another range. */
+  /**
+   * Sequence numbers below `number` that this range has not applied, because a split sent their commands to another
+   * range.
+   */
   open?: Intervals
 }
 

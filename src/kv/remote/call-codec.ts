@@ -26,7 +26,7 @@ export function serviceOf(cursor: FrameCursor): ServiceName {
   return service
 }
 
-/** The encoding buffer is reused, because batches can be large. */
+/** A buffer that is reused to encode command batches, because they can be large. */
 const batchBytes = new FrameBytes()
 
 /**
@@ -106,7 +106,10 @@ export function decodeRequest<Query>(cursor: FrameCursor, values: ResponseCodec)
   return { range, epochVersion, key, query: query as Query, linearizable }
 }
 
-/** Encodes the responses to a batch. `LOST` responses are listed by position. */
+/**
+ * Encodes the responses to a command batch. Responses that are no longer cached (`LOST`) are listed by their position
+ * in the batch.
+ */
 export function encodeResponses(responses: readonly unknown[], values: ResponseCodec): Uint8Array {
   const lost: number[] = []
   for (let at = 0; at < responses.length; at++) if (responses[at] === LOST) lost.push(at)

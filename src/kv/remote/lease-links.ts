@@ -4,7 +4,7 @@ import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
 
-/** Lease messages share the Raft connection, because leases depend on its heartbeats anyway. */
+/** Lease messages share the connection that carries Raft messages, because leases depend on Raft heartbeats anyway. */
 const LEASE: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.lease,
@@ -29,7 +29,7 @@ interface LeaseEnvelope {
 
 /** Transports lease messages, in one frame per node and loop iteration. The lease protocol retries lost requests. */
 export class LeaseLinks {
-  /** The number of messages that a link rejected. */
+  /** The number of lease messages that could not be sent because the link to the other node rejected them. */
   refused = 0
   /** The number of frames that could not be decoded. */
   malformed = 0

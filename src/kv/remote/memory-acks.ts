@@ -43,7 +43,10 @@ export class MemoryAcks {
     peers.handleMessages(RECEIVED, { received: (_from, receipt) => this.#take(receipt) })
   }
 
-  /** Registers a batch and returns its number. The caller must call {@link forget} when the batch completes. */
+  /**
+   * Registers a batch that awaits an early acknowledgement, and returns its number. The caller must call {@link forget}
+   * when the batch completes.
+   */
   expect(stream: string, received: () => void): number {
     this.#expected.set(++this.#last, { stream, received })
     return this.#last
@@ -60,7 +63,7 @@ export class MemoryAcks {
 
   #take({ stream, number }: Receipt): void {
     const expected = this.#expected.get(number)
-    // A different stream means that the number belongs to an earlier incarnation of this node.
+    // Ignore an acknowledgement with a different stream id: it is for a batch that this node sent before it restarted.
     if (expected?.stream !== stream) return
     this.#expected.delete(number)
     expected.received()

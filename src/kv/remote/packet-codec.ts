@@ -37,8 +37,8 @@ const KINDS = {
 const NAME_BYTES_MAX = 255
 
 /**
- * The buffers are reused. With large entries, allocating them would trigger a garbage collection every few dozen
- * frames.
+ * The encoding buffers are reused. With large Raft entries, allocating new ones would trigger a garbage collection
+ * every few dozen frames.
  */
 const raft = new FrameWriter()
 const bytes = new FrameBytes()

@@ -38,7 +38,10 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
   answer: BYTES,
 }
 
-/** RPC deadline. Clients resend after one second of silence, so a much later response is useless. */
+/**
+ * The deadline of an RPC to a range on another node. Clients resend after one second without a response, so a much
+ * later response is useless.
+ */
 const CALL_MS_MAX = 10_000
 
 type AnyTransport = RangeTransport<unknown, unknown, unknown, unknown>
@@ -137,8 +140,8 @@ export class RangeCalls {
     decode: (bytes: Uint8Array) => Value,
     answer: (error: BrokerError | null, value: Value | null) => void,
   ): void {
-    // Fail fast while the link is down. Retries are deduplicated, and finding another leader is quicker than
-    // reconnecting.
+    // Fail the call immediately while the link to the node is down. Retries are deduplicated, and finding another
+    // leader is quicker than reconnecting.
     if (this.#peers.linkState(store as HostId, channel.kind) === 'waiting') {
       this.#defer(() => answer(linkDownError(store), null))
       return

@@ -33,8 +33,8 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 const WARN_INTERVAL_MS = 60_000
 
 /**
- * The feature gate for the `everywhere` packet. An older version drops the whole frame if it contains an unknown
- * packet.
+ * The feature gate for the packet that reports the log index that all replicas have. An older release drops a
+ * whole frame if it contains an unknown packet.
  */
 export const SHORT_LOGS = 'short-logs'
 
@@ -65,7 +65,10 @@ export class StoreLinks {
     this.#isOpen = isOpen
   }
 
-  /** Delivers incoming packets to `store`, and reports a broken Raft connection to it as a suspected failure. */
+  /**
+   * Delivers incoming packets to `store`. When the Raft connection to a node breaks, reports that node to the store as
+   * possibly failed.
+   */
   attach(store: Store): void {
     const received = (from: HostId, frame: Uint8Array) => {
       let packets: Packet[]

@@ -7,7 +7,10 @@ import type { SnapshotLimits } from './contract.ts'
  *     of u8 | key length varint | value length varint | key | value
  */
 export interface Pair {
-  /** `data` belongs to the service's column family, `record` to the range's metadata in `meta`. */
+  /**
+   * Where the pair is stored: `data` is the service's column family, and `record` is the range's metadata in the column
+   * family `meta`.
+   */
   of: 'data' | 'record'
   key: Uint8Array
   value: Uint8Array
@@ -15,7 +18,7 @@ export interface Pair {
 
 const OF = ['data', 'record'] as const
 
-/** Packs pairs into chunks. Every chunk except the last is full. */
+/** Packs a snapshot's key-value pairs into fixed-size chunks. Every chunk except the last is full. */
 export class Packer {
   readonly #next: () => Pair | null
   readonly #chunkBytes: number
@@ -62,7 +65,7 @@ export class Packer {
 /** Reassembles pairs from chunks. A pair that lies within one chunk is returned as a view into it. */
 export class Unpacker {
   readonly #limits: SnapshotLimits
-  /** The header field being parsed. The next two fields hold its partial varint. */
+  /** Which field of a key-value pair's header is being parsed. The two members below hold the varint read so far. */
   #field = 0
   #value = 0
   #scale = 1
@@ -76,7 +79,7 @@ export class Unpacker {
     this.#limits = limits
   }
 
-  /** Whether the input so far ends on a pair boundary. */
+  /** Whether the chunks received so far end exactly after a complete key-value pair. */
   get whole(): boolean {
     return this.#field === 0 && this.#body === null
   }

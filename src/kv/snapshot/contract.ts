@@ -10,14 +10,14 @@ interface InStream {
   stream: number
 }
 
-/** The first message of a stream. No chunk is sent until the receiver grants credit. */
+/** The first message of a snapshot transfer. The sender sends no data until the receiver grants flow control credit. */
 export interface SnapshotOffer extends InStream {
   type: 'offer'
   from: ReplicaId
   to: ReplicaId
   /** The sending leader's term. */
   term: number
-  /** The log position of exactly the state that the sender's cursors read. */
+  /** The Raft log position of the snapshot. The transferred data is exactly the state at this position. */
   snapshot: SnapshotMeta
   descriptor: RangeDescriptor
 }
@@ -36,7 +36,7 @@ export interface SnapshotChunk extends InStream {
 export interface SnapshotEnd extends InStream {
   type: 'end'
   chunks: number
-  /** The last chunk's running checksum, extended over `last`. */
+  /** The running checksum of the snapshot's last chunk, extended over the final metadata records. */
   checksum: number
   /** The metadata records that make the range valid. They are written in the last batch. */
   last: readonly { key: Uint8Array; value: Uint8Array }[]
@@ -50,11 +50,11 @@ export interface SnapshotCredit extends InStream {
 
 export interface SnapshotDone extends InStream {
   type: 'done'
-  /** `needless` means that the receiver's log already covers the snapshot. */
+  /** The result of the snapshot transfer. `needless` means that the receiver's log already covers the snapshot. */
   outcome: 'installed' | 'needless'
 }
 
-/** Aborts the stream, from either side. The sender starts over later. */
+/** Aborts a snapshot transfer. Either side may send it, and the sender starts over later. */
 export interface SnapshotCancel extends InStream {
   type: 'cancel'
   reason: string
@@ -82,7 +82,10 @@ export interface FamilyWrite {
 export interface SnapshotLimits {
   /** Chunk size. A value may span several chunks. */
   chunkBytes: number
-  /** Maximum chunks granted but not yet written, which bounds the receiver's memory use. */
+  /**
+   * Maximum number of snapshot chunks that the receiver has allowed but not yet written to disk. This bounds its memory
+   * use.
+   */
   windowChunks: number
   keyBytesMax: number
   /** Maximum value size. A value longer than a chunk is reassembled in memory. */
@@ -91,7 +94,10 @@ export interface SnapshotLimits {
   lastBytesMax: number
   /** The stream is aborted after this long without a message from the other side. */
   silenceMsMax: number
-  /** Timeout for the first response to an offer. It is shorter, because a silent receiver is probably offline. */
+  /**
+   * Timeout for the receiver's first response to a snapshot offer. It is shorter than the timeout for later messages,
+   * because a silent receiver is probably offline.
+   */
   answerMsMax: number
 }
 

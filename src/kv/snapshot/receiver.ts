@@ -18,10 +18,14 @@ import { emptyRange, isLast, isMarker, markerKey, recordsPrefix } from './schema
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 
 export interface ReceiverOptions {
-  /** An accepted offer: the replica needs it, and it overlaps no other local replica. */
+  /**
+   * The snapshot offer to install. The caller has checked that the replica needs the snapshot and that its keys overlap
+   * no other local replica.
+   */
   offer: SnapshotOffer
   /**
-   * The key spans that the replica covered so far, including those in an existing install marker. They are cleared too.
+   * The key spans that the replica covered before, including those of an earlier unfinished install. The install clears
+   * them too.
    */
   boundaries: readonly Bounds[]
   /**
@@ -47,9 +51,12 @@ export interface ReceiverOptions {
  * nor vote. After any failure, the driver restarts it as an uninitialized replica.
  */
 export class SnapshotReceiver {
-  /** `installed`: open the replica from disk. `failed`: open it uninitialized. Null while in progress. */
+  /**
+   * The result of the snapshot install, or null while it is in progress. After `installed`, the driver opens the
+   * replica from disk; after `failed`, it opens it uninitialized.
+   */
   outcome: 'installed' | 'failed' | null = null
-  /** The reason for a failure. */
+  /** Why the snapshot install failed, if it did. */
   reason = ''
   readonly #options: ReceiverOptions
   readonly #unpacker: Unpacker
@@ -79,12 +86,16 @@ export class SnapshotReceiver {
     this.#recordBounds = { start: prefix, end: afterPrefix(prefix) }
     const marker = { replica: to, snapshot, boundaries: [...boundaries, { start, end }] }
     this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true }]
-    // Acknowledge the offer with zero credit, so that the sender does not time out during the first write.
+    // Acknowledge the snapshot offer without allowing any chunks yet, so that the sender does not time out while the
+    // old data is being deleted.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
     this.#heardMs = nowMs
   }
 
-  /** Whether no batch is being written. The replica may be reopened once this is true and there is an outcome. */
+  /**
+   * Whether no batch of snapshot data is being written. The replica may be reopened once this is true and the install
+   * has finished or failed.
+   */
   get idle(): boolean {
     return !this.#inFlight
   }
@@ -200,7 +211,10 @@ export class SnapshotReceiver {
     return null
   }
 
-  /** Checks that the final records are complete, belong to this range and match the snapshot's index. */
+  /**
+   * Checks that the snapshot's final metadata records are complete, belong to this range and match the snapshot's log
+   * index.
+   */
   #checkLast({ last }: SnapshotEnd): string | null {
     const { limits, offer } = this.#options
     const { service, id } = offer.descriptor

@@ -26,7 +26,7 @@ const encoder = new TextEncoder()
 export interface Marker {
   replica: ReplicaId
   snapshot: { index: number; term: number }
-  /** The replica's previous key spans and that of the incoming snapshot. */
+  /** The key spans to clear: those that the replica covered before, and that of the incoming snapshot. */
   boundaries: readonly Bounds[]
 }
 
@@ -38,7 +38,9 @@ export function markerKey(service: string, range: string): Uint8Array {
   return encoder.encode(`${service}\0${range}\0${MARKER_KIND}`)
 }
 
-/** Whether a record must be written only in the last batch of an install. */
+/**
+ * Whether a metadata record makes the range valid, and so must be written only in the last batch of a snapshot install.
+ */
 export function isLast(key: Uint8Array, service: string): boolean {
   return LAST_KINDS.includes(recordOf(key, service).kind)
 }
@@ -77,7 +79,7 @@ export function decodeMarker(value: Uint8Array): Marker {
   return { replica, snapshot, boundaries }
 }
 
-/** Returns the marker of an unfinished install, or null if there is none. */
+/** Returns the stored record that marks a snapshot install as unfinished, or null if there is none. */
 export function findMarker(engine: Engine, service: string, range: string): Marker | null {
   const value = engine.get('meta', markerKey(service, range))
   return value === undefined ? null : decodeMarker(value)

@@ -47,7 +47,7 @@ export interface SenderOptions {
 export class SnapshotSender {
   /** The result, which the driver must report to the Raft leader. Null while in progress. */
   outcome: 'installed' | 'needless' | 'failed' | null = null
-  /** The reason for a failure. */
+  /** Why the snapshot transfer failed, if it did. */
   reason = ''
   readonly #offer: SnapshotOffer
   readonly #source: SnapshotSource
@@ -115,7 +115,8 @@ export class SnapshotSender {
    */
   waitMs(nowMs: number): number {
     const left = this.#silenceMsMax - (nowMs - this.#heardMs)
-    // Round up to whole ms: a timer for a fraction that is lost in rounding would fire in an endless loop.
+    // Round the delay up to whole ms. A timer for a fraction of a ms could fire before the deadline and be rescheduled
+    // endlessly.
     const silenceMs = left <= 0 ? 0 : Math.ceil(left)
     if (this.#stage === 'offer') return 0
     if (this.#stage === 'ended' || this.#sent >= this.#credit) return silenceMs
@@ -142,7 +143,10 @@ export class SnapshotSender {
     return { type: 'chunk', stream, number: ++this.#sent, bytes, checksum: this.#sum }
   }
 
-  /** Returns the next pair. Metadata comes first, and its final records are set aside for the end message. */
+  /**
+   * Returns the snapshot's next key-value pair. Metadata comes first, except that the records that make the range valid
+   * are kept for the final message.
+   */
   #nextPair(): Pair | null {
     const { data, records } = this.#source
     while (!this.#recordsDone) {

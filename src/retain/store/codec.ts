@@ -26,7 +26,7 @@ export interface PurgeCommand {
   olderThanSeconds: number
 }
 
-/** Expires one entry of the time index. */
+/** A command that deletes one expired retained message or tombstone, identified by its entry in the expiry index. */
 export interface ExpireCommand {
   type: 'expire'
   deadlineMs: number
@@ -80,7 +80,10 @@ function writeCommand(writer: ByteWriter, command: RetainCommand): void {
   }
 }
 
-/** Encodes a timestamp as a big-endian float64, as slots do, so that any clock value is preserved exactly. */
+/**
+ * Encodes a timestamp as a big-endian float64, the format of stored retained messages, so that any clock value is
+ * preserved exactly.
+ */
 function float(value: number): Uint8Array {
   const bytes = Buffer.allocUnsafe(8)
   bytes.writeDoubleBE(value)
@@ -92,7 +95,7 @@ function readFloat(bytes: Uint8Array): number {
   return Buffer.from(bytes).readDoubleBE()
 }
 
-/** Writes `limit + 1`, or 0 for no limit. */
+/** Encodes a quota limit as `limit + 1`, or as 0 for no limit. */
 function writeLimit(writer: ByteWriter, limit: number): void {
   writer.varint(limit === Infinity ? 0 : limit + 1)
 }

@@ -42,7 +42,10 @@ export type RetainQuery =
   | { type: 'usage'; tenant: TenantId }
 
 export type RetainQueryResult =
-  /** `next` is the key to continue from, which may be in the next range. It is null if nothing more can match. */
+  /**
+   * A query result. `next` is the key to continue from, which may be in the next range. It is null if no further topic
+   * can match the filter.
+   */
   { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage }
 
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
@@ -57,12 +60,12 @@ const MESSAGE_COST = 1
 const SEEK_COST = 12
 const ANSWER_MESSAGES_MAX = 500
 const ANSWER_BYTES_MAX = 1024 * 1024
-/** Maximum number of slots that one purge command scans. */
+/** Maximum number of stored topics that one command scans while it clears a tenant's retained messages. */
 const PURGE_SLOTS_MAX = 250
 
 /**
- * The state machine of a `retain` range. Each topic has one slot. The message with the later timestamp wins, and on a
- * tie the later command wins.
+ * The state machine of a range of retained messages. Each topic has one record, called its slot. The message with the
+ * later timestamp wins, and on a tie the later command wins.
  */
 export const retainCoprocessor: RetainCoprocessor = {
   service: 'retain',
@@ -104,7 +107,10 @@ class Entry {
   readonly #context: MutateContext
   readonly #usageIndex: UsageIndex
   readonly #writes: Write[] = []
-  /** Slots written by this entry, which the reader does not see yet. Null means deleted. */
+  /**
+   * The topic records written by this log entry, which the storage reader does not see yet. Null marks a deleted
+   * record.
+   */
   readonly #written = new Map<string, Uint8Array | null>()
 
   constructor(reader: Reader, context: MutateContext) {
@@ -141,7 +147,8 @@ class Entry {
   #set(command: SetCommand): RetainResponse {
     const { key, slot } = command
     const { timestamp, deadlineMs } = readSlot(slot)
-    // The message expired before it was applied, but it still removes the message that it replaces.
+    // A retained message that expired before it was applied is not stored, but it still removes the topic's previous
+    // message.
     if (deadlineMs <= this.#context.nowMs) return this.#clear({ type: 'clear', key, timestamp })
     const stored = this.#get(key)
     if (stored !== undefined && readSlot(stored).timestamp > timestamp) return this.#response(key, 'unchanged')
@@ -158,7 +165,7 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // A range without a time index could never expire a tombstone, so it writes none.
+    // A range that is too narrow to hold an expiry index could never remove a tombstone, so it writes none.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)

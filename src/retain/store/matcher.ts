@@ -43,16 +43,21 @@ export class TopicMatcher {
     this.target = this.start
   }
 
-  /** @param key the key of one of the tenant's slots */
+  /**
+   * Tests a stored topic against the filter and returns where the scan continues. @param key the storage key of one of
+   * the tenant's topics
+   */
   visit(key: Uint8Array): Verdict {
     const levels = this.#levels
     let at = this.#tenant.length
-    // Offset after the last level that a `+` matched. On a mismatch, the scan skips to the next sibling of that level.
+    // The key offset after the last topic level that a `+` matched. On a mismatch, the scan skips to the next sibling
+    // of that level.
     let siblingAt = -1
     if (key[at] === DOLLAR && levels[0] === (levels.length === 0 ? undefined : PLUS)) return this.#skipDollar()
     for (let i = 0; i < levels.length; i++) {
       const level = levels[i]!
-      // A topic's children directly follow it, and most topics have none, so stepping is cheaper than seeking.
+      // Step to the next key instead of seeking past the topic's children. Children directly follow their topic, and
+      // most topics have none.
       if (at === key.length) return 'next'
       if (level === PLUS) {
         at = key.indexOf(LEVEL_END, at) + 1

@@ -39,7 +39,7 @@ export const TOMBSTONE_MS = 30_000
 
 const NO_BYTES = Buffer.alloc(0)
 
-// Slots: keys.
+// Keys of the per-topic records (slots).
 
 /** The common prefix of a tenant's keys, which is also their inclusive lower bound. */
 export function tenantStart(tenant: TenantId): Buffer {
@@ -64,7 +64,7 @@ export function tenantOf(key: Uint8Array): TenantId {
   return unescaped(asBuffer(key).toString('utf8', 0, tenantLength(key) - 1)) as TenantId
 }
 
-/** Returns the length of the tenant prefix in a slot key, including its terminator. */
+/** Returns the length of the tenant prefix in a topic's storage key, including its terminator. */
 export function tenantLength(key: Uint8Array): number {
   const end = key.indexOf(LEVEL_END)
   if (end <= 0 || end === key.length - 1 || key[key.length - 1] !== LEVEL_END) throw damaged('a key contains no topic')
@@ -97,7 +97,7 @@ export function keyAfter(key: Uint8Array): Buffer {
   return Buffer.concat([key, Buffer.of(0)])
 }
 
-// Slots: values.
+// Values of the per-topic records (slots).
 
 export interface Slot {
   message: boolean
@@ -105,7 +105,10 @@ export interface Slot {
   deadlineMs: number
 }
 
-/** Encodes a message as a slot value, with its timestamp and expiry. The topic is omitted, because it is in the key. */
+/**
+ * Encodes a retained message for storage, with its timestamp and expiry. The topic is omitted, because it is in the
+ * key.
+ */
 export function messageSlot(message: Message): Buffer {
   const { expirySeconds, timestamp } = message
   const deadlineMs = expirySeconds === NO_EXPIRY ? Infinity : Math.floor(timestamp / 1024) + expirySeconds * 1000
@@ -117,7 +120,8 @@ export function messageSlot(message: Message): Buffer {
 }
 
 /**
- * Returns a copy of the slot with a different timestamp. The message inside keeps its original timestamp and expiry.
+ * Returns a copy of a stored topic record with a different timestamp in its header. The message inside keeps its
+ * original timestamp and expiry.
  */
 export function slotOf(value: Uint8Array, timestamp: number): Buffer {
   const slot = Buffer.from(value)
@@ -137,7 +141,7 @@ function writeHead(slot: Buffer, kind: number, timestamp: number, deadlineMs: nu
   slot.writeDoubleBE(deadlineMs, 9)
 }
 
-/** Decodes only the header of a slot. */
+/** Decodes only the header (kind, timestamp and expiry time) of a stored topic record. */
 export function readSlot(value: Uint8Array): Slot {
   const bytes = asBuffer(value)
   const kind = bytes[0]
@@ -147,7 +151,7 @@ export function readSlot(value: Uint8Array): Slot {
   return { message: kind === KIND_MESSAGE, timestamp: bytes.readDoubleBE(1), deadlineMs: bytes.readDoubleBE(9) }
 }
 
-/** Whether the slot holds a message that has not expired at `nowMs`. */
+/** Whether a stored topic record holds a retained message that has not expired at `nowMs`. */
 export function isLive(value: Uint8Array, nowMs: number): boolean {
   return value[0] === KIND_MESSAGE && asBuffer(value).readDoubleBE(9) > nowMs
 }
@@ -159,12 +163,12 @@ export function readSlotMessage(key: Uint8Array, value: Uint8Array): Message {
   return message
 }
 
-/** The size of a slot as charged to its tenant's quota. */
+/** Returns the size that a stored retained message counts against its tenant's quota. */
 export function slotBytes(key: Uint8Array, value: Uint8Array): number {
   return key.length + value.length
 }
 
-// Usage index.
+// Keys of the usage index, which holds a range's per-tenant counters and its expiry index.
 
 /**
  * Returns the key prefix of a range's usage index, or null if the range is too narrow to contain it. Such a range has
@@ -179,8 +183,8 @@ export function usageIndexStart(boundary: Bounds): Buffer | null {
 }
 
 /**
- * If `key` belongs to a usage index (of any range), returns the first key after that index. Returns null for a slot
- * key.
+ * If `key` belongs to the usage index of any range, returns the first key after that index. Returns null for the key of
+ * a topic.
  */
 export function afterUsageIndex(key: Uint8Array): Buffer | null {
   const at = key.indexOf(INDEX)
@@ -197,7 +201,7 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return key
-  // A time index key ends with a slot key, which is a valid split key.
+  // A key of the expiry index ends with a topic's storage key, and a range may be split at that key.
   const slotKey = key[at + 1] === INDEX_TIME ? key.subarray(at + 10) : NO_BYTES
   return slotKey.length > 0 ? slotKey : null
 }
@@ -211,8 +215,8 @@ export function usageKey(indexStart: Uint8Array, tenant: Uint8Array): Buffer {
 }
 
 /**
- * Returns the time index key of a slot. Without `slotKey`, returns the exclusive upper bound of the entries due before
- * `deadlineMs`.
+ * Returns a topic's key in the expiry index. Without `slotKey`, returns the exclusive upper bound of the index entries
+ * due before `deadlineMs`.
  */
 export function timeKey(indexStart: Uint8Array, deadlineMs: number, slotKey: Uint8Array = NO_BYTES): Buffer {
   const key = Buffer.allocUnsafe(indexStart.length + 9 + slotKey.length)

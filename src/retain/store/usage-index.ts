@@ -22,7 +22,7 @@ export interface Usage {
 
 /** The usage counters after a log entry, emitted as an effect for metrics. */
 export interface UsageUpdate {
-  /** The sum over all tenants. */
+  /** The retained message count and size, summed over all tenants. */
   total: Usage
   /** The new usage of each tenant that changed, identified by its key prefix. */
   tenants: readonly (Usage & { tenant: Uint8Array })[]
@@ -33,9 +33,9 @@ export interface UsageUpdate {
 interface Head {
   /** The end key of the range that this index was built for, or null if unbounded. */
   end: Uint8Array | null
-  /** Rebuild progress: only slots before this key are indexed. Null if the index is complete. */
+  /** The progress of an index rebuild: only topics before this key are indexed. Null if the index is complete. */
   position: Uint8Array | null
-  /** The sum over all tenants. */
+  /** The retained message count and size, summed over all tenants. */
   total: Usage
 }
 
@@ -46,7 +46,7 @@ interface TenantUsage extends Usage {
 }
 
 const FORMAT = 1
-/** Limits of one rebuild command: slots scanned, and bytes of keys written. */
+/** Limits of one step of an index rebuild: the number of topics scanned, and the bytes of keys written. */
 const REBUILD_SLOTS_MAX = 1_000
 const REBUILD_BYTES_MAX = 1024 * 1024
 
@@ -67,7 +67,10 @@ export class UsageIndex {
    * True if the range has data but no index for its current boundaries. The first rebuild step clears any old index.
    */
   #foreign: boolean
-  /** True if this log entry has deleted the index that the reader still shows. */
+  /**
+   * True if this log entry has deleted the usage index. The storage reader still shows the old index until the entry is
+   * written.
+   */
   #cleared = false
   #changed = false
   /** True if the range had no valid index before this log entry. */
@@ -86,21 +89,24 @@ export class UsageIndex {
     this.#head = stored ?? { end: boundary.end ?? null, position: null, total: { topics: 0, bytes: 0 } }
   }
 
-  /** Whether the slot of `key` is covered by the counters, so that quotas apply to it. */
+  /**
+   * Whether the usage counters already include the topic at `key`, so that quotas apply to it. During a rebuild, they
+   * may not.
+   */
   knows(key: Uint8Array): boolean {
     if (this.start === null || this.#foreign) return false
     const { position } = this.#head
     return position === null || compareBytes(key, position) < 0
   }
 
-  /** Returns the counted usage, in this range, of the tenant that owns the slot key. */
+  /** Returns the retained message usage, in this range, of the tenant that owns the topic at `key`. */
   usage(key: Uint8Array): Usage {
     return this.#usageOf(key)
   }
 
   /**
-   * Records that a slot changes from one value to another (undefined means absent). Time index updates are appended to
-   * `writes`.
+   * Updates the usage counters when a topic's stored record changes (undefined means absent). Updates of the expiry
+   * index are appended to `writes`.
    */
   change(key: Uint8Array, from: Uint8Array | undefined, to: Uint8Array | undefined, writes: Write[]): void {
     if (this.start === null) return
@@ -119,8 +125,8 @@ export class UsageIndex {
   }
 
   /**
-   * Runs one rebuild step: counts and indexes the next slots, and deletes indexes left behind by former ranges.
-   * @param reader must see this log entry's writes so far
+   * Runs one step of rebuilding the usage index: counts and indexes the next topics, and deletes indexes left behind by
+   * former ranges. @param reader must see this log entry's writes so far
    */
   rebuild(reader: Reader, writes: Write[]): void {
     if (this.start === null) return
@@ -220,7 +226,7 @@ export class UsageIndex {
   }
 }
 
-/** Returns the head of the usage index, or null if no index was built for these boundaries. */
+/** Returns the header record of the range's usage index, or null if no index was built for these key boundaries. */
 export function readHead(reader: Reader, boundary: Bounds): Head | null {
   const start = usageIndexStart(boundary)
   const stored = start === null ? undefined : reader.get(headKey(start))

@@ -29,7 +29,7 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
   attempt(indexStart, report, () => {
     complete = indexStart !== null && !needsRebuild(reader, boundary)
   })
-  /** Usage found in the slots, by tenant key prefix. */
+  /** The usage counted from the stored retained messages, by tenant key prefix. */
   const usages = new Map<string, Usage>()
   const usageOf = (name: string) => {
     const usage = usages.get(name) ?? { topics: 0, bytes: 0 }
