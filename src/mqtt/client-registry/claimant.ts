@@ -4,13 +4,16 @@ import type { ClientMessage } from './message.ts'
 export interface ClaimantOptions {
   /** Maximum time that a CONNECT waits for the client id's owner node. After that it is accepted without a response. */
   answerMs: number
-  /** Interval between the digests of its claims that this node sends to each owner. */
+  /**
+   * Interval in ms at which this node sends each owner node a checksum of the client ids registered there, so that lost
+   * messages are detected.
+   */
   digestMs: number
-  /** Claims checked per tick after a membership change. */
+  /** Number of client id registrations that are checked per tick for a new owner node, after a membership change. */
   sweepSlice: number
 }
 
-/** A summary of this node's claims at one owner node. */
+/** The count and checksum of the client ids that this node has registered at one owner node. */
 interface Claims {
   readonly owner: string
   count: number
@@ -21,7 +24,7 @@ interface LocalClaim<Token> {
   readonly token: Token
   time: number
   at: Claims | null
-  /** True while its CONNECT waits for the owner's response. */
+  /** True while the connection's CONNECT waits for a response from the node that owns its client id. */
   asks: boolean
   askedMs: number
   restamps: number
@@ -30,7 +33,7 @@ interface LocalClaim<Token> {
 
 export interface ClaimantOutcome<Token> {
   granted(token: Token): void
-  /** A later CONNECT won before this one was granted. */
+  /** Called if a later CONNECT with the same client id has won before this claim was granted. */
   refused(token: Token): void
   /** A later CONNECT has taken over. The driver must close the connection and then release its claim. */
   evicted(token: Token): void
@@ -39,19 +42,22 @@ export interface ClaimantOutcome<Token> {
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * How often a claim may be retried with a later timestamp because this node's clock is behind. Each retry means that
- * another CONNECT came in between.
+ * Maximum times that a client id is claimed again with a later timestamp because this node's clock is behind. Each
+ * retry means that another CONNECT came in between.
  */
 const RESTAMPS_MAX = 8
 
-/** The claimant side of the registry: claims each local connection at the node that owns its client id. */
+/**
+ * The claimant side of the client registry: registers (claims) the client id of each local connection at the node that
+ * owns that id by hash.
+ */
 export class ClientClaimant<Token> {
   members = new Rendezvous([])
   readonly #options: ClaimantOptions
   readonly #emit: Emit
   readonly #outcome: ClaimantOutcome<Token>
   readonly #own = new Map<string, LocalClaim<Token>>()
-  /** The claims whose CONNECT is waiting for a response. */
+  /** The client id claims whose CONNECT is waiting for the owner node's response. */
   readonly #awaitingGrant = new Map<string, LocalClaim<Token>>()
   readonly #claims = new Map<string, Claims>()
   #sweep: Iterator<[string, LocalClaim<Token>]> | null = null
@@ -68,7 +74,7 @@ export class ClientClaimant<Token> {
     return this.#own.size
   }
 
-  /** True while claims are being moved to new owners. */
+  /** True while client id claims are being moved to new owner nodes after a membership change. */
   get sweeping(): boolean {
     return this.#sweep !== null || this.#sweepAgain
   }
@@ -81,7 +87,10 @@ export class ClientClaimant<Token> {
     for (const [key, own] of this.#awaitingGrant) this.#place(key, own)
   }
 
-  /** @param time the hybrid timestamp of the CONNECT */
+  /**
+   * Claims a client id for a new connection at the id's owner node.
+   * @param time the hybrid logical clock timestamp of the CONNECT
+   */
   claim(key: string, token: Token, time: number, nowMs: number): void {
     const earlier = this.#own.get(key)
     if (earlier !== undefined) this.#withdraw(key, earlier)
@@ -144,14 +153,15 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // A connection that was accepted after a timeout cannot prove that it came later, so it loses by its timestamp.
+    // A connection that was accepted because the owner node timed out cannot prove that it is the newer one, so its
+    // older timestamp stands and it is closed.
     if (!own.asks || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
     this.#place(key, own)
   }
 
-  /** Sends the claim to the key's current owner, unless it is already there. */
+  /** Sends a client id's claim to the node that currently owns the id, unless that node already has it. */
   #place(key: string, own: LocalClaim<Token>): void {
     const owner = this.members.ownerOf(key)
     const at = owner === null ? null : this.#claimsAt(owner)
@@ -173,7 +183,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // There is nothing to withdraw if the owner has left or was sent a `reset`.
+    // The claim need not be withdrawn if its owner node has left, or was told by `reset` to discard all of this node's
+    // claims.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

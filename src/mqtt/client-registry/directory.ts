@@ -2,46 +2,59 @@ import { hashClaim } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
 export interface ClientDirectoryOptions {
-  /** Maximum stored claims. Beyond it, connections are granted without being recorded. */
+  /** Maximum client id claims that this node stores. Beyond it, connections are accepted without being recorded. */
   claimsMax: number
   /** Maximum time that a CONNECT waits for the connections it takes over to close. */
   closeMs: number
-  /** Interval for repeating a `close` message until the claim is withdrawn. */
+  /**
+   * Interval in ms at which the request to close a taken-over connection is repeated, until its node confirms the
+   * close.
+   */
   againMs: number
-  /** Claims scanned per tick when removing those of departed nodes. */
+  /** Number of client id claims that are scanned per tick to remove those of departed nodes. */
   sweepSlice: number
 }
 
-/** A summary of the claims that one incarnation of a claimant node has made here. */
+/** The count and checksum of the client ids that one incarnation of another node has claimed at this node. */
 interface Claimant {
   readonly node: string
   readonly run: number
   count: number
   hash: number
-  /** Claims that were not stored because of `claimsMax`. While there are any, the node's digests are ignored. */
+  /**
+   * Number of the node's claims that were not stored because of `claimsMax`. While it is above 0, the node's checksums
+   * cannot match and are ignored.
+   */
   unkept: number
-  /** True if the node has restarted, sent a `reset` or left. Its claims are then void. */
+  /**
+   * True if the claiming node has restarted, left, or asked to discard its claims. All of its client id claims are then
+   * void.
+   */
   dead: boolean
 }
 
 interface Claim {
   readonly holder: Claimant
   readonly time: number
-  /** True if the claim was granted, here or by a previous owner, so it precedes any CONNECT that arrives now. */
+  /**
+   * True if this node or a previous owner has granted the claim, so its connection is older than any CONNECT that
+   * arrives now.
+   */
   settled: boolean
-  /** True while its CONNECT waits for other connections to close. */
+  /** True while the claim's CONNECT waits for other connections with the same client id to close. */
   waits: boolean
   sinceMs: number
   toldMs: number
-  /** The next claim for the same key. */
+  /** The next claim for the same client id, in a linked list. */
   next: Claim | null
 }
 
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * The directory side of the registry: records the claims for the client ids that this node owns. Of several claims the
- * latest wins, ordered by CONNECT timestamp and then by node id. The others are told to close until they are withdrawn.
+ * The directory side of the client registry: records which connections claim the client ids that this node owns. Of
+ * several claims for one id the latest wins, ordered by CONNECT timestamp and then by node id. The nodes of the others
+ * are sent `close` until they withdraw their claims.
  */
 export class ClientDirectory {
   claims = 0
@@ -49,7 +62,7 @@ export class ClientDirectory {
   readonly #emit: Emit
   readonly #claimants = new Map<string, Claimant>()
   readonly #byKey = new Map<string, Claim>()
-  /** Keys with more than one claim. */
+  /** The client ids that more than one connection currently claims. */
   readonly #contested = new Set<string>()
   #sweep: Iterator<[string, Claim]> | null = null
   #hasVoidClaims = false
@@ -59,7 +72,10 @@ export class ClientDirectory {
     this.#emit = emit
   }
 
-  /** Handles a claimant's message. Returns false if it is from an earlier incarnation of the sender. */
+  /**
+   * Handles a message from a node that claims client ids here. Returns false if it is from an earlier incarnation of
+   * the sender.
+   */
   received(node: string, run: number, message: ClientMessage, nowMs: number): boolean {
     let holder = this.#claimants.get(node)
     if (holder !== undefined && run < holder.run) return false
@@ -85,7 +101,8 @@ export class ClientDirectory {
   }
 
   /**
-   * Voids the claims of a node that has left. If the node is in fact alive, it claims them again after its next digest.
+   * Discards the client id claims of a node that has left. If the node is in fact alive, its next periodic checksum
+   * will not match, and it sends them again.
    */
   gone(node: string, nowMs: number): void {
     const holder = this.#claimants.get(node)
@@ -135,7 +152,8 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // The other claim was granted before this CONNECT arrived, so this one is later, whatever the clocks say.
+      // The competing claim was granted before this CONNECT arrived, so this CONNECT is the later one, whatever the
+      // timestamps show.
       claim.toldMs = nowMs
       this.#emit(holder.node, { type: 'behind', key, time, by: latest.time })
       return
@@ -145,7 +163,10 @@ export class ClientDirectory {
     this.#resolveConflict(key, nowMs)
   }
 
-  /** Sends `close` for all claims but the latest. Grants the latest once they are withdrawn or the wait times out. */
+  /**
+   * Resolves competing claims for one client id: closes all connections but the latest, and accepts the latest once
+   * they have closed or the wait times out.
+   */
   #resolveConflict(key: string, nowMs: number): void {
     this.#dropDead(key)
     const latest = this.#latest(key)
@@ -225,7 +246,7 @@ export class ClientDirectory {
     if (!this.#byKey.has(key)) this.#contested.delete(key)
   }
 
-  /** Removes the claims of departed nodes, one slice per tick. */
+  /** Removes the client id claims of departed nodes, a bounded number per tick. */
   #clean(): void {
     if (this.#sweep === null) {
       if (!this.#hasVoidClaims) return

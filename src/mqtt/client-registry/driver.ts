@@ -7,8 +7,8 @@ import { ReachableMembers } from './reachable-members.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
 /**
- * Uses the Raft link: a CONNECT must not wait behind deliveries to a slow node, and heartbeats detect a broken link
- * within 3 s.
+ * The RPC channel of the client registry. It uses the link for Raft traffic, because a CONNECT must not wait behind
+ * deliveries to a slow node, and heartbeats on that link detect a failure within 3 s.
  */
 const CLIENTS: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -22,7 +22,10 @@ const CLIENTS: MessageChannel<Uint8Array> = {
 export interface ClaimedConnection {
   /** True once the client has published a message that may be forwarded to other nodes. */
   readonly hasForwarded: boolean
-  /** The connection's claim, from {@link ClusterClients.claim} until it is released. Only the registry sets it. */
+  /**
+   * The connection's claim on its client id, from {@link ClusterClients.claim} until it is released. Only the client
+   * registry sets this field.
+   */
   token: Token | null
   /**
    * Closes the connection with 0x8E because a later one has the same client id. Resolves once its session is detached.
@@ -39,8 +42,8 @@ export interface ClusterClients {
    */
   claim(tenant: TenantId, clientId: string, who: ClaimedConnection, time: number): Promise<boolean>
   /**
-   * Releases the claim if it is still waiting, which resolves {@link claim} with false. Called when the client
-   * disconnects early.
+   * Cancels a client id claim that has not been granted yet, which resolves {@link claim} with false. Called when the
+   * client disconnects before CONNACK.
    */
   abandon(who: ClaimedConnection): void
   /**
@@ -62,7 +65,9 @@ export interface ClientRegistryDriverOptions {
 
 export interface Token {
   key: string
-  /** Null once the connection is closed. Its publishes may still be in flight. */
+  /**
+   * The connection that claimed the client id, or null once it is closed. Its publishes may then still be in flight.
+   */
   who: ClaimedConnection | null
   answer: ((granted: boolean) => void) | null
   /** True if publishes of an earlier local connection with this client id may still be in flight. */
@@ -81,7 +86,10 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   readonly #machine: ClientRegistry<Token>
   readonly #reachable = new ReachableMembers()
   readonly #unwatch: () => void
-  /** The claims of closed connections whose publishes are still in flight, by key. */
+  /**
+   * Client id claims that are kept after their connection has closed, because its publishes are still in flight to
+   * other nodes.
+   */
   readonly #leaving = new Map<string, Token>()
   #flushScheduled = false
   #stopped = false
@@ -232,7 +240,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#flushScheduled = false
     const { peers, run } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
-      // If the link drops this batch, the next digest repairs the state.
+      // A batch that the link drops is not retried: the next periodic checksum detects the loss and triggers a resync.
       peers.send(node as HostId, CLIENTS, encodeMessages(run, messages))
     }
   }

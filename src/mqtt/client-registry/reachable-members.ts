@@ -1,11 +1,12 @@
 /**
- * How long a link must be down before its node is excluded. That allows three redials, so a mere reset moves no claims.
+ * How long in ms a link must be down before its node stops owning client ids. That allows three reconnect attempts, so
+ * a single connection reset does not reassign any.
  */
 const BROKEN_MS = 400
 
 /**
- * Tracks which members this node can reach. Gossip takes seconds to declare a node dead, but its link breaks
- * immediately, and no claim or `close` can reach it from then on. Times are monotonic milliseconds.
+ * Tracks which cluster members this node can reach. Gossip takes seconds to declare a node dead, but its link breaks
+ * immediately, and no client registry message can reach it from then on. Times are monotonic milliseconds.
  */
 export class ReachableMembers {
   #members: readonly string[] = []

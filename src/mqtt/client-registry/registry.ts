@@ -7,7 +7,7 @@ export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions
 export const REGISTRY: RegistryOptions = {
   answerMs: 3_000,
   digestMs: 1_000,
-  // 25,000 claims per second.
+  // At ten ticks per second, this moves 25,000 client id claims per second after a membership change.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,
@@ -17,7 +17,7 @@ export const REGISTRY: RegistryOptions = {
 /** Interval at which the driver must call {@link ClientRegistry.tick}. */
 export const TICK_MS = 100
 
-/** Actions for the driver. */
+/** The client registry's decisions about local connections, which its driver must carry out. */
 export interface RegistryOutcomes<Token> {
   /** Claims whose CONNECT may be accepted. */
   granted: Token[]
@@ -61,12 +61,12 @@ export class ClientRegistry<Token> {
     })
   }
 
-  /** Number of local connections that are claimed. */
+  /** Number of local connections whose client id is registered. */
   get held(): number {
     return this.#claimant.size
   }
 
-  /** Number of claims stored here, for the keys that this node owns. */
+  /** Number of connections registered at this node, for the client ids that it owns. */
   get owned(): number {
     return this.#directory.claims
   }
@@ -84,8 +84,8 @@ export class ClientRegistry<Token> {
   }
 
   /**
-   * Claims a key for a CONNECT. A `granted` or `refused` outcome follows, synchronously if this node owns the key and
-   * there is no conflict.
+   * Claims a client id for a CONNECT. A `granted` or `refused` outcome follows, synchronously if this node owns the id
+   * and no other connection uses it.
    */
   claim(key: string, token: Token, time: number, nowMs: number): void {
     this.#claimant.claim(key, token, time, nowMs)
@@ -98,7 +98,10 @@ export class ClientRegistry<Token> {
     this.#deliverToSelf(nowMs)
   }
 
-  /** @param run the sender's incarnation */
+  /**
+   * Handles client registry messages from another node.
+   * @param run the sender's incarnation
+   */
   received(from: string, run: number, messages: readonly ClientMessage[], nowMs: number): void {
     for (const message of messages) if (!this.#handle(from, run, message, nowMs)) this.stale++
     this.#deliverToSelf(nowMs)
@@ -120,7 +123,10 @@ export class ClientRegistry<Token> {
     return this.#messages.size > 0
   }
 
-  /** Takes the outgoing messages, in order for each node. Lost messages are repaired within a few digests. */
+  /**
+   * Returns and clears the outgoing messages, in order for each node. Delivery may be unreliable: periodic checksums
+   * repair a loss within a few seconds.
+   */
   messages(): Map<string, ClientMessage[]> {
     const messages = this.#messages
     this.#messages = new Map()

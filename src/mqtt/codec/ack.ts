@@ -38,7 +38,7 @@ export function parseAck(
   const length = end - body
   if (!hasAckFlags(first, version) || length < 2) return REASON.MALFORMED_PACKET
   const packetId = (buffer[body]! << 8) | buffer[body + 1]!
-  if (packetId === 0) return REASON.PROTOCOL_ERROR // [MQTT-2.2.1-3]
+  if (packetId === 0) return REASON.PROTOCOL_ERROR // A packet id must not be 0 [MQTT-2.2.1-3].
   view.buffer = buffer
   view.type = type
   view.packetId = packetId
@@ -48,7 +48,7 @@ export function parseAck(
   if (!isMinimalLength(buffer, first, body, end)) return REASON.MALFORMED_PACKET
   if (length === 2) return 0
   const reasonCode = buffer[body + 2]!
-  if (!isReasonAllowed(type, reasonCode, false)) return REASON.PROTOCOL_ERROR // [MQTT-3.4.2-1]
+  if (!isReasonAllowed(type, reasonCode, false)) return REASON.PROTOCOL_ERROR // The reason code must be one that is defined for this packet type [MQTT-3.4.2-1].
   view.reasonCode = reasonCode
   return length === 3 ? 0 : parseAckProperties(view, body + 3, end)
 }
@@ -89,7 +89,10 @@ export function writePingresp(target: Uint8Array, offset: number): number {
   return offset + 2
 }
 
-/** [MQTT-3.6.1-1]. In 3.1 PUBREL is itself sent with QoS 1, and again with DUP (MQTT 3.1 section 3.6). */
+/**
+ * Checks the fixed header flags of an acknowledgement [MQTT-3.6.1-1]. In MQTT 3.1, PUBREL is itself sent with QoS 1 and
+ * may be resent with DUP (MQTT 3.1 section 3.6).
+ */
 function hasAckFlags(first: number, version: ProtocolVersion): boolean {
   const flags = first & 0x0f
   if (first >> 4 !== PACKET.PUBREL) return flags === 0

@@ -1,7 +1,10 @@
 import { assert } from '../../base/assert.ts'
 import { VARINT_MAX, varintSize, writeVarint } from './varint.ts'
 
-/** Writes the fields of one packet into a buffer that grows. Values come from the broker, and are asserted. */
+/**
+ * Writes the fields of one packet into a growing buffer. The values come from the broker itself, so an invalid one is
+ * an assertion failure.
+ */
 export class ByteWriter {
   at = 0
   #buffer: Buffer = Buffer.allocUnsafe(128)

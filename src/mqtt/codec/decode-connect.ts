@@ -44,7 +44,7 @@ export function decodeConnect(buffer: Buffer, first: number, body: number, end: 
   if (version === 5 && !isMinimalLength(buffer, first, body, end)) reader.malformed('remaining length is not minimal')
   const packet = readConnect(reader, version, (level & BRIDGE_BIT) !== 0)
   if (reader.left > 0) reader.malformed('bytes follow the last field')
-  return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // [MQTT-3.1.4-1]
+  return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // For a malformed CONNECT, only MQTT 5 sends a CONNACK before it closes the connection [MQTT-3.1.4-1].
 }
 
 /**
@@ -137,7 +137,7 @@ function checkAuthentication(reader: ByteReader, properties: ConnectProperties):
 export function decodeConnack(reader: ByteReader, version: ProtocolVersion): Connack | DecodeError {
   const flags = reader.byte('acknowledge flags')
   const code = reader.byte('reason code')
-  // In 3.1 the byte is reserved and not used.
+  // In MQTT 3.1, the CONNACK flags byte is reserved and is not checked.
   if (version > 3 && flags > 1) reader.malformed('reserved acknowledge flags are set') // [MQTT-3.2.2-1]
   const reasonCode = version === 5 ? code : reasonOfReturnCode(code)
   if (reasonCode === null || (version === 5 && !isReasonAllowed(PACKET.CONNACK, code, true))) {

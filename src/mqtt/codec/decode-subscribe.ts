@@ -1,5 +1,5 @@
 /**
- * SUBSCRIBE, SUBACK, UNSUBSCRIBE and UNSUBACK.
+ * Decodes SUBSCRIBE, SUBACK, UNSUBSCRIBE and UNSUBACK.
  *
  * Source: MQTT 5.0 3.8 to 3.11 and 4.8.2; 3.1.1 3.8 to 3.11; 3.1 3.8 to 3.11.
  */
@@ -28,7 +28,7 @@ export function decodeSubscribe(reader: ByteReader, version: ProtocolVersion): S
   const packetId = reader.packetId()
   const properties = version === 5 ? readProperties<Subscribe['properties']>(reader, PACKET.SUBSCRIBE) : {}
   const subscriptions: Subscription[] = []
-  requireFilter(reader) // [MQTT-3.8.3-2]
+  requireFilter(reader) // A SUBSCRIBE must contain at least one filter [MQTT-3.8.3-2].
   while (reader.left > 0) {
     const filter = readFilter(reader, subscriptions.length)
     subscriptions.push(readSubscription(reader, filter, version))
@@ -40,7 +40,7 @@ export function decodeUnsubscribe(reader: ByteReader, version: ProtocolVersion):
   const packetId = reader.packetId()
   const properties = version === 5 ? readProperties<Unsubscribe['properties']>(reader, PACKET.UNSUBSCRIBE) : {}
   const filters: string[] = []
-  requireFilter(reader) // [MQTT-3.10.3-2]
+  requireFilter(reader) // An UNSUBSCRIBE must contain at least one filter [MQTT-3.10.3-2].
   while (reader.left > 0) filters.push(readFilter(reader, filters.length))
   return finish(reader) ?? { type: 'unsubscribe', packetId, filters, properties }
 }
@@ -77,7 +77,7 @@ function readSubscription(reader: ByteReader, filter: string, version: ProtocolV
   const qos = options & QOS
   const noLocal = version === 5 && (options & NO_LOCAL) !== 0
   const retainHandling = version === 5 ? (options & RETAIN_HANDLING) >> 4 : 0
-  // [MQTT-3.8.3-5]; 3.1 does not use the upper bits.
+  // The reserved bits of the subscription options must be 0 [MQTT-3.8.3-5]. MQTT 3.1 ignores them.
   if (version > 3 && (options & (version === 5 ? RESERVED : RESERVED_3)) !== 0) {
     reader.malformed('reserved subscription options are set')
   }

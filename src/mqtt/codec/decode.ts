@@ -21,7 +21,7 @@ import { isReasonAllowed, REASON, reasonName } from './reason.ts'
 
 const CLIENT_ONLY = bits(PACKET.CONNECT, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE, PACKET.PINGREQ)
 const SERVER_ONLY = bits(PACKET.CONNACK, PACKET.SUBACK, PACKET.UNSUBACK, PACKET.PINGRESP)
-/** These carry the fixed-header flags 0010 [MQTT-3.6.1-1] [MQTT-3.8.1-1] [MQTT-3.10.1-1]. */
+/** The packet types whose fixed header flags must be 0010 [MQTT-3.6.1-1] [MQTT-3.8.1-1] [MQTT-3.10.1-1]. */
 const FLAGS_0010 = bits(PACKET.PUBREL, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE)
 
 /**
@@ -91,7 +91,10 @@ function bits(...types: number[]): number {
   return types.reduce((all, type) => all | (1 << type), 0)
 }
 
-/** In 3.1 the packets with flags 0010 are themselves sent at QoS 1, and again with DUP (MQTT 3.1 section 2.1). */
+/**
+ * Checks the fixed header flags. In MQTT 3.1, PUBREL, SUBSCRIBE and UNSUBSCRIBE are themselves sent at QoS 1 and may be
+ * resent with DUP (MQTT 3.1 section 2.1).
+ */
 function hasRequiredFlags(first: number, version: ProtocolVersion): boolean {
   const flags = first & 0x0f
   const type = first >> 4

@@ -20,11 +20,11 @@ export class PublishOut {
   qos = 0
   retain = false
   dup = false
-  /** 1 to 65,535 where QoS > 0. */
+  /** The packet id, from 1 to 65,535. Ignored for QoS 0. */
   packetId = 0
   /** False if the client already knows the topic by `topicAlias`. */
   sendTopic = true
-  /** 0 for none. This and the other properties are ignored for MQTT 3.x. */
+  /** The topic alias, or 0 for none. Like the other properties, it is ignored for MQTT 3.x. */
   topicAlias = 0
   /** The remaining expiry interval, or NO_EXPIRY (-1). */
   messageExpirySeconds = NO_EXPIRY
@@ -33,7 +33,9 @@ export class PublishOut {
   topic: Uint8Array = NO_BYTES
   topicStart = 0
   topicEnd = 0
-  /** Raw properties as they arrived: see `forwardProperties`. */
+  /**
+   * The MQTT 5 properties that are forwarded from the publisher, in their original encoding: see `forwardProperties`.
+   */
   forwarded: Uint8Array = NO_BYTES
   forwardedStart = 0
   forwardedEnd = 0

@@ -170,7 +170,7 @@ function writeConnect(writer: ByteWriter, packet: Connect): void {
 }
 
 function writeConnack(writer: ByteWriter, packet: Connack, version: ProtocolVersion): void {
-  // [MQTT-3.2.2-6]; in 3.1 the byte is reserved.
+  // Session Present must be 0 in a refusal [MQTT-3.2.2-6]. In MQTT 3.1 the flags byte is reserved.
   writer.byte(packet.sessionPresent && packet.reasonCode === REASON.SUCCESS && version > 3 ? 1 : 0)
   writer.byte(version === 5 ? packet.reasonCode : (connackReturnCode(packet.reasonCode) ?? SERVER_UNAVAILABLE_3))
   if (version === 5) writeProperties(writer, PACKET.CONNACK, packet.properties)

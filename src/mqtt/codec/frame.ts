@@ -12,7 +12,7 @@
 
 export const FRAME_MORE = 0
 export const FRAME_READY = 1
-/** The remaining length is longer than four bytes. */
+/** The frame is malformed: its Remaining Length field is longer than four bytes. */
 export const FRAME_MALFORMED = 2
 export const FRAME_TOO_LARGE = 3
 export type FrameStatus = typeof FRAME_MORE | typeof FRAME_READY | typeof FRAME_MALFORMED | typeof FRAME_TOO_LARGE
@@ -30,11 +30,11 @@ export class FrameReader {
   buffer: Buffer = NOTHING
   /** First byte of the frame: type << 4 | flags. Valid after {@link FRAME_TOO_LARGE} as well. */
   first = 0
-  /** Offset of the first byte. */
+  /** Offset of the frame's first byte in `buffer`. */
   start = 0
-  /** Offset after the fixed header. */
+  /** Offset in `buffer` of the frame's body, which follows the fixed header. */
   body = 0
-  /** Offset after the frame. */
+  /** Offset in `buffer` just past the frame's last byte. */
   end = 0
   /** Valid after {@link FRAME_TOO_LARGE}: the size that the frame announced, fixed header included. */
   announcedBytes = 0
@@ -42,7 +42,10 @@ export class FrameReader {
   #packetBytesMax: number
   #chunk: Buffer = NOTHING
   #at = 0
-  /** The start of an incomplete frame. Once complete, the buffer is handed to the caller and never written again. */
+  /**
+   * Holds the bytes received so far of a frame that spans several chunks. Once the frame is complete, the buffer is
+   * handed to the caller and never written again.
+   */
   #carry: Buffer = NOTHING
   #carried = 0
   #failure: typeof FRAME_MALFORMED | typeof FRAME_TOO_LARGE | 0 = 0
@@ -52,7 +55,7 @@ export class FrameReader {
     this.#packetBytesMax = packetBytesMax
   }
 
-  /** Applies from the next frame header on. */
+  /** Sets the maximum packet size. The new limit applies from the next frame header on. */
   setPacketBytesMax(packetBytesMax: number): void {
     this.#packetBytesMax = packetBytesMax
   }
@@ -167,7 +170,10 @@ export class FrameReader {
     return this.#more()
   }
 
-  /** Moves `count` bytes from the chunk to the carry, which doubles when it must grow, up to the frame's size. */
+  /**
+   * Appends `count` bytes of the input chunk to the buffer of the incomplete frame. That buffer doubles when it must
+   * grow, up to the frame's size.
+   */
   #take(count: number, frameBytes: number): void {
     const needed = this.#carried + count
     if (needed > this.#carry.length) {

@@ -26,7 +26,7 @@ interface WithAuthentication {
 /** The properties of an application message. */
 export interface MessageProperties extends WithUserProperties {
   payloadFormatIndicator?: number
-  /** Seconds. */
+  /** The Message Expiry Interval in seconds. */
   messageExpiryInterval?: number
   contentType?: string
   responseTopic?: string
@@ -34,10 +34,10 @@ export interface MessageProperties extends WithUserProperties {
 }
 
 export interface ConnectProperties extends WithUserProperties, WithAuthentication {
-  /** Seconds; 0xFFFFFFFF never expires. */
+  /** The Session Expiry Interval in seconds. 0xFFFFFFFF means that the session never expires. */
   sessionExpiryInterval?: number
   receiveMaximum?: number
-  /** Bytes of a whole packet. */
+  /** The maximum size in bytes of a whole packet that the sender of this property accepts. */
   maximumPacketSize?: number
   topicAliasMaximum?: number
   requestResponseInformation?: boolean
@@ -45,7 +45,7 @@ export interface ConnectProperties extends WithUserProperties, WithAuthenticatio
 }
 
 export interface WillProperties extends MessageProperties {
-  /** Seconds. */
+  /** The Will Delay Interval in seconds. */
   willDelayInterval?: number
 }
 
@@ -68,7 +68,7 @@ export interface Connect {
   /** True if the client is another broker that uses Mosquitto's 3.x bridge extension. See {@link BRIDGE_BIT}. */
   bridge: boolean
   clientId: string
-  /** Clean session in 3.x. */
+  /** The Clean Start flag of MQTT 5, which is called Clean Session in MQTT 3.x. */
   cleanStart: boolean
   keepAliveSeconds: number
   username: string | null
@@ -80,7 +80,7 @@ export interface Connect {
 export interface ConnackProperties extends WithReasonString, WithAuthentication {
   sessionExpiryInterval?: number
   receiveMaximum?: number
-  /** 0 or 1; absent means 2. */
+  /** The highest QoS that the server supports: 0 or 1. If the property is absent, it supports QoS 2. */
   maximumQoS?: number
   retainAvailable?: boolean
   maximumPacketSize?: number
@@ -89,7 +89,7 @@ export interface ConnackProperties extends WithReasonString, WithAuthentication 
   wildcardSubscriptionAvailable?: boolean
   subscriptionIdentifiersAvailable?: boolean
   sharedSubscriptionAvailable?: boolean
-  /** Seconds. */
+  /** The keep-alive interval in seconds that the server requires the client to use. */
   serverKeepAlive?: number
   responseInformation?: string
   serverReference?: string
@@ -104,19 +104,19 @@ export interface Connack {
 
 export interface PublishProperties extends MessageProperties {
   topicAlias?: number
-  /** From the server only; one for each subscription that matched. */
+  /** The identifiers of the subscriptions that matched the message. Only the server sends them. */
   subscriptionIdentifiers?: number[]
 }
 
 export interface Publish {
   type: 'publish'
-  /** Empty if the topic alias replaces it. */
+  /** The topic name, or empty if a topic alias replaces it. */
   topic: string
   payload: Buffer
   qos: QoS
   retain: boolean
   dup: boolean
-  /** 0 for QoS 0. */
+  /** The packet id, or 0 for QoS 0. */
   packetId: number
   properties: PublishProperties
 }
@@ -137,7 +137,10 @@ export interface Subscription {
   qos: QoS
   noLocal: boolean
   retainAsPublished: boolean
-  /** 0: send retained messages; 1: only for a new subscription; 2: never. */
+  /**
+   * When retained messages are sent for the subscription: 0 at every SUBSCRIBE, 1 only if the subscription is new, 2
+   * never.
+   */
   retainHandling: number
 }
 
@@ -165,7 +168,7 @@ export interface Unsubscribe {
 export interface Unsuback {
   type: 'unsuback'
   packetId: number
-  /** Empty in 3.x, whose UNSUBACK carries none. */
+  /** One reason code per filter. Empty in MQTT 3.x, whose UNSUBACK carries none. */
   reasonCodes: number[]
   properties: WithReasonString
 }
@@ -175,9 +178,9 @@ export interface Ping {
 }
 
 export interface DisconnectProperties extends WithReasonString {
-  /** From the client only. */
+  /** A new Session Expiry Interval in seconds. Only a client may send it in DISCONNECT. */
   sessionExpiryInterval?: number
-  /** From the server only. */
+  /** Another server that the client should use. Only a server may send it in DISCONNECT. */
   serverReference?: string
 }
 

@@ -28,7 +28,7 @@ interface PropertyRow {
   name: string
   wire: WireType
   rule: Rule
-  /** A bit for each packet type that may carry it. */
+  /** Bit mask of the packet types that may carry the property. */
   packets: number
 }
 
@@ -75,8 +75,8 @@ const BY_ID: ReadonlyMap<number, PropertyRow> = new Map(TABLE.map((entry) => [en
 type Bag = Record<string, unknown>
 
 /**
- * Reads a property length and the properties after it. `T` is the property type of that packet: the table holds only
- * what it declares.
+ * Reads a property length and the properties after it. `T` must be the properties type of `packetType`; properties that
+ * this packet type does not allow are rejected.
  */
 export function readProperties<T extends object>(reader: ByteReader, packetType: number): T {
   const length = reader.varint('property length')

@@ -23,7 +23,7 @@ export class PublishView {
   frameStart = 0
   topicStart = 0
   topicEnd = 0
-  /** 0 when QoS is 0. */
+  /** The packet id, or 0 for QoS 0. */
   packetId = 0
   qos = 0
   retain = false
@@ -33,20 +33,23 @@ export class PublishView {
   propertiesEnd = 0
   payloadStart = 0
   end = 0
-  /** 0 when there is none. */
+  /** The topic alias, or 0 if the packet has none. */
   topicAlias = 0
-  /** NO_EXPIRY (-1) when there is none. */
+  /** The Message Expiry Interval in seconds, or NO_EXPIRY (-1) if the packet has none. */
   messageExpirySeconds = NO_EXPIRY
   /** 1 when the payload claims to be UTF-8. */
   payloadFormat = 0
-  /** True when every property goes on to subscribers, so that the range can be forwarded as it is. */
+  /**
+   * True if all of the packet's properties are forwarded to subscribers, so that their bytes can be passed on
+   * unchanged.
+   */
   forwardable = true
 }
 
 /**
- * Fills `view` from the frame at [start, end) and checks everything but the topic's characters: those are for
- * {@link checkTopicName}, after the caller has looked the bytes up in its cache.
- * @returns 0, or the reason code to close with
+ * Parses the PUBLISH frame at [start, end) into `view` and validates everything except the topic's characters. The
+ * caller checks those with {@link checkTopicName}, and only if the topic is not in its cache.
+ * @returns 0, or the reason code to close the connection with
  */
 export function parsePublish(
   view: PublishView,
@@ -60,8 +63,8 @@ export function parsePublish(
 ): number {
   const qos = (first >> 1) & 3
   const dup = (first & 8) !== 0
-  if (qos === 3) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-4]
-  if (dup && qos === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-2]
+  if (qos === 3) return REASON.MALFORMED_PACKET // QoS 3 does not exist [MQTT-3.3.1-4].
+  if (dup && qos === 0) return REASON.MALFORMED_PACKET // QoS 0 must not have DUP set [MQTT-3.3.1-2].
   const topicStart = body + 2
   if (topicStart > end) return REASON.MALFORMED_PACKET
   const topicEnd = topicStart + ((buffer[body]! << 8) | buffer[body + 1]!)
@@ -72,7 +75,7 @@ export function parsePublish(
     at += 2
     if (at > end) return REASON.MALFORMED_PACKET
     packetId = (buffer[topicEnd]! << 8) | buffer[topicEnd + 1]!
-    if (packetId === 0) return REASON.PROTOCOL_ERROR // [MQTT-2.2.1-3]
+    if (packetId === 0) return REASON.PROTOCOL_ERROR // A packet id must not be 0 [MQTT-2.2.1-3].
   }
   view.buffer = buffer
   view.frameStart = start
@@ -88,7 +91,7 @@ export function parsePublish(
   view.messageExpirySeconds = NO_EXPIRY
   view.payloadFormat = 0
   view.forwardable = true
-  if (version < 5) return topicStart === topicEnd ? REASON.PROTOCOL_ERROR : 0 // [MQTT-4.7.3-1]
+  if (version < 5) return topicStart === topicEnd ? REASON.PROTOCOL_ERROR : 0 // Without topic aliases, the topic must not be empty [MQTT-4.7.3-1].
   if (!isMinimalLength(buffer, first, body, end)) return REASON.MALFORMED_PACKET
   if (at < end && buffer[at] === 0) view.propertiesStart = view.propertiesEnd = view.payloadStart = at + 1
   else {
@@ -98,13 +101,16 @@ export function parsePublish(
   return topicStart === topicEnd && view.topicAlias === 0 ? REASON.PROTOCOL_ERROR : 0
 }
 
-/** The characters of a topic name: strict UTF-8, no U+0000, no wildcard, not empty. Returns 0 or a reason code. */
+/**
+ * Checks that a topic name is non-empty, strict UTF-8, and contains neither U+0000 nor a wildcard. Returns 0 or a
+ * reason code.
+ */
 export function checkTopicName(buffer: Uint8Array, start: number, end: number): number {
   if (start === end) return REASON.PROTOCOL_ERROR
   let multibyte = false
   for (let i = start; i < end; i++) {
     const byte = buffer[i]!
-    if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.2-2]
+    if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET // A topic name must not contain wildcards [MQTT-3.3.2-2] or U+0000.
     if (byte >= 0x80) multibyte = true
   }
   return multibyte && !isStrictUtf8(buffer, start, end) ? REASON.MALFORMED_PACKET : 0
@@ -129,7 +135,9 @@ ONCE[PROPERTY.RESPONSE_TOPIC] = 8
 ONCE[PROPERTY.CORRELATION_DATA] = 16
 ONCE[PROPERTY.TOPIC_ALIAS] = 32
 
-/** Walks the properties, whose length field is at `at`. Returns 0 or a reason code. */
+/**
+ * Parses and validates the properties of a PUBLISH, whose length field is at offset `at`. Returns 0 or a reason code.
+ */
 function parseProperties(view: PublishView, at: number, fromServer: boolean): number {
   const buffer = view.buffer
   const length = readVarint(buffer, at, view.end)
@@ -187,32 +195,38 @@ function parseNumber(view: PublishView, id: number, at: number, end: number, fro
       if (at + 2 > end) return 0
       view.topicAlias = (buffer[at]! << 8) | buffer[at + 1]!
       view.forwardable = false
-      return view.topicAlias === 0 ? -REASON.TOPIC_ALIAS_INVALID : at + 2 // [MQTT-3.3.2-8]
+      return view.topicAlias === 0 ? -REASON.TOPIC_ALIAS_INVALID : at + 2 // A topic alias must not be 0 [MQTT-3.3.2-8].
     case PROPERTY.SUBSCRIPTION_IDENTIFIER: {
-      if (!fromServer) return -REASON.PROTOCOL_ERROR // [MQTT-3.3.4-6]
+      if (!fromServer) return -REASON.PROTOCOL_ERROR // A client must not send a subscription identifier in PUBLISH [MQTT-3.3.4-6].
       const identifier = readVarint(buffer, at, end)
       view.forwardable = false
       return identifier < 0 ? 0 : identifier === 0 ? -REASON.PROTOCOL_ERROR : at + varintSize(identifier)
     }
     default:
-      return 0 // not a property of PUBLISH: MQTT 5.0 2.2.2.2
+      return 0 // Any other property is not allowed in PUBLISH (MQTT 5.0 2.2.2.2).
   }
 }
 
-/** Offset after the length-prefixed bytes at `at`; 0 when they are cut off, or when `at` is 0 already. */
+/**
+ * Returns the offset after the length-prefixed field at `at`. Returns 0 if the field is truncated, or if `at` is 0
+ * because an earlier read failed.
+ */
 function afterBinary(buffer: Uint8Array, at: number, end: number): number {
   if (at === 0 || at + 2 > end) return 0
   const next = at + 2 + ((buffer[at]! << 8) | buffer[at + 1]!)
   return next > end ? 0 : next
 }
 
-/** As {@link afterBinary}, and 0 when they are no topic name [MQTT-3.3.2-14]. */
+/**
+ * Returns the offset after a length-prefixed topic name, or 0 if it is truncated or not a valid topic name
+ * [MQTT-3.3.2-14].
+ */
 function afterTopic(buffer: Uint8Array, at: number, end: number): number {
   const next = afterBinary(buffer, at, end)
   return next !== 0 && checkTopicName(buffer, at + 2, next) === 0 ? next : 0
 }
 
-/** As {@link afterBinary}, and 0 when they are no UTF-8 Encoded String. */
+/** Returns the offset after a length-prefixed string, or 0 if it is truncated or not valid UTF-8. */
 function afterString(buffer: Uint8Array, at: number, end: number): number {
   const next = afterBinary(buffer, at, end)
   return next !== 0 && isStrictUtf8(buffer, at + 2, next) ? next : 0

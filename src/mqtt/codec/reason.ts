@@ -9,7 +9,7 @@
 import { PACKET } from './packet-type.ts'
 
 export const REASON = {
-  /** Also: normal disconnection, granted QoS 0. */
+  /** Reason code 0x00 also means "normal disconnection" in DISCONNECT and "granted QoS 0" in SUBACK. */
   SUCCESS: 0x00,
   GRANTED_QOS_1: 0x01,
   GRANTED_QOS_2: 0x02,

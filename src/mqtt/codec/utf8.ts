@@ -37,7 +37,7 @@ export function hasControlCharacters(text: string): boolean {
   return /[\p{Cc}\p{Noncharacter_Code_Point}]/u.test(text)
 }
 
-/** The general case, by the table of RFC 3629 section 4. */
+/** Validates UTF-8 that contains multibyte sequences, following the syntax in RFC 3629 section 4. */
 function isStrictFrom(bytes: Uint8Array, start: number, end: number): boolean {
   let i = start
   while (i < end) {

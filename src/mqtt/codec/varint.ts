@@ -7,7 +7,7 @@
 /** The largest value of a Variable Byte Integer, and so of a remaining length. */
 export const VARINT_MAX = 268_435_455
 
-/** Bytes that `value` takes, 1 to 4. */
+/** Returns the size of `value` as a Variable Byte Integer: 1 to 4 bytes. */
 export function varintSize(value: number): number {
   return value < 0x80 ? 1 : value < 0x4000 ? 2 : value < 0x20_0000 ? 3 : 4
 }
@@ -38,13 +38,16 @@ export function readVarint(bytes: Uint8Array, start: number, end: number): numbe
   return -1
 }
 
-/** Up to this size a loop is faster than the native copy, which costs 40 ns (bench/micro/codec.ts). */
+/**
+ * Up to this many bytes, copying in a loop is faster than the native copy, which costs 40 ns (bench/micro/codec.ts).
+ */
 const LOOP_BYTES_MAX = 20
 
 /** Copies [start, end) of `source` to `target`; returns the offset after it. No view is made. */
 export function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, offset: number): number {
   if (end - start > LOOP_BYTES_MAX) {
-    // Buffer.copy takes a range; on a plain Uint8Array it works as well, and saves the view that `set` would need.
+    // Buffer's `copy` also works on a plain Uint8Array. It takes a range, so it avoids the subarray that `set` would
+    // need.
     Buffer.prototype.copy.call(source, target, offset, start, end)
   } else {
     for (let i = start, at = offset; i < end; i++, at++) target[at] = source[i]!

@@ -27,14 +27,14 @@ export class BatchReader {
   newPublisher = false
   publisherStart = 0
   publisherEnd = 0
-  // Fields of a `message` record.
+  // The following fields describe the current record if it is a single message.
   qos: QoS = 0
   retain = false
   force = false
   expirySeconds = NO_EXPIRY
   propertiesStart = 0
   propertiesEnd = 0
-  // Fields of a `packets` record.
+  // The following fields describe the current record if it is a run of raw QoS 0 PUBLISH packets.
   version: ProtocolVersion = 4
   count = 0
   #at = 0
@@ -137,7 +137,10 @@ export class BatchReader {
   }
 }
 
-/** Decodes a topic block. Returns null if it is malformed. */
+/**
+ * Decodes a batch's topic record: the tenant, the topic, its matched filters and its shared group. Returns null if it
+ * is malformed.
+ */
 export function readTopicBlock(block: Buffer): TopicNames | null {
   const kind = block[0]
   if (kind !== KIND.nodes && kind !== KIND.group && kind !== KIND.ordered) return null

@@ -31,7 +31,7 @@ const TOPIC_BYTES = 5
 /** Maximum size of a message record, excluding publisher, properties and payload. */
 const MESSAGE_BYTES = 12 + 2 + 4 + 4 + 4
 const PACKETS_BYTES = 12 + 2 + 1 + 2 + 4
-/** Topic numbers are 16 bits. */
+/** Maximum distinct topics in one batch, because messages refer to their topic by a 16-bit index. */
 const TOPICS_MAX = 65_535
 const COUNT_MAX = 65_535
 
@@ -92,8 +92,9 @@ export class BatchWriter {
   }
 
   /**
-   * @param force a group member must take the message even without capacity; if there is no member, it is not offered
-   * to another node
+   * Appends a message to the batch.
+   * @param force for a shared group: a member must take the message even if it has no capacity, and if there is no
+   * member, the message is not offered to another node
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))

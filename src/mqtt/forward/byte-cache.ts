@@ -1,6 +1,6 @@
 import { hashBytes } from '../../base/fnv.ts'
 
-/** Longer keys are not cached. */
+/** Maximum length in bytes of a cache key. Longer keys are not cached. */
 const KEY_BYTES_MAX = 1024
 const WAYS = 4
 
@@ -20,7 +20,7 @@ export class ByteCache<Value> {
   readonly #hashes: Int32Array
   #turn = 0
 
-  /** @param slots a power of two */
+  /** @param slots the cache's capacity in entries, which must be a power of two */
   constructor(slots: number) {
     this.#mask = (slots - 1) & ~(WAYS - 1)
     this.#slots = new Array(slots)

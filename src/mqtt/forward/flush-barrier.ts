@@ -10,7 +10,10 @@ const POLL_MS = 20
 export interface FlushBarrierPorts {
   /** Returns the senders of the nodes that have messages in flight. */
   activeSenders(): PeerSender[]
-  /** Sends a request behind all batches that were sent to the node. */
+  /**
+   * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
+   * arrived.
+   */
   request(node: string, batch: Uint8Array, deadlineMs: number, answered: () => void): void
   /** Schedules {@link FlushBarrier.flush} for the end of this event loop turn. */
   pending(): void
@@ -40,7 +43,7 @@ export class FlushBarrier {
     this.#ports.pending()
   }
 
-  /** Call it after the batches of this turn were handed to the links. */
+  /** Sends the confirmation requests. Call it after this event loop turn's message batches were handed to the links. */
   flush(): void {
     if (this.#inFlight || this.#awaited.length === 0) return
     const awaited = this.#awaited

@@ -54,7 +54,7 @@ export interface NodeLink {
   /** Schedules {@link PeerSender.tick}, because messages are waiting. */
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
-  /** Redelivers a message that cannot reach this node to another member of its group. */
+  /** Redelivers a shared group's message to another member, because the target node cannot be reached. */
   passOn(message: UnackedSharedMessage): void
 }
 
@@ -84,7 +84,10 @@ export class PeerSender {
   readonly #link: NodeLink
   readonly #limits: NodeLimits
   readonly #batch: BatchWriter
-  /** Accepted batches that the link has not taken yet. */
+  /**
+   * Batches whose messages were already accepted from their publishers, and that wait for space in the link to the
+   * target node.
+   */
   #kept: Buffer[] = []
   #keptBytes = 0
   readonly #waiting = new Fifo<Waiting>()
@@ -113,7 +116,7 @@ export class PeerSender {
     return this.#waiting.length
   }
 
-  /** True while {@link tick} has something to do. */
+  /** True while batches or messages wait for the link, so that {@link tick} must be called. */
   get busy(): boolean {
     return this.#waiting.length > 0 || this.#kept.length > 0
   }
@@ -205,7 +208,8 @@ export class PeerSender {
   }
 
   #hasRoom(size: number, bytesMax: number): boolean {
-    // Query the link only once per batch. Within a batch, only this sender adds to it.
+    // Read the link's buffered byte count only once per batch. Until the batch is sent, only this sender adds to that
+    // count.
     if (this.#batch.empty) this.#linkBytes = this.#link.bufferedBytes()
     const held = this.#linkBytes + this.#batch.bytes + this.#keptBytes
     // If nothing is buffered, one message of any size is accepted.
@@ -324,8 +328,9 @@ export class NodeTopic implements NodeRoute, BatchTopic {
 export type Lost = (tenant: TenantId, topic: string, qos: QoS, count: number) => void
 
 /**
- * Handles each message of a batch that will not be delivered. A QoS 1 or 2 message for an ordered group is offered to
- * `passOn`. All others, and those that `passOn` declines, are reported to `lost`.
+ * Handles each message of a batch that will not be delivered. A QoS 1 or 2 message for an ordered shared group is
+ * offered to `passOn` for redelivery to another member. All others, and those that `passOn` declines, are reported to
+ * `lost`.
  */
 export function discardBatch(batch: Buffer, lost: Lost, passOn: (message: UnackedSharedMessage) => boolean): void {
   const reader = new BatchReader()

@@ -7,7 +7,10 @@ const RECEIPT_MS_MAX = 500
 export interface ReceiptPorts {
   /** False if the node is gone, its link is broken, or messages are queued behind a full link. */
   isFlowing(node: string): boolean
-  /** Sends a request behind all batches that were sent to the node. */
+  /**
+   * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
+   * arrived.
+   */
   request(node: string, batch: Uint8Array, deadlineMs: number, answered: (error: Error | null) => void): void
   /** Schedules {@link Receipts.flush} for the end of this event loop turn. */
   pending(): void
@@ -47,7 +50,9 @@ export class Receipts implements DeliveryReceipts {
     }
   }
 
-  /** Call it after the batches of this turn were handed to the links. */
+  /**
+   * Sends the delivery receipt requests. Call it after this event loop turn's message batches were handed to the links.
+   */
   flush(): void {
     if (this.#waiting.size === 0) return
     const waiting = this.#waiting
@@ -60,7 +65,7 @@ export class Receipts implements DeliveryReceipts {
     }
   }
 
-  /** Called when the node is dead or has left. */
+  /** Drops the delivery receipt state of a node that is dead or has left. */
   forget(node: string): void {
     this.#lagging.delete(node)
   }

@@ -48,7 +48,7 @@ export interface ReceiverParts {
   passOn: (message: UnackedSharedMessage) => void
 }
 
-/** A decoded topic block, with its cached local subscribers. */
+/** A topic decoded from another node's batch, with its cached local subscribers. */
 class ReceivedTopic {
   readonly names: TopicNames
   readonly tenant: TenantId
@@ -79,7 +79,7 @@ class ReceivedTopic {
   }
 }
 
-// Shared by all batches, which is safe because each batch is handled synchronously.
+// One reader is reused for all incoming batches, which is safe because each batch is handled synchronously.
 const reader = new BatchReader()
 const view = new PublishView()
 const publication = new Publication()
@@ -152,8 +152,8 @@ export class Receiver {
   }
 
   /**
-   * Accounts for a cached subscriber list. One list counts for at most a quarter of the limit, so that even a huge one
-   * can be cached.
+   * Adds a subscriber list's memory to the cache size. One list counts for at most a quarter of the limit, so that even
+   * a huge one can be cached.
    */
   readonly #found = (bytes: number): void => {
     this.#cacheBytes += Math.min(bytes, CACHE_BYTES_MAX / 4)
@@ -263,7 +263,10 @@ export class Receiver {
     return true
   }
 
-  /** Delivers a run packet by packet, for subscribers that need individual encoding or another protocol version. */
+  /**
+   * Delivers a run of raw QoS 0 packets one by one, for subscribers that need individual encoding or another protocol
+   * version.
+   */
   #oneByOne(packets: Buffer, topic: ReceivedTopic, publisher: string): void {
     const { version, timestamp } = reader
     const frames = new FrameReader(PACKET_BYTES_MAX)

@@ -38,7 +38,7 @@ export interface SharedDispatchLink {
   ): void
   /** Schedules {@link SharedDispatcher.flush} for the end of this event loop turn. */
   pending(): void
-  /** Reports a message that was not delivered, or whose outcome is unknown. */
+  /** Reports a shared group's message that was not delivered, or whose outcome is unknown. */
   lost(reason: DropReason, message: GroupMessage): void
 }
 
@@ -47,7 +47,7 @@ interface Offer {
   bytes: number
   /** Nodes that this message was already offered to. */
   tried: string[]
-  /** The tried nodes that have members but no capacity. */
+  /** The nodes that declined this message because their group members had no capacity. */
   full: string[]
   /** True if the node must take the message even without capacity. */
   force: boolean
@@ -129,7 +129,7 @@ export class SharedDispatcher {
     for (const node of this.#batches.keys()) this.#send(node)
   }
 
-  /** Called when the node is dead or has left. */
+  /** Drops the dispatch state of a node that is dead or has left. */
   forget(node: string): void {
     if (this.#batches.get(node)?.asked.length === 0) this.#batches.delete(node)
   }

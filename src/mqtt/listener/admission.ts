@@ -1,7 +1,7 @@
 /** Counts the open connections of the process, across all listeners. */
 export class Admission {
   open = 0
-  /** May be changed at run time. Lowering it closes no connection. */
+  /** Maximum open connections of the process. It may be changed at run time; lowering it closes no connection. */
   connectionsMax: number
 
   constructor(connectionsMax: number) {

@@ -8,14 +8,14 @@ import type { CertificateCounters } from './contract.ts'
 const CHECK_MS = 10_000
 
 export interface ReloaderOptions {
-  /** The configuration key above `tls`: `mqtt.listeners.<name>`, `api` or `rpc`. */
+  /** The configuration key of the endpoint whose `tls` section is used: `mqtt.listeners.<name>`, `api` or `rpc`. */
   endpoint: string
   files: PemFiles
   clock: Clock
   logger: Logger
   /** Interval between checks for changed files. Default 10 s. */
   everyMs?: number | undefined
-  /** Updated in place, for an owner that publishes the counters itself. */
+  /** An existing object in which to count certificate reloads, for a caller that exports these metrics itself. */
   counters?: CertificateCounters
 }
 
@@ -24,7 +24,7 @@ export class CertificateReloader implements MetricSource {
   readonly #options: ReloaderOptions
   readonly #counters: CertificateCounters
   #current: Credentials
-  /** Stamp of the files that were last read, whether or not they were usable. */
+  /** Fingerprint of the metadata of the certificate files that were last read, whether or not they were usable. */
   #stamp: string
   #use: (credentials: Credentials) => void = () => {}
   #cancelCheck = () => {}
@@ -42,7 +42,7 @@ export class CertificateReloader implements MetricSource {
     this.#recordExpiry()
   }
 
-  /** Reads the files. Rejects with CONFIG_INVALID if they are unusable. */
+  /** Loads an endpoint's certificate and key files. Rejects with CONFIG_INVALID if they are unusable. */
   static async open(options: ReloaderOptions): Promise<CertificateReloader> {
     const { endpoint, files, logger } = options
     const credentials = await loadCredentials(endpoint, files)
@@ -65,7 +65,10 @@ export class CertificateReloader implements MetricSource {
     this.#cancelCheck()
   }
 
-  /** Reads the files now. If they are unusable, it rejects and the previous credentials stay in use. */
+  /**
+   * Reloads the certificate and key files now. If they are unusable, it rejects and the previous credentials stay in
+   * use.
+   */
   async reload(): Promise<void> {
     try {
       const credentials = await loadCredentials(this.#options.endpoint, this.#options.files)

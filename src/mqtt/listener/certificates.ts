@@ -25,7 +25,7 @@ export interface Credentials {
   expiresAtMs: number
   /** The earliest expiry among the certificate and the intermediates sent with it. */
   chainExpiresAtMs: number
-  /** The earliest expiry in `ca`. */
+  /** The earliest expiry among the trusted CA certificates, or null if none are configured. */
   caExpiresAtMs: number | null
   /** A fingerprint of the files' metadata that changes when one of them does. */
   stamp: string
@@ -98,7 +98,10 @@ async function readPem(place: string, option: string, path: string | null): Prom
   }
 }
 
-/** @param file the option and its path, for the error message */
+/**
+ * Parses the certificates of a PEM file.
+ * @param file the option name and the file's path, for the error message
+ */
 function certificatesIn(place: string, file: string, pem: Buffer): PemCertificate[] {
   let certificates: PemCertificate[]
   try {

@@ -25,8 +25,8 @@ export interface Transport {
   /** Bytes not yet handed to the kernel. At 0 the caller may reuse its buffers. */
   readonly writableBytes: number
   /**
-   * No {@link onData} from now until {@link resume}; a peer that goes away is not noticed meanwhile. The exception is a failed
-   * write: the remaining input may then be delivered just before {@link onClose}.
+   * Stops {@link onData} until {@link resume}. A peer that disconnects is not noticed while the transport is paused.
+   * The exception is a failed write: the remaining input may then be delivered just before {@link onClose}.
    */
   pause(): void
   resume(): void
@@ -49,7 +49,7 @@ export interface ConnectionInfo {
    * unix socket.
    */
   readonly remoteAddress: string
-  /** 0 if unknown. */
+  /** The client's port, or 0 if it is unknown. */
   readonly remotePort: number
   /** True if the connection uses TLS. */
   readonly secure: boolean
@@ -68,7 +68,7 @@ export interface CertificateInfo {
   commonName: string
   /** Subject fields by short name, such as `O`. Fields that occur more than once are omitted. */
   subject: Record<string, string>
-  /** SHA-256, hexadecimal with colons. */
+  /** The certificate's SHA-256 fingerprint, in hexadecimal with colons. */
   fingerprint: string
 }
 
@@ -79,7 +79,7 @@ export interface ListenerOptions {
   name: string
   type: ListenerType
   host: string
-  /** 0 picks a free port. */
+  /** The TCP port to listen on. 0 picks a free port. */
   port: number
   /** The URL path for ws and wss, or the file path for a unix socket. */
   path: string | null
@@ -106,7 +106,10 @@ export interface TlsOptions {
   tenantFromCert: 'none' | 'cn' | 'o' | 'ou'
 }
 
-/** What the handshake stages need, in the node or in a TLS process. */
+/**
+ * The dependencies and limits of the PROXY, TLS and WebSocket handshakes, which run in the node or in a TLS child
+ * process.
+ */
 export interface StageContext {
   clock: Clock
   /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. */
@@ -121,7 +124,7 @@ export interface Listener {
   readonly type: ListenerType
   /** `host:port` with the actual port, or the path of the unix socket. */
   readonly address: string
-  /** 0 for a unix socket. */
+  /** The TCP port that the listener is bound to, or 0 for a unix socket. */
   readonly port: number
   readonly counters: Readonly<ListenerCounters>
   /** Expiry and reload metrics; null without TLS. */

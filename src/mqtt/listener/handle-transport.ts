@@ -23,8 +23,8 @@ type OwnedHandle = Handle & { transport: HandleTransport }
 
 export class HandleTransport extends SocketTransport {
   /**
-   * Null once closed or owned by a `net.Socket`. The file descriptor must not be used then, because it may have been
-   * reused.
+   * The connection's libuv handle, or null once it is closed or owned by a `net.Socket`. Its file descriptor must not
+   * be used then, because it may have been reused.
    */
   #handle: OwnedHandle | null
   #hasSocket = false
@@ -32,7 +32,10 @@ export class HandleTransport extends SocketTransport {
   #reading = false
   readonly #released: () => void
 
-  /** Reading begins with {@link start}. `released` is called on close, before `onClose`. */
+  /**
+   * Wraps the libuv handle of an accepted connection. Reading begins with {@link start}. `released` is called on close,
+   * before `onClose`.
+   */
   constructor(handle: Handle, released: () => void) {
     super()
     const owned = handle as OwnedHandle

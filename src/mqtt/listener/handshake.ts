@@ -33,9 +33,9 @@ export interface Handshake extends Origin {
   readonly outcome: Outcome
   /** The first failure. It is counted when the socket closes. */
   failure: HandshakeFailure | null
-  /** Explains `failure` in the log. */
+  /** A description of why the handshake failed, for the log. */
   reason: string | null
-  /** The step that is in progress. */
+  /** The handshake step that is in progress. */
   stage: 'PROXY' | 'TLS' | 'WebSocket'
   /** Length of the PROXY header, once it is complete. */
   proxyBytes: number
@@ -50,7 +50,10 @@ export function recordFailure(handshake: Handshake, failure: HandshakeFailure, r
   handshake.reason = reason
 }
 
-/** Ends the handshake; the socket's close event does the rest. */
+/**
+ * Records why a handshake failed and closes its socket. The failure is counted and logged when the socket's close event
+ * fires.
+ */
 export function fail(handshake: Handshake, failure: HandshakeFailure, reason: string | null): void {
   recordFailure(handshake, failure, reason)
   handshake.socket.destroy()

@@ -1,3 +1,28 @@
+/**
+ * Listeners accept tcp, tls, ws, wss and unix connections and turn each into a `Transport`. They never parse MQTT.
+ *
+ *     accept -> limits -> [PROXY header] -> [TLS] -> [HTTP upgrade] -> handler(transport, info)
+ *
+ * Stages that do not apply cost nothing: a plain TCP client becomes a transport in the accept callback.
+ *
+ * Invariants:
+ * - `onData` gets a view of a buffer that all connections share. Copy any bytes that must outlive the call.
+ * - Every accepted socket is counted once: it becomes a transport, or its failure is counted with a reason.
+ * - Every refusal and failed handshake is logged as a warning with listener, address and reason. A TCP health check,
+ *   which closes after sending nothing or only a PROXY header, is counted as aborted and not logged.
+ * - Handshakes are bounded: one timeout from accept to the last stage, 4 KiB of PROXY header, 8 KiB of HTTP header,
+ *   and `handshakesMax` concurrent TLS handshakes. A silent client holds a TLS slot for at most one second.
+ * - A TLS handshake starts when its first bytes arrive. One starts per event loop turn, or up to four if turns are long.
+ * - WebSocket messages are streamed, not buffered, so they may have any size.
+ * - A transport lives at most two seconds after `end` or the peer's close. `onClose` is called once, as the last
+ *   callback.
+ * - PROXY protocol is `off` or `required`. Auto-detection would let a client choose its own address. For the same
+ *   reason, `X-Forwarded-For` is read only from `trustedProxies`.
+ * - A client certificate that does not verify counts as absent. If changed certificate files are unusable, the old ones
+ *   stay in use.
+ * - A unix socket file is removed only if no process listens on it.
+ */
+
 import type { ConnectionHandler, Listener, ListenerOptions } from './contract.ts'
 import { type ListenerContext, OpenListener } from './listener.ts'
 

@@ -30,7 +30,10 @@ const ERROR_LOG_MS = 10_000
 const nothing = () => {}
 const immediately = (accept: () => void) => accept()
 
-/** One message per kind, so that the log's rate limit for one kind does not hide the others. */
+/**
+ * Log messages for failed handshakes. Each kind of failure has its own text, so that the log's rate limit for one kind
+ * does not hide the others.
+ */
 const FAILURE_MESSAGES: Record<HandshakeFailure, string> = {
   proxyMalformed: 'PROXY protocol handshake failed',
   tlsFailed: 'TLS handshake failed',
@@ -138,13 +141,12 @@ export class OpenListener implements Listener {
     if (this.#closed) return
     this.#closed = true
     this.#certificates?.stop()
-    // This frees the port immediately. Its callback is not used, because it would wait for every open connection.
+    // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
+    // open connection.
     this.#server.close()
     this.#stages?.abort()
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
-
-  // The steps of accepting a connection, in order.
 
   #use(credentials: Credentials): void {
     const { handshakeTimeoutMs, handshakesMax } = this.#context
@@ -298,8 +300,6 @@ export class OpenListener implements Listener {
     this.counters.open--
     this.#context.admission.open--
   }
-
-  // Errors.
 
   #onAcceptError(error: Error): void {
     this.counters.acceptErrors++

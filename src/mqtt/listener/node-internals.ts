@@ -12,7 +12,7 @@ const WAITING_MAX = 256
 
 /** The libuv handle of an accepted connection. Methods that return a number return 0 or a libuv error. */
 export interface Handle {
-  /** Negative on Windows. */
+  /** The socket's file descriptor. It is negative on Windows. */
   readonly fd: number
   /** Called for each read: see {@link lastRead}. */
   onread: (this: Handle) => undefined
@@ -22,7 +22,7 @@ export interface Handle {
   readStop(): number
   shutdown(request: object): number
   close(closed?: (this: Handle) => void): void
-  // A unix socket has none of these.
+  // The following TCP methods do not exist on the handle of a unix socket.
   getpeername?(peer: { address?: string; port?: number }): number
   setNoDelay?(on: boolean): number
   setKeepAlive?(on: boolean, idleSeconds: number): number
@@ -41,7 +41,10 @@ interface Streams {
 export interface AcceptHooks {
   /** Schedules the handling of one connection, because the kernel may deliver hundreds in one turn. */
   pace(accept: () => void): void
-  /** Called first. Returning false closes the connection. */
+  /**
+   * Decides whether to accept a new connection, before any other work is done for it. Returning false closes the
+   * connection.
+   */
   admit(handle: Handle): boolean
   accepted(handle: Handle): void
 }
@@ -67,7 +70,8 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
       if (hooks.admit(client)) hooks.accepted(client)
       else client.close()
     }
-    // Above the limit, handle this one immediately, so that further connections wait in the kernel's backlog.
+    // If too many accepted sockets are already waiting, handle this one immediately, so that further connections wait
+    // in the kernel's backlog.
     if (waiting++ < WAITING_MAX) hooks.pace(accept)
     else accept()
   }

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto'
 
 /** One certificate of a PEM file. */
 export interface PemCertificate {
-  /** The block as it is in the file. */
+  /** The certificate's PEM block, exactly as it is in the file. */
   text: string
   x509: X509Certificate
 }

@@ -16,7 +16,7 @@ export interface ProxySource {
   family: 'ipv4' | 'ipv6' | 'unix'
   /** Address, or path of a unix socket (may be empty). */
   address: string
-  /** 0 for a unix socket. */
+  /** The client's source port, or 0 for a unix socket. */
   port: number
 }
 
@@ -26,9 +26,12 @@ export interface ProxyTlv {
   value: Buffer
 }
 
-/** Maximum length of a version 1 header, including CR LF (2.1). */
+/** Maximum length of a PROXY protocol version 1 header, including CR LF (section 2.1). */
 const V1_BYTES_MAX = 107
-/** Maximum length of a version 2 header. The specification allows 65,551 bytes, but proxies send a few hundred. */
+/**
+ * Maximum length of a PROXY protocol version 2 header. The specification allows 65,551 bytes, but proxies send a few
+ * hundred.
+ */
 export const PROXY_HEADER_BYTES_MAX = 4096
 
 const V1_SIGNATURE = Buffer.from('PROXY ')
@@ -71,7 +74,7 @@ function parseV1(input: Buffer): ProxyHeader {
 
 function readV1(line: string, bytes: number): ProxyHeader {
   const fields = line.split(' ')
-  // UNKNOWN: the receiver must ignore everything up to the end of the line (2.1).
+  // After `PROXY UNKNOWN`, the receiver must ignore everything up to the end of the line (section 2.1).
   if (fields[0] === 'UNKNOWN') return { state: 'complete', bytes, source: null, tlvs: [] }
   const isAddress = fields[0] === 'TCP4' ? isIPv4 : fields[0] === 'TCP6' ? isPlainIPv6 : null
   if (isAddress === null) return malformed('unknown family')
@@ -102,7 +105,8 @@ function parseV2(input: Buffer): ProxyHeader {
   const end = V2_HEADER_BYTES + input.readUInt16BE(14)
   if (end > PROXY_HEADER_BYTES_MAX) return malformed(`longer than ${PROXY_HEADER_BYTES_MAX} bytes`)
   const addressBytes = V2_ADDRESS_BYTES[family]!
-  // LOCAL: the proxy's own connection, such as a health check; the rest is skipped (2.2).
+  // The LOCAL command marks the proxy's own connection, such as a health check. Its address block is ignored (section
+  // 2.2).
   if (!local && V2_HEADER_BYTES + addressBytes > end) return malformed('too short for its address')
   if (input.length < end) return INCOMPLETE
   if (local) return { state: 'complete', bytes: end, source: null, tlvs: [] }
@@ -136,7 +140,10 @@ function readSource(input: Buffer, family: number): ProxySource | null {
   }
 }
 
-/** Canonical text: lower case, the longest run of zeros shortened (RFC 5952); an IPv4-mapped one as IPv4. */
+/**
+ * Formats an IPv6 address in canonical form: lower case, with the longest run of zeros shortened (RFC 5952). An
+ * IPv4-mapped address is formatted as IPv4.
+ */
 function formatIPv6(bytes: Buffer): string {
   const groups = Array.from({ length: 8 }, (_, i) => bytes.readUInt16BE(2 * i).toString(16))
   const text = groups.join(':')
@@ -171,7 +178,7 @@ function readTlvs(input: Buffer, start: number, end: number): ProxyTlv[] | strin
   return tlvs
 }
 
-/** CRC-32C of the whole header, its own four bytes taken as zero (2.2.3). */
+/** Computes the CRC-32C of a PROXY version 2 header, with the checksum field itself taken as zero (section 2.2.3). */
 function checksum(input: Buffer, end: number, ownBytesAt: number): number {
   let crc = 0xffffffff
   for (let i = 0; i < end; i++) {

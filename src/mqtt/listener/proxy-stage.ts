@@ -31,7 +31,8 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
       if (rest.length > 0) socket.unshift(rest)
       next(handshake)
     } else {
-      // Call `next` first here: this socket is flowing, so bytes that are pushed back are delivered immediately.
+      // Start the next handshake stage before pushing back the bytes after the PROXY header: the socket is in flowing
+      // mode, so they are delivered immediately.
       next(handshake)
       if (rest.length > 0) socket.unshift(rest)
     }

@@ -25,7 +25,7 @@ export class SocketTransport implements Transport {
   #paused = false
   #linger: NodeJS.Timeout | null = null
 
-  /** Reading begins with {@link start}. */
+  /** Connects the transport to its socket. Reading begins with {@link start}. */
   attach(socket: Socket): void {
     this.#socket = socket
     socket.pause()
@@ -108,8 +108,8 @@ export class SocketTransport implements Transport {
   }
 
   /**
-   * If all output is already with the kernel, a plain close has the same effect as shutdown plus close, in two thirds
-   * of the time.
+   * Handles the peer's FIN. If all output is already with the kernel, a plain close has the same effect as shutdown
+   * plus close, in two thirds of the time.
    */
   #peerEnded(): void {
     const socket = this.#socket!

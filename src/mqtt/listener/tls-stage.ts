@@ -55,8 +55,8 @@ export class TlsStage {
     this.#server = createServer({
       ...secureOptions(credentials),
       ALPNProtocols: [options.type === 'wss' ? 'http/1.1' : 'mqtt'],
-      // The certificate is still verified, and #onSecure acts on the result. With `rejectUnauthorized` the server would
-      // drop the client without reporting why.
+      // With `requestCert` alone, Node still verifies the client certificate, and #onSecure acts on the result. With
+      // `rejectUnauthorized` the server would drop the client without reporting why.
       requestCert: credentials.ca !== null,
       rejectUnauthorized: false,
       handshakeTimeout: context.handshakeTimeoutMs,
@@ -86,8 +86,8 @@ export class TlsStage {
   }
 
   /**
-   * Gives a handshake a slot, and queues it when its ClientHello arrives. Pacing must start then, because that is when
-   * the CPU work happens.
+   * Gives a TLS handshake a concurrency slot, and queues it when its ClientHello arrives. Rate limiting applies from
+   * then on, because that is when the CPU work happens.
    */
   #acquireSlot(handshake: Handshake): void {
     const { socket } = handshake

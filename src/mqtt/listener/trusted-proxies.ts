@@ -16,7 +16,7 @@ export function checkTrustedProxies(entries: readonly string[]): string[] {
 export class TrustedProxies {
   readonly #ranges = new BlockList()
 
-  /** Throws CONFIG_INVALID for an invalid entry. */
+  /** Parses the addresses and CIDR ranges of the trusted proxies. Throws CONFIG_INVALID for an invalid entry. */
   constructor(listener: string, entries: readonly string[]) {
     const [problem] = checkTrustedProxies(entries)
     if (problem !== undefined) throw new BrokerError('CONFIG_INVALID', `mqtt.listeners.${listener}.${problem}`)

@@ -23,7 +23,7 @@ const CONTROL_BYTES_MAX = 2 + MASK_BYTES + CONTROL_PAYLOAD_BYTES_MAX
 const MISPLACED = Buffer.from([0x80, 0x80])
 
 export class WsFrames {
-  /** True once a text message has begun. No further payload is delivered. */
+  /** True once the client has begun a WebSocket text message, which MQTT forbids. No further payload is delivered. */
   text = false
   /** The frame that ended the input: the client's Close, or the start of an invalid frame. Nothing after it is read. */
   last: Buffer | null = null
@@ -74,7 +74,8 @@ export class WsFrames {
   }
 
   #takeHead(byte: number): void {
-    // The previous header is reset only now, because its mask was needed for the payload.
+    // Reset the previous WebSocket frame's header only when the next frame begins, because its masking key was needed
+    // for the payload.
     if (this.#headBytes === this.#headEnd) {
       this.#headBytes = 0
       this.#headEnd = 2

@@ -94,7 +94,8 @@ export class WsStage {
 
   /** Returns the status line and the reason of a refusal, or null if the request is acceptable. */
   #check(request: IncomingMessage): { status: string; reason: string } | null {
-    // The query is left out of the reason too: it may hold a token.
+    // Strip the query string from the URL. It may hold a token, so it must not appear in the logged reason for a
+    // refusal.
     const path = request.url?.split('?', 1)[0] ?? ''
     if (path !== this.#path)
       return { status: '404 Not Found', reason: `the path is ${quoted(path)}, not "${this.#path}"` }
@@ -103,13 +104,14 @@ export class WsStage {
       return { status: '403 Forbidden', reason: `the origin ${quoted(origin)} is not in the listener's origins` }
     }
     const offered = request.headers['sec-websocket-protocol']?.split(',').map((name) => name.trim()) ?? []
-    // [MQTT-6.0.0-3]: the client must offer it.
+    // The client must offer the MQTT WebSocket subprotocol [MQTT-6.0.0-3].
     if (offered.some((name) => SUBPROTOCOLS.includes(name))) return null
     return { status: BAD_REQUEST, reason: 'the client did not offer the subprotocol "mqtt"' }
   }
 
   #onClientError(error: ParseError, socket: Duplex): void {
-    // A reset is not a refusal: the close event reports it, and recognizes health checks.
+    // A TCP reset does not count as a refused HTTP request. The socket's close handler reports it, and recognizes
+    // health checks.
     if (error.code === 'ECONNRESET') socket.destroy()
     else this.#refuse(socket, BAD_REQUEST, describeParseError(error))
   }

@@ -21,8 +21,8 @@ export function deliverLocal(publication: Publication, fanout: Fanout): void {
 }
 
 /**
- * Charges `bytes` per subscriber to the tenant's fan-out rate. If that is exceeded, counts the messages as dropped for
- * every subscriber and returns false.
+ * Charges `bytes` per subscriber to the tenant's fan-out rate limit. If the limit is exceeded, counts the messages as
+ * dropped for every subscriber and returns false.
  */
 export function mayFanOut(
   { targets, rate }: Fanout,

@@ -26,8 +26,8 @@ export function queueExcess({ tenant, totals }: TenantQuotaUsage, bytes: number)
 }
 
 /**
- * Returns an error if the tenant is known to be over a retained-message quota. On null, the range makes the exact
- * check.
+ * Returns an error if the tenant is known to be over a retained-message quota. Otherwise returns null, and the storage
+ * range makes the exact check when it applies the write.
  */
 export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null

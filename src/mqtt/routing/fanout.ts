@@ -13,7 +13,7 @@ const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
 const OVERLAPPING_BYTES = 24
 
-/** A fan-out with at least this many receivers is {@link Fanout.wide}. */
+/** Number of receivers from which a topic's fan-out counts as expensive: see {@link Fanout.wide}. */
 const WIDE = 1_000
 
 /**
@@ -26,7 +26,7 @@ export class Fanout {
   readonly plain5: Subscriber[] = []
   /** Subscribers that need individual handling because of subscription identifiers, No Local or topic aliases. */
   readonly special: LocalTarget[] = []
-  /** All local subscribers, plain and special. */
+  /** All subscribers of the topic on this node, whether or not they need individual encoding. */
   readonly targets: LocalTarget[] = []
   /** Routes to the other nodes that have subscribers. */
   readonly remotes: NodeRoute[] = []
@@ -34,9 +34,9 @@ export class Fanout {
   readonly remoteNodes: string[] = []
   /** The tenant's fan-out byte rate, to which local deliveries are charged. */
   readonly rate: RateQuota
-  /** Approximate memory, without {@link inserts}. */
+  /** Approximate memory of this fan-out in bytes, excluding the cached inbox targets in {@link inserts}. */
   bytes = FANOUT_BYTES
-  /** The smallest maximum packet size among the plain subscribers. */
+  /** The smallest Maximum Packet Size among the subscribers that share one encoded packet. */
   packetBytesMax = Number.POSITIVE_INFINITY
   /** True if the only receivers are clean sessions on this node: no inbox, group, plugin or other node. */
   readonly localOnly: boolean
@@ -52,7 +52,10 @@ export class Fanout {
    * Cached inbox targets for each combination of QoS and RETAIN. Null if groups or No Local make them vary by message.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
-  /** Says whether per-message events have a listener. If so, every target is served individually through `deliver`. */
+  /**
+   * Reports whether any listener wants an event for each delivered message. If so, every subscriber is served
+   * individually through `deliver`.
+   */
   readonly watch: MessageWatch
 
   constructor(entry: FanoutEntry, table: LocalTable, node: string, others: OtherNodes | null = null) {
@@ -124,8 +127,8 @@ function merge(target: LocalTarget, options: SubscriptionOptions): void {
   target.noLocal ||= options.noLocal
   target.retainAsPublished ||= options.retainAsPublished
   if (options.subscriptionId === 0) return
-  // Append in place, because one client may have thousands of matching subscriptions. The shared empty list must not be
-  // modified.
+  // Append the subscription identifier in place, because one client may have thousands of matching subscriptions. An
+  // empty list is a shared constant, so it is replaced instead.
   if (target.subscriptionIds.length === 0) target.subscriptionIds = [options.subscriptionId]
   else target.subscriptionIds.push(options.subscriptionId)
 }

@@ -5,7 +5,10 @@ import { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
 
-/** Never written to: an `individual` subscriber gets all its messages through `deliver`. */
+/**
+ * A placeholder output buffer that is never written to, because an internal subscriber gets all its messages through
+ * `deliver`.
+ */
 const NO_OUTPUT = new WriteBuffer({ write: () => false, writableBytes: 0 }, new FlushQueue(() => {}))
 
 /** Discarded counters, because internal subscribers do not count as client traffic. */
@@ -35,7 +38,10 @@ export class InternalSubscriber implements Subscriber {
 
   dropped(): void {}
 
-  /** Always 0, because an internal subscriber never joins a shared group. */
+  /**
+   * Always returns 0. Capacity matters only for choosing a shared group's member, and an internal subscriber never
+   * joins a group.
+   */
   credit(): number {
     return 0
   }

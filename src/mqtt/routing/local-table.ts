@@ -6,14 +6,14 @@ import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.t
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * Returns the first route number of a node incarnation. Each incarnation's numbers are above those of all earlier ones,
- * independent of the clock. Earlier releases used hybrid timestamps, which are lower.
+ * Returns the first route version number for a node incarnation. Each incarnation's versions are above those of all
+ * earlier ones, independent of the clock. Earlier releases used hybrid timestamps as versions, which are lower.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
 }
 
-/** Routes re-added concurrently by `renew`. */
+/** Number of routes that are added concurrently when this node registers all of its routes again after being fenced. */
 const RENEW_SLICE = 1_000
 /**
  * Maximum concurrent route removals. Thousands of clients may disconnect together, and new subscriptions must not wait
@@ -21,7 +21,7 @@ const RENEW_SLICE = 1_000
  */
 const REMOVALS_MAX = 500
 
-/** Says whether per-message events have a listener. The event bus implements it. */
+/** Reports whether any listener wants an event for each message. The event bus implements this interface. */
 export interface MessageWatch {
   readonly messages: boolean
 }
@@ -29,9 +29,9 @@ export interface MessageWatch {
 const NO_LISTENER: MessageWatch = { messages: false }
 
 export interface LocalTableOptions {
-  /** Default: no listener. */
+  /** Reports whether per-message events have a listener. By default they have none. */
   events?: MessageWatch
-  /** Default: no quotas. */
+  /** The tenants' quotas. By default none apply. */
   quotas?: QuotaIndex
 }
 
@@ -46,7 +46,7 @@ export interface LocalGroup {
    * are any.
    */
   readonly suspended: Set<Subscriber>
-  /** Where the next round robin starts. */
+  /** Index of the group member at which the next round-robin search starts. */
   next: number
   readonly route: RouteState
   /** The tenant's fan-out byte rate, to which deliveries to members are charged. */
@@ -74,21 +74,27 @@ export class LocalTable {
   readonly #node: string
   /** The version given to this node's last route change. It increases with every change. */
   #incarnation: number
-  /** Routes of this node with a lower incarnation are stale. */
+  /** This node's routes with a version below this one were added by an earlier incarnation and are stale. */
   oldestRoute: number
   /**
    * Route removals and member count updates that are deferred or have failed. They are retried periodically and after
    * each successful change.
    */
   readonly #deferred = new Map<string, NodeRouteName>()
-  /** The position of {@link retryDeferred}. A new iterator for each call would have to skip all deleted entries again. */
+  /**
+   * The iterator that {@link retryDeferred} continues from. Creating a new one for each call would be slow, because a
+   * Map iterator has to skip all deleted entries.
+   */
   #nextDeferred = this.#deferred.values()
   #removalsInFlight = 0
   subscriptions = 0
   readonly watch: MessageWatch
   readonly quotas: QuotaIndex
 
-  /** @param firstIncarnation greater than any this node used before: see {@link firstRouteOf} */
+  /**
+   * @param firstIncarnation the first route version to use, greater than any that this node has used before: see {@link
+   * firstRouteOf}
+   */
   constructor(
     dist: Dist,
     node: string,
@@ -192,7 +198,7 @@ export class LocalTable {
     this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(group) })
   }
 
-  /** Adds all routes again, with incarnations starting at `first`. Rejects if one of them fails. */
+  /** Registers all of this node's routes again, with versions starting at `first`. Rejects if one of them fails. */
   async renew(first: number): Promise<void> {
     this.#incarnation = Math.max(this.#incarnation, first)
     const again: ((done: RouteDone) => void)[] = []
@@ -301,7 +307,8 @@ export class LocalTable {
 }
 
 /**
- * Number of members that are not suspended. At 0, other nodes send to this one only if no node has an active member.
+ * Returns the number of a shared group's local members that are not suspended. If it is 0, other nodes send the group's
+ * messages here only if no node has an active member.
  */
 export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size
@@ -317,8 +324,8 @@ export interface GroupName {
 type NodeRouteName = { kind: 'node'; tenant: TenantId; filter: string } | ({ kind: 'group'; count: number } & GroupName)
 
 /**
- * Tracks whether the latest add of one route has been applied. It needs no ordering state: changes to one key are
- * applied in call order, and the higher incarnation wins.
+ * Tracks whether the latest request to add one route has been applied. It needs no ordering state: changes to one route
+ * are applied in call order, and the higher version wins.
  */
 class RouteState {
   #generation = 0
@@ -326,12 +333,15 @@ class RouteState {
   #waiting: { generation: number; done: RouteDone }[] = []
   #started = 0
 
-  /** Marks the route as needing a new add. */
+  /** Marks the route as not yet registered, so that the next subscriber to wait for it adds it again. */
   begin(): void {
     this.#generation++
   }
 
-  /** Calls `done` when the latest add is applied. Calls `start` if that add is not in flight yet. */
+  /**
+   * Calls `done` when the latest request to add the route is applied. Calls `start` to send that request if it is not
+   * in flight yet.
+   */
   wait(done: RouteDone, start: (finished: RouteDone) => void): void {
     const generation = this.#generation
     if (this.#present === generation) return done(null)

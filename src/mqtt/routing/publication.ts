@@ -129,7 +129,7 @@ export class Publication {
     return this.payloadEnd - this.payloadStart
   }
 
-  /** Prepares the shared encoder with everything but what differs from subscriber to subscriber. */
+  /** Loads the message into the reused PUBLISH encoder. The caller then sets the fields that differ per subscriber. */
   prepare(version: ProtocolVersion): PublishOut {
     out.version = version
     out.dup = false
@@ -149,7 +149,8 @@ export class Publication {
     prepared.qos = withId ? 1 : 0
     prepared.packetId = withId ? 1 : 0
     const size = publishSize(prepared)
-    // Not a reused buffer: the packet may be handed to a transport without a copy, and may wait there.
+    // Allocate a new buffer instead of reusing one, because a transport may take the packet without copying it and send
+    // it later.
     template.buffer = Buffer.allocUnsafe(size)
     template.start = 0
     template.end = writePublish(template.buffer, 0, prepared)
@@ -157,7 +158,7 @@ export class Publication {
     template.valid = true
   }
 
-  /** Starts a new message whose other fields the caller sets directly. */
+  /** Resets this reused object for a new message. The caller sets the remaining fields directly. */
   begin(topic: string, publisher: string, timestamp: number): void {
     this.#reset(topic, publisher, timestamp)
   }

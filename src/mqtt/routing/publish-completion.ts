@@ -6,8 +6,8 @@ import type { TenantBackpressure } from './tenant-backpressure.ts'
 export type Published = (error: Error | null, matched: number) => void
 
 /**
- * The publishing connection, used to apply backpressure. A `size` is the number of storage commands plus the payload in
- * KiB.
+ * The publishing connection, used to apply backpressure. The `size` of a write is its number of storage commands plus
+ * its payload in KiB.
  */
 export interface Source {
   requestBegan(size: number): void
@@ -39,8 +39,8 @@ export class PublishCompletion {
   }
 
   /**
-   * Adds an operation and returns its completion callback. The callback returns false if the publisher was not waiting
-   * for it.
+   * Registers an operation that the publish must wait for, and returns its completion callback. The callback returns
+   * false if the publisher was not waiting for the result.
    */
   expect(): (error: Error | null) => boolean {
     if (!this.waits || this.#open === 0) return ignore

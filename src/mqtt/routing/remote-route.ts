@@ -43,7 +43,10 @@ export interface OtherNodes {
   groupRoute(node: string, tenant: TenantId, topic: string, group: MatchedGroup): NodeRoute
   /** True if the node is dead or has left the cluster, so it has no subscribers. */
   isGone(node: string): boolean
-  /** Returns 0 if the node is unreachable or its members of the group recently had no capacity. */
+  /**
+   * Returns the estimated capacity of a shared group's members on another node: 0 if the node is unreachable or they
+   * recently had none.
+   */
   groupCredit(node: string, group: MatchedGroup): number
   /**
    * Offers the message to one node after another until a member accepts it. Returns false if too many offers are

@@ -25,7 +25,10 @@ export class Retainer {
     this.#parts = parts
   }
 
-  /** @param received see `RetainSetOptions` */
+  /**
+   * Stores or clears the topic's retained message.
+   * @param received called once a quorum has received the write, possibly before it is on disk
+   */
   async set(tenant: TenantId, message: Message, received?: () => void): Promise<RetainResult> {
     const { retain, settings, quotas, events } = this.#parts
     const { topic, publisher } = message
@@ -53,7 +56,8 @@ export class Retainer {
 
   #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
-    // Only the range knows the tenant's exact usage, so copy its verdict into the local quota.
+    // Only the range that stores the retained messages knows the tenant's exact usage, so record its quota rejection in
+    // this node's quota state.
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
     }

@@ -46,7 +46,7 @@ export interface RouterParts {
   settings: SettingsSource
   /** Counts queued copies and retained messages. */
   traffic: TenantTraffic
-  /** Sub-brokers of plugins by name. */
+  /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
   brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
   reservedTopics: ReservedTopics
   node: string
@@ -56,7 +56,10 @@ export interface RouterParts {
   receipts?: DeliveryReceipts
   /** Picks the member of a shared subscription that gets a message, when its members are on several nodes. */
   random?: Random
-  /** Cluster time. May be omitted if it never jumps. */
+  /**
+   * The clock that gives cluster time, used to correct message timestamps when it jumps. May be omitted if it never
+   * does.
+   */
   clock?: Clock
   log: Logger
   events: Pick<EventBus, 'drop' | 'enabled' | 'report'>
@@ -109,14 +112,17 @@ export class Router {
     return this.#parts.dist.match(tenant, topic)
   }
 
-  /** Whether this node holds the match lease that QoS 1 and 2 require. See {@link Dist.hasMatchLease}. */
+  /**
+   * Whether this node holds the lease that guarantees that its routes are up to date, which QoS 1 and 2 require. See
+   * {@link Dist.hasMatchLease}.
+   */
   hasMatchLease(tenant: TenantId): boolean {
     return this.#parts.dist.hasMatchLease(tenant)
   }
 
   /**
-   * Calls `done` once this node holds the match lease, or with an error. Synchronous for QoS 0 or if the lease is
-   * already held.
+   * Calls `done` once this node holds the lease that guarantees up-to-date routes, or with an error. Synchronous for
+   * QoS 0 or if the lease is already held.
    */
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.hasMatchLease(tenant)) return done(null)
@@ -142,7 +148,7 @@ export class Router {
     if (bytes > settings.topicBytesMax) return false
     const levels = topic.split('/')
     if (levels.length > settings.topicLevelsMax) return false
-    // If the whole topic is within the level limit, so is each level.
+    // If the whole topic is no longer than the maximum length of one level, the individual levels need no check.
     if (bytes <= settings.topicLevelBytesMax) return true
     return levels.every((level) => Buffer.byteLength(level) <= settings.topicLevelBytesMax)
   }
@@ -162,7 +168,10 @@ export class Router {
     return fanout
   }
 
-  /** Delivers a QoS 0 message without RETAIN to a `transientOnly` fan-out. There is nothing to wait for. */
+  /**
+   * Delivers a QoS 0 message without RETAIN when all of its receivers are clean sessions. Nothing is stored, so there
+   * is nothing to wait for.
+   */
   deliverTransient(publication: Publication, fanout: Fanout): void {
     deliverLocal(publication, fanout)
     const { remotes } = fanout
@@ -248,7 +257,8 @@ export class Router {
     const fanout = this.fanout(entry)
     const excess = fanout.transientOnly ? null : this.#excess(tenant, publication, entry)
     if (excess !== null && waiter.waits) {
-      // Fail before any subscriber gets the message, because the publisher will send it again.
+      // Reject a message over the fan-out limits before any subscriber gets it, because the publisher will send it
+      // again.
       waiter.expect()(excess)
       return waiter.close()
     }
@@ -308,8 +318,8 @@ export class Router {
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     waiter.matched += targets.length
-    // QoS 0 bypasses the queue, which does the deduplication. Skip it: it may be lost but must not be duplicated (MQTT
-    // 5.0 3.8.4).
+    // For a repeated publish, skip the QoS 0 subscriptions. They bypass the queue that drops duplicates, and QoS 0 may
+    // be lost but must not be duplicated (MQTT 5.0 3.8.4).
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
@@ -359,7 +369,8 @@ export class Router {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // With `early` the publisher may have its answer before a QoS 0 target is located.
+    // If the publish is acknowledged before it is on disk (`early`), do not wait for delivery receipts: the
+    // acknowledgement may be sent before the nodes of its QoS 0 subscribers are known.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
@@ -384,7 +395,10 @@ export class Router {
     })
   }
 
-  /** Gives a message that a group's queue did not take directly to a clean member. Returns false if there is none. */
+  /**
+   * Delivers a message that a shared group's queue did not accept directly to a member with a clean session. Returns
+   * false if there is none.
+   */
   #toCleanMember(
     tenant: TenantId,
     message: Message,

@@ -18,7 +18,10 @@ export interface GroupDeliveryParts {
   others: OtherNodes | null
   random: Random
   receipts?: DeliveryReceipts | undefined
-  /** True if clean members consume from the queue of a group that has one. */
+  /**
+   * Whether clean-session members also consume from a shared group's stored queue, if the group has one. It requires
+   * support on every node.
+   */
   queuesServeAll?: () => boolean
 }
 
@@ -56,6 +59,7 @@ export class GroupDelivery {
   }
 
   /**
+   * Delivers a message to one member of a shared group.
    * @param again true if the message may be a duplicate; it then goes only to the group's inbox, which can deduplicate
    */
   deliver(

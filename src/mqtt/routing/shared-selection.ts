@@ -26,7 +26,10 @@ export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapa
   return members[chosen]!
 }
 
-/** Highest random weight. Source: Thaler and Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996. */
+/**
+ * Picks the group member for a publisher by rendezvous (highest random weight) hashing. Source: Thaler and Ravishankar,
+ * "A Name-Based Mapping Scheme for Rendezvous", 1996.
+ */
 function rendezvous(group: LocalGroup, publisher: string): number {
   let best = -1
   let bestWeight = -1

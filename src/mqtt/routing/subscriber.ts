@@ -52,7 +52,7 @@ export interface LocalTarget {
   readonly group: GroupKey | null
 }
 
-/** Shared by all targets and never modified. See `merge` in `fanout.ts`. */
+/** An empty list of subscription identifiers, which all subscribers without any share. It must never be modified. */
 const NO_IDS: number[] = []
 
 /** Creates the target for a single matching subscription. */

@@ -1,15 +1,18 @@
 import type { TenantId } from '../../base/ids.ts'
 
-/** Backlog limit while other tenants are also writing. Their messages wait behind it for about 10 ms. */
+/**
+ * Limit on one tenant's pending storage writes (commands plus payload KiB) while other tenants are also writing. Their
+ * messages wait behind such a backlog for about 10 ms.
+ */
 const SHARED_MAX = 1_024
 /**
- * Backlog limit for the only writing tenant on this node: a quarter of a range's queue, because other nodes write to it
- * too.
+ * Limit on pending storage writes for a tenant that is the only writer on this node. It is a quarter of a range's
+ * proposal queue, because other nodes write to the range too.
  */
 const ALONE_MAX = 32_768
 /**
- * A tenant counts as the only writer after adding this much with no other tenant in between, which takes a few seconds
- * of flooding.
+ * A tenant counts as the only writer once it has written this much (commands plus payload KiB) with no write by another
+ * tenant in between. That takes a few seconds at full speed.
  */
 const ALONE_AFTER = 262_144
 
@@ -20,7 +23,7 @@ const ALONE_AFTER = 262_144
 export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
-  /** The amount that the last tenant has added since any other tenant wrote. */
+  /** How much the most recent tenant has written since the last write by any other tenant. */
   #run = ALONE_AFTER
 
   /**

@@ -15,7 +15,7 @@ import { hasControlCharacters } from '../codec/index.ts'
 const SLOTS = 1 << 15
 const WAYS = 4
 const SET_MASK = (SLOTS - 1) & ~(WAYS - 1)
-/** Longer topics are not cached. */
+/** Maximum length in bytes of a cached topic. Longer topics are not cached. */
 const TOPIC_BYTES_MAX = 256
 
 /** A validated topic, with its bytes and its routes. */
@@ -25,13 +25,16 @@ export interface TopicSlot {
   entry: TopicEntry
   /** True if clients may not publish to this topic. */
   reserved: boolean
-  /** Kept here so that a change of `rejectControlCharacters` also applies to cached topics and topic aliases. */
+  /**
+   * Whether the topic contains control characters. It is stored so that a change of `rejectControlCharacters` also
+   * applies to cached topics and topic aliases.
+   */
   hasControlCharacters: boolean
 }
 
 export class TopicCache {
   readonly #slots: (TopicSlot | undefined)[] = new Array(SLOTS)
-  /** Stored apart from the slots, so that a miss touches one cache line and no object. */
+  /** The topic hash of each cache slot. A separate typed array lets a miss touch one CPU cache line and no object. */
   readonly #hashes = new Int32Array(SLOTS)
   readonly #reserved: Pick<ReservedTopics, 'has'>
   hits = 0

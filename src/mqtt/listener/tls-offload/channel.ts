@@ -34,7 +34,7 @@ export class Channel implements Carrier {
   /** Streams that wait for buffer space in the pipe, in order. */
   readonly #waiting = new Set<Stream>()
   #slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
-  /** The range of the slab that has not been written yet. */
+  /** The byte range of the output buffer that has not been written to the pipe yet. */
   #start = 0
   #end = 0
   #scheduled = false
@@ -84,7 +84,7 @@ export class Channel implements Carrier {
     for (const { item } of this.#streams.values()) item!.close(error)
   }
 
-  // --- for streams
+  // Appends a frame for one stream to the output buffer.
 
   put(id: number, kind: number, source = EMPTY, start = 0, end = source.length): void {
     const length = end - start
@@ -121,7 +121,8 @@ export class Channel implements Carrier {
 
   #flush(): void {
     if (this.#end > this.#start) this.#pipe.write(this.#slab.subarray(this.#start, this.#end))
-    // Reuse the slab only if the pipe has sent everything. Otherwise keep appending after the written range.
+    // Reuse the output buffer from its start only if the pipe has sent everything. Otherwise keep appending after the
+    // bytes that are still being sent.
     if (this.#pipe.writableBytes === 0) this.#end = 0
     this.#start = this.#end
   }

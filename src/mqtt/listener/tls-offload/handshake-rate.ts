@@ -1,8 +1,11 @@
 import { TokenBucket } from '../../../base/token-bucket.ts'
 
-/** At this rate, handshakes take under 1 % of the main thread's time and so do not affect p99 latency. */
+/**
+ * TLS handshakes per second that the main thread handles itself. At this rate they take under 1 % of its time and do
+ * not affect p99 latency.
+ */
 const CALM_PER_SECOND = 2
-/** Handshakes allowed above that rate before offloading starts. */
+/** Number of TLS handshakes allowed above the steady rate before new clients are offloaded to a child process. */
 const BURST = 20
 
 /**

@@ -25,10 +25,12 @@ export type TlsProcessCommand =
 
 /** A control message on the data channel. It is sent with a client's stream id, or with 0. */
 export type TlsControlMessage =
-  /** The client's handshake succeeded and its stream is now open. */
+  /** Reports to the node that a client's TLS handshake has succeeded and its stream is now open. */
   | ({ type: 'opened' } & Omit<Origin, 'acceptedAtMs'>)
   | { type: 'failed'; failure: HandshakeFailure; remoteAddress: string; reason: string | null }
-  /** A liveness check, and the only message that the node sends this way. */
+  /**
+   * Checks that the TLS child process is alive. It is the only control message that the node sends on the data channel.
+   */
   | { type: 'ping' }
   | { type: 'pong'; residentBytes: number }
 

@@ -1,3 +1,30 @@
+/**
+ * Serves new TLS clients in a child process during a connection burst.
+ *
+ * A TLS handshake blocks a thread for about a millisecond, cannot be split, and happens before the tenant is known. A
+ * hundred per second on the main thread would dominate every tenant's p99 latency.
+ *
+ *     normal:  accept -> PROXY, TLS, WebSocket ------------------------------------------------> transport
+ *     burst:   accept -> unread handle -> [ TLS process: PROXY, TLS, WebSocket ] -> channel -> stream (a transport)
+ *
+ * - A burst is more than two TLS clients per second after an allowance of twenty, over all listeners. Without one, no
+ *   process is started.
+ * - A connection stays in the process that did its handshake, because Node cannot move TLS state. Processes are used
+ *   because Node can pass a socket to a process but not to a thread.
+ * - Each burst goes to an empty process, a new one (up to `mqtt.limits.tlsProcessesMax`), or else the one with the
+ *   fewest connections. A process exits one minute after its last client.
+ * - Limits and counters stay in the node. A client is admitted before the handover and counted once.
+ * - A slow reader blocks only itself. Each stream has a 128 KiB window per direction, and the pipe buffers 4 MiB.
+ * - Any process can resume a TLS session. Keys and certificates are sent over IPC, never on a command line.
+ * - If a process dies or is silent for 25 s, its connections are lost and their wills are published. The node then
+ *   serves new clients itself for 30 s. A process exits immediately if its node dies.
+ *
+ * Offloading has costs. Clients that connect during a burst share its process and see its latency. It needs a free
+ * core, so it is off by default on one core. Each message takes more CPU in total, and on a saturated node the pipe
+ * gets no more time per turn than one socket. `tlsProcessesMax: 0` trades steady p99 latency for throughput;
+ * docs/benchmarks.md has the measurements.
+ */
+
 import { statSync } from 'node:fs'
 import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
@@ -9,9 +36,9 @@ import { type Handover, TlsProcess } from './tls-process.ts'
 const RETRY_MS = 30_000
 
 export interface OffloadOptions {
-  /** Path of the built `main.ts`. */
+  /** Path of the script that a TLS child process runs: the compiled `main.ts`. */
   program: string
-  /** At least 1. */
+  /** Maximum number of TLS child processes. Must be at least 1. */
   processesMax: number
   clock: Clock
   logger: Logger
@@ -24,7 +51,7 @@ export class Offload implements MetricSource {
   readonly #stamp: number | null
   readonly #burstDetector = new HandshakeBurstDetector()
   readonly #processes = new Set<TlsProcess>()
-  /** The process that gets all clients of the current burst. */
+  /** The TLS child process that gets all clients of the current connection burst. */
   #chosen: TlsProcess | null = null
   #startsFromMs = 0
   #taken = 0

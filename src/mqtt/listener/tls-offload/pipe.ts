@@ -17,7 +17,8 @@ export function bridge(client: Transport, node: Stream): void {
   node.onClose = () => client.destroy()
   node.onEnd = () => {
     client.end()
-    // Keep relaying input, because the node may still be looking for a DISCONNECT.
+    // Keep relaying the client's input to the node while the connection closes, because it may still contain a
+    // DISCONNECT.
     client.onData = toNode
   }
 }

@@ -15,7 +15,7 @@ export const KIND = {
   END: 2,
   /** Closes the stream immediately and discards pending data. */
   RESET: 3,
-  /** A control message for the channel itself. */
+  /** A control message between the node and the TLS child process, as opposed to client data. */
   NOTE: 4,
 } as const
 
@@ -27,7 +27,7 @@ export const WINDOW_BYTES = 128 * 1024
  */
 const FRAME_COST_BYTES = 128
 
-/** The part of a channel that a stream needs. */
+/** The part of the multiplexed channel that one of its streams needs in order to send frames. */
 export interface Carrier {
   readonly clock: Clock
   defer(callback: () => void): void
@@ -101,7 +101,7 @@ export class Stream implements Transport {
     this.finish(null)
   }
 
-  /** Like {@link end}, but without a timeout for sending the pending output. */
+  /** Ends the stream after its pending output is sent. Unlike {@link end}, it sets no timeout for that. */
   finish(error: NodeJS.ErrnoException | null): void {
     if (this.#own !== 'open') return
     this.#own = 'ending'
@@ -120,9 +120,10 @@ export class Stream implements Transport {
   /** Does nothing: the socket belongs to the TLS process, which always disables Nagle's algorithm. */
   setNoDelay(): void {}
 
-  // --- for the channel
-
-  /** @param payload valid during the call */
+  /**
+   * Handles a frame from the other end of the channel.
+   * @param payload valid only during the call
+   */
   receive(kind: number, payload: Buffer): void {
     if (kind === KIND.DATA) {
       if (this.#paused || this.#held.length > 0) this.#held.push(Buffer.from(payload))

@@ -21,7 +21,7 @@ const CHECK_MS = 5_000
  * may have stalled.
  */
 const MISSED_PINGS_MAX = 4
-/** Consecutive checks without any client after which the process is stopped. */
+/** Number of consecutive periodic checks without any client after which a TLS child process is stopped. */
 const IDLE_CHECKS_MAX = 12
 const ID_MAX = 0xffff_ffff
 
@@ -38,7 +38,7 @@ interface Pending extends Omit<Handover, 'handle'> {
   /** Null once the handle has been sent to the process and closed here. */
   handle: Handle | null
   acceptedAtMs: number
-  /** The peer's address, for the log if the process never reports on this connection. */
+  /** The client's address, kept for the log in case the TLS child process never reports the result of the handshake. */
   address: string
 }
 
@@ -46,7 +46,7 @@ interface Pending extends Omit<Handover, 'handle'> {
 export class TlsProcess {
   /** Resolves when the process has exited: with null after a requested stop, and otherwise with the error. */
   readonly ended: Promise<Error | null>
-  /** Resident memory of the process, as of its last pong. */
+  /** Resident memory of the TLS child process in bytes, as reported in its last response to a ping. */
   residentBytes = 0
   readonly #clock: Clock
   readonly #child: ChildProcess
@@ -54,7 +54,7 @@ export class TlsProcess {
   readonly #channel: Channel
   /** Connections whose handshake has not finished, by id, oldest first. */
   readonly #pending = new Map<number, Pending>()
-  /** The listener configurations that were last sent to the process. */
+  /** The listener configurations that were last sent to the TLS child process. */
   readonly #ports = new Map<string, Port>()
   #lastId = 0
   /** Sockets up to this id have been handed over to the TLS child process, or their handover has failed. */
@@ -94,12 +94,12 @@ export class TlsProcess {
     return this.#pending.size + this.#channel.streams
   }
 
-  /** Whether the process accepts more connections. */
+  /** Whether the TLS child process accepts more connections. */
   get takes(): boolean {
     return this.#state === 'serves' && this.#lastId < ID_MAX
   }
 
-  /** Transfers a connection to the process. */
+  /** Transfers an accepted connection to the TLS child process. */
   take({ port, handle, outcome, released }: Handover): void {
     const id = ++this.#lastId
     this.#idleChecks = 0
@@ -182,7 +182,10 @@ export class TlsProcess {
     })
   }
 
-  /** Fails sockets that never reached the process. The process enforces the handshake timeout for all others. */
+  /**
+   * Times out the sockets that are still waiting to be handed to the TLS child process. The child enforces the
+   * handshake timeout for those that it has received.
+   */
   #failOverdue(): void {
     const beforeMs = this.#clock.monotonic() - CHECK_MS
     for (const [id, { acceptedAtMs, port }] of this.#pending) {
