@@ -1,6 +1,6 @@
 import type { Write } from '../../src/kv/engine/engine.ts'
 import type { Coprocessor } from '../../src/kv/range/coprocessor.ts'
-import { ByteReader, ByteWriter } from '../../src/kv/range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../../src/kv/range/wire.ts'
 
 /** A write of one value. With `once`, the range counts how often the key was written. */
 export interface Put {
@@ -29,17 +29,17 @@ export const records: Coprocessor<Put, number, CountQuery, CountPage, null> = {
   version: 1,
   encode(commands) {
     const bytes = commands.reduce((sum, { key, value }) => sum + key.length + value.length + 8, 8)
-    const writer = new ByteWriter(bytes)
+    const writer = createEntryWriter(bytes)
     writer.varint(commands.length)
     for (const { key, value, once } of commands) {
       writer.u8(once ? 1 : 0)
       writer.bytes(key)
       writer.bytes(value)
     }
-    return writer.finish()
+    return writer.view()
   },
   decode(entry) {
-    const reader = new ByteReader(entry)
+    const reader = createEntryReader(entry)
     const count = reader.varint()
     const commands: Put[] = []
     for (let i = 0; i < count; i++) {

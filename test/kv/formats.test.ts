@@ -21,7 +21,7 @@ import {
   settingValue,
   totalsValue,
 } from '../../src/kv/meta/schema.ts'
-import { FrameCursor } from '../../src/kv/raft/frame-bytes.ts'
+import { createFrameReader } from '../../src/kv/raft/frame-bytes.ts'
 import { hashWrites, joinHashes } from '../../src/kv/range/checksum.ts'
 import type { RangeDescriptor, ServiceName } from '../../src/kv/range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../../src/kv/range/entry.ts'
@@ -119,7 +119,7 @@ frozen<Batch>(
   {
     encode: (value) => encodeBatch('cluster', value, META, value.receipt),
     decode: (frame) => {
-      const cursor = new FrameCursor(frame, 'a batch')
+      const cursor = createFrameReader(frame, 'a batch')
       return serviceOf(cursor) === 'cluster' ? decodeBatch(cursor, META) : null
     },
   },
@@ -141,7 +141,7 @@ frozen<{ service: ServiceName; query: unknown }>(
         RESPONSE_CODEC,
       ),
     decode: (frame) => {
-      const cursor = new FrameCursor(frame, 'a question')
+      const cursor = createFrameReader(frame, 'a question')
       return { service: serviceOf(cursor), query: decodeRequest(cursor, RESPONSE_CODEC).query }
     },
   },

@@ -1,21 +1,22 @@
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
 import type { Metadata } from '../underlay/index.ts'
-import { FieldReader, FieldWriter } from './core/bytes.ts'
+import { readText } from './core/bytes.ts'
 import { VALUE_BYTES_MAX } from './core/options.ts'
 
 /** Encodes metadata as alternating length-prefixed keys and values. */
 export function encodeMetadata(metadata: Metadata): Uint8Array {
-  const writer = new FieldWriter()
+  const writer = new BinaryWriter()
   for (const [key, value] of metadata) {
     writer.text(key)
     writer.text(value)
   }
-  return writer.bytes()
+  return writer.copy()
 }
 
 /** Decodes metadata. Returns null if it is malformed. */
 export function decodeMetadata(bytes: Uint8Array): Metadata | null {
-  const reader = new FieldReader(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength))
+  const reader = new BinaryReader(asBuffer(bytes), NON_THROWING)
   const metadata = new Map<string, string>()
-  while (reader.left > 0) metadata.set(reader.text(0, VALUE_BYTES_MAX), reader.text(0, VALUE_BYTES_MAX))
+  while (reader.left > 0) metadata.set(readText(reader, 0, VALUE_BYTES_MAX), readText(reader, 0, VALUE_BYTES_MAX))
   return reader.bad ? null : metadata
 }

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
+import { asBuffer } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { GroupMember, Receiver, Route } from '../contract.ts'
@@ -160,10 +161,6 @@ function readName(key: Buffer, at: number): string {
 function readDetail(value: Buffer): number {
   if (value.length !== HEAD_BYTES + 4) throw damaged(`its value has ${value.length} bytes`)
   return value.readUInt32BE(HEAD_BYTES)
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 function damaged(reason: string): BrokerError {

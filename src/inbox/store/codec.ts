@@ -6,7 +6,9 @@
  * Commands refer to messages by index, so a payload for ten thousand inboxes is stored once. Messages are deduplicated
  * by object identity, which is free. Hot path: `insert` and `trim` (bench: `insert`).
  */
+
 import { assert, unreachable } from '../../base/assert.ts'
+import { BinaryWriter } from '../../base/binary.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
@@ -14,7 +16,7 @@ import type { Dedup, InboxLimits, InboxSubscription } from '../contract.ts'
 import type { Command, DetachCommand, InsertCommand } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { TIMERS } from './schema.ts'
-import { damaged, RecordReader, RecordWriter } from './wire.ts'
+import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 
 const VERSION = 1
 
@@ -67,7 +69,7 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
     messages.set(message, messages.size)
     bytes += message.payload.length + message.properties.length + message.topic.length * 3 + 64
   }
-  const writer = new RecordWriter(bytes)
+  const writer = new BinaryWriter(bytes)
   writer.u8(VERSION)
   writer.varint(messages.size)
   for (const message of messages.keys()) writer.message(message)
@@ -85,7 +87,7 @@ function messageOf(command: Command): Message | null {
   return command.type === 'attach' ? (command.will?.message ?? null) : null
 }
 
-function writeCommand(writer: RecordWriter, command: Command, messages: Map<Message, number>): void {
+function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Message, number>): void {
   switch (command.type) {
     case 'insert':
       return writeInsert(writer, command, messages)
@@ -154,7 +156,7 @@ function writeCommand(writer: RecordWriter, command: Command, messages: Map<Mess
 
 type MemberCommand = Extract<Command, { member: string }>
 
-function writeMemberCommand(writer: RecordWriter, command: MemberCommand): void {
+function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void {
   writer.text(command.member)
   if (command.type === 'join') {
     writer.varint(command.incarnation)
@@ -183,7 +185,7 @@ function writeMemberCommand(writer: RecordWriter, command: MemberCommand): void 
   }
 }
 
-function writeInsert(writer: RecordWriter, command: InsertCommand, messages: Map<Message, number>): void {
+function writeInsert(writer: BinaryWriter, command: InsertCommand, messages: Map<Message, number>): void {
   const { qos, retain, standing, subscriptionIds, dedup } = command
   let flags: number = qos | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
   if (standing) flags |= STANDING
@@ -199,7 +201,7 @@ function writeInsert(writer: RecordWriter, command: InsertCommand, messages: Map
 }
 
 function writeAttach(
-  writer: RecordWriter,
+  writer: BinaryWriter,
   command: Extract<Command, { type: 'attach' }>,
   messages: Map<Message, number>,
 ) {
@@ -219,35 +221,35 @@ function writeAttach(
   writeLimits(writer, command.limits)
 }
 
-function writeFence(writer: RecordWriter, command: { incarnation: number; connection: string }): void {
+function writeFence(writer: BinaryWriter, command: { incarnation: number; connection: string }): void {
   writer.varint(command.incarnation)
   writer.text(command.connection)
 }
 
-function writeLimits(writer: RecordWriter, limits: InboxLimits): void {
+function writeLimits(writer: BinaryWriter, limits: InboxLimits): void {
   writer.varint(limits.messagesMax)
   writer.varint(limits.bytesMax)
   writer.u8((limits.dropPolicy === 'newest' ? 1 : 0) | (limits.queueQos0 ? 2 : 0))
   writer.varint(limits.filtersMax)
 }
 
-function writeSubscription(writer: RecordWriter, { filter, options, pending }: InboxSubscription): void {
+function writeSubscription(writer: BinaryWriter, { filter, options, pending }: InboxSubscription): void {
   writer.text(filter)
   writer.bytes(encodeSubscription(options, pending))
 }
 
-function writeNumbers(writer: RecordWriter, numbers: readonly number[]): void {
+function writeNumbers(writer: BinaryWriter, numbers: readonly number[]): void {
   writer.varint(numbers.length)
   for (const number of numbers) writer.varint(number)
 }
 
 /** Writes `value + 1`, or 0 for null. */
-function writeOptional(writer: RecordWriter, value: number | null): void {
+function writeOptional(writer: BinaryWriter, value: number | null): void {
   writer.varint(value === null ? 0 : value + 1)
 }
 
 export function decodeCommands(entry: Uint8Array): Command[] {
-  const reader = new RecordReader(entry)
+  const reader = createRecordReader(entry)
   const version = reader.u8()
   if (version !== VERSION) throw damaged(`a batch has version ${version}`)
   const messages: Message[] = []

@@ -8,6 +8,7 @@
  * The right half of a split starts without node records and finds them while it builds its time index. After a merge, a
  * node that only the right range had fenced is no longer fenced, because it may still hold sessions in the left range.
  */
+import { BinaryWriter } from '../../base/binary.ts'
 import type { Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { NodeCommand, Response } from './command.ts'
@@ -15,7 +16,6 @@ import { open as openRecord } from './records.ts'
 import { after, nodeKey, nodesStart, textOf } from './schema.ts'
 import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
-import { RecordWriter } from './wire.ts'
 
 export interface NodeRecord {
   /** The incarnation that may hold sessions in this range, or 0 if none. */
@@ -199,7 +199,7 @@ const SWEEPS = 1
 const OWES_ROUTES = 2
 
 export function encodeNode(record: NodeRecord): Uint8Array {
-  const writer = new RecordWriter(32)
+  const writer = new BinaryWriter(32)
   writer.u8(VERSION)
   writer.varint(record.present)
   writer.varint(record.fenced)

@@ -1,4 +1,5 @@
 /** Tracks which member holds each entry of a shared group's queue: see `group.ts`. */
+
 import type { FeedEntry } from '../contract.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { removeEntry } from './queue-entries.ts'
@@ -6,7 +7,7 @@ import { decodeEntry } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
-import { RecordReader } from './wire.ts'
+import { createRecordReader } from './wire.ts'
 
 /**
  * Maximum entries that one command assigns to group members, which bounds the work per log entry. Assignment continues
@@ -75,7 +76,7 @@ export function assignedTo(txn: InboxTxn, opened: GroupContext, member: GroupMem
   return txn.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
     key,
     sequence: sequenceOf(key),
-    packetId: value.length === 0 ? 0 : new RecordReader(value).varint(),
+    packetId: value.length === 0 ? 0 : createRecordReader(value).varint(),
   }))
 }
 

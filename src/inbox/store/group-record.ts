@@ -1,6 +1,6 @@
+import { BinaryWriter } from '../../base/binary.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
-import { RecordWriter } from './wire.ts'
 
 /** The stored membership of a shared group. */
 export interface SharedGroupRecord {
@@ -50,7 +50,7 @@ export interface GroupMember {
 const VERSION = 1
 
 export function encodeGroup(group: SharedGroupRecord): Buffer {
-  const writer = new RecordWriter(64 + group.members.length * 64)
+  const writer = new BinaryWriter(64 + group.members.length * 64)
   writer.u8(VERSION)
   writer.varint(group.turn)
   writer.varint(group.returned)

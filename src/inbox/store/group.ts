@@ -12,6 +12,7 @@
  * feeds only when the feature gate `transient-members` is open, so replicas of earlier releases never apply these
  * commands.
  */
+import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
@@ -25,7 +26,6 @@ import { newQueueState, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
-import { RecordWriter } from './wire.ts'
 
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
@@ -183,7 +183,7 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   const { opened, member } = found
   const key = assignedKey(opened, member, command.sequence)
   if (txn.get(key) === undefined) return 'none'
-  const writer = new RecordWriter(16)
+  const writer = new BinaryWriter(16)
   writer.varint(command.packetId)
   txn.put(key, writer.finish())
   if (command.released) releaseEntry(txn, opened.box, opened.tally, command.sequence)

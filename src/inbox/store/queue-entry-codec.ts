@@ -7,9 +7,11 @@
  * Hot path: a message for many inboxes is encoded once per batch, and targets with the same flags share the bytes
  * (bench: `insert`, 1 message to 10,000 inboxes).
  */
+
+import { asBuffer, BinaryWriter } from '../../base/binary.ts'
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../base/message.ts'
 import type { FeedEntry, InsertTarget } from '../contract.ts'
-import { asBuffer, RecordReader, RecordWriter } from './wire.ts'
+import { createRecordReader } from './wire.ts'
 
 const RETAIN = 4
 const IDENTIFIERS = 8
@@ -43,7 +45,7 @@ export function encodeEntry(message: Message, delivery: Delivery): Buffer {
 }
 
 function encodeWithIds(message: Message, flags: number, ids: readonly number[]): Buffer {
-  const writer = new RecordWriter(64)
+  const writer = new BinaryWriter(64)
   writer.u8(flags)
   writer.varint(ids.length)
   for (const id of ids) writer.varint(id)
@@ -79,7 +81,7 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
   let ids = NO_IDS
   let at = 1
   if ((flags & IDENTIFIERS) !== 0) {
-    const reader = new RecordReader(value, 1)
+    const reader = createRecordReader(value, 1)
     ids = Array.from({ length: reader.varint() }, () => reader.varint())
     at = value.length - reader.left
   }

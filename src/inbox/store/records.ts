@@ -1,8 +1,9 @@
+import { asBuffer, BinaryWriter } from '../../base/binary.ts'
 import { NO_BYTES, type QoS } from '../../base/message.ts'
 import { shortLived } from '../../base/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../contract.ts'
-import { asBuffer, damaged, RecordReader, RecordWriter } from './wire.ts'
+import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 
 /** Format version, the first byte of every value stored under the keys in `schema.ts`. */
 const VERSION = 1
@@ -46,7 +47,7 @@ export function sessionEndMs(session: Session): number {
 }
 
 export function encodeSession(session: Session): Buffer {
-  const writer = new RecordWriter()
+  const writer = new BinaryWriter()
   writer.u8(VERSION)
   writer.u8((session.attached ? 1 : 0) | (session.resumed ? 2 : 0))
   writer.varint(session.incarnation)
@@ -210,7 +211,7 @@ export interface StoredWill extends Will {
 }
 
 export function encodeWill(will: StoredWill): Buffer {
-  const writer = new RecordWriter()
+  const writer = new BinaryWriter()
   writer.u8(VERSION)
   writer.varint(will.delaySeconds)
   writer.varint(will.dueMs)
@@ -248,7 +249,7 @@ export interface PublishNumbers {
 }
 
 export function encodeNumbers(numbers: PublishNumbers): Buffer {
-  const writer = new RecordWriter(64 + numbers.received.length * 8)
+  const writer = new BinaryWriter(64 + numbers.received.length * 8)
   writer.u8(VERSION)
   writer.varint(numbers.next)
   writer.varint(numbers.received.length)
@@ -289,7 +290,7 @@ export interface DedupMarks {
 }
 
 export function encodeMarks(marks: DedupMarks): Buffer {
-  const writer = new RecordWriter(32 + marks.seen.length * 3)
+  const writer = new BinaryWriter(32 + marks.seen.length * 3)
   writer.u8(VERSION)
   writer.varint(marks.floor)
   writer.varint(marks.lastMs)
@@ -338,7 +339,7 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
 }
 
 export function open(bytes: Uint8Array): RecordReader {
-  const reader = new RecordReader(bytes.length === 0 ? NO_BYTES : bytes)
+  const reader = createRecordReader(bytes.length === 0 ? NO_BYTES : bytes)
   const version = reader.u8()
   if (version !== VERSION) throw damaged(`it has version ${version}`)
   return reader

@@ -1,6 +1,7 @@
+import { asBuffer } from '../../base/binary.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { GroupKey, InboxKey } from '../contract.ts'
-import { asBuffer, damaged } from './wire.ts'
+import { damaged } from './wire.ts'
 
 /**
  * Key layout of the `inbox` column family. Strings are UTF-8 and never contain U+0000, so 0x00 terminates a key part:

@@ -1,6 +1,7 @@
+import { BinaryWriter } from '../../base/binary.ts'
 import { timerHeadKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
-import { damaged, RecordReader, RecordWriter } from './wire.ts'
+import { createRecordReader, damaged } from './wire.ts'
 
 const NO_KEY = Buffer.alloc(0)
 
@@ -37,7 +38,7 @@ const COMPLETE = 1
 const SWEEPING = 2
 
 export function encodeHead(head: IndexHead): Uint8Array {
-  const writer = new RecordWriter(64)
+  const writer = new BinaryWriter(64)
   writer.u8(HEAD_VERSION)
   writer.varint(head.incarnation)
   writer.u8((head.covered === null ? COMPLETE : 0) | (head.sweeping ? SWEEPING : 0))
@@ -46,7 +47,7 @@ export function encodeHead(head: IndexHead): Uint8Array {
 }
 
 export function decodeHead(bytes: Uint8Array): IndexHead {
-  const reader = new RecordReader(bytes)
+  const reader = createRecordReader(bytes)
   const version = reader.u8()
   if (version !== HEAD_VERSION && version !== 1) throw damaged(`it has version ${version}`)
   const incarnation = reader.varint()

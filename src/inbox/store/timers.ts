@@ -8,6 +8,7 @@
  * Each due time is also stored in the record that it belongs to. A timer that does not match its record is stale and
  * has no effect.
  */
+import { asBuffer } from '../../base/binary.ts'
 import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
@@ -34,7 +35,6 @@ import {
 } from './schema.ts'
 import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
-import { asBuffer } from './wire.ts'
 
 /** Number of inboxes that one command scans while the timer index is being rebuilt. */
 const INDEX_SLICE = 256

@@ -1,3 +1,4 @@
+import { asBuffer } from '../../base/binary.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
@@ -49,7 +50,6 @@ import {
   withKind,
 } from './schema.ts'
 import { decodeHead } from './timer-head.ts'
-import { asBuffer } from './wire.ts'
 
 /** Called for each confirmed subscription, to check that its route exists. */
 export type SubscriptionCheck = (

@@ -1,7 +1,8 @@
+import type { BinaryReader } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RangeView } from '../balance/index.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
-import { ByteReader, ByteWriter } from '../range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 
 /** A leader's report on its range: the fields of {@link RangeView} that the leader knows. */
 export interface RangeLeaderReport
@@ -26,7 +27,7 @@ const VERSION = 1
 const ITEMS_MAX = 256
 
 export function encodeRangeReport(report: RangeLeaderReport): Uint8Array {
-  const writer = new ByteWriter(256)
+  const writer = createEntryWriter(256)
   writer.u8(VERSION)
   writer.bytes(encodeDescriptor(report.descriptor))
   const { term, sizeBytes, writeLoad, queryLoad } = report
@@ -40,7 +41,7 @@ export function encodeRangeReport(report: RangeLeaderReport): Uint8Array {
     writer.text(store)
     writer.varint(entries)
   }
-  return writer.finish()
+  return writer.view()
 }
 
 /** Returns null if the report is malformed or has another format version. */
@@ -51,18 +52,18 @@ export function decodeRangeReport(bytes: Uint8Array): RangeLeaderReport | null {
     const [splitHint, middleKey] = [keyOf(reader.bytes()), keyOf(reader.bytes())]
     const busy = reader.u8() === 1
     const lag: Record<string, number> = {}
-    for (let left = count(reader); left > 0; left--) lag[reader.text()] = reader.varint()
+    for (let left = count(reader); left > 0; left--) lag[reader.strictText()] = reader.varint()
     return { descriptor, term, sizeBytes, writeLoad, queryLoad, splitHint, middleKey, busy, lag }
   })
 }
 
 export function encodeStoreReport({ freeBytes, diskBytes, full, draining }: StoreStateReport): Uint8Array {
-  const writer = new ByteWriter(64)
+  const writer = createEntryWriter(64)
   writer.u8(VERSION)
   writer.varint(Math.min(Number.MAX_SAFE_INTEGER, Math.floor(freeBytes)))
   writer.u8((full ? 1 : 0) | (draining ? 2 : 0))
   writer.varint(diskBytes)
-  return writer.finish()
+  return writer.view()
 }
 
 /** Returns null if the report is malformed or has another format version. */
@@ -76,16 +77,16 @@ export function decodeStoreReport(bytes: Uint8Array): StoreStateReport | null {
 }
 
 /** Decodes input from another node, returning null instead of throwing. */
-function attempt<Report>(bytes: Uint8Array, read: (reader: ByteReader) => Report): Report | null {
+function attempt<Report>(bytes: Uint8Array, read: (reader: BinaryReader) => Report): Report | null {
   try {
-    const reader = new ByteReader(bytes)
+    const reader = createEntryReader(bytes)
     return reader.u8() === VERSION ? read(reader) : null
   } catch {
     return null
   }
 }
 
-function count(reader: ByteReader): number {
+function count(reader: BinaryReader): number {
   const items = reader.varint()
   if (items > ITEMS_MAX) throw new BrokerError('INVALID_ARGUMENT', `${items} items exceed the limit of ${ITEMS_MAX}`)
   return items

@@ -1,7 +1,8 @@
 import { unreachable } from '../../base/assert.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
-import { ByteReader, ByteWriter } from '../range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { MetaCommand, SettingChange } from './contract.ts'
 
 /**
@@ -13,14 +14,14 @@ const BATCH_VERSION = 1
 const OPS = ['found', 'assign', 'created', 'set', 'register', 'fence', 'leave', 'gone'] as const
 
 export function encodeCommands(commands: readonly MetaCommand[]): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.u8(BATCH_VERSION)
   writer.varint(commands.length)
   for (const command of commands) writeCommand(writer, command)
-  return writer.finish()
+  return writer.view()
 }
 
-function writeCommand(writer: ByteWriter, command: MetaCommand): void {
+function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
   writer.u8(OPS.indexOf(command.type))
   switch (command.type) {
     case 'found':
@@ -60,7 +61,7 @@ function writeCommand(writer: ByteWriter, command: MetaCommand): void {
  * Encodes a change of a setting. A flag byte says whether a value follows. The expected version is written as 0 for
  * null, and otherwise as the version plus one.
  */
-function writeChange(writer: ByteWriter, { section, name, value, expected }: SettingChange): void {
+function writeChange(writer: BinaryWriter, { section, name, value, expected }: SettingChange): void {
   writer.text(section)
   writer.text(name)
   writer.u8(value === null ? 0 : 1)
@@ -68,14 +69,14 @@ function writeChange(writer: ByteWriter, { section, name, value, expected }: Set
   writer.varint(expected === null ? 0 : expected + 1)
 }
 
-function writeTexts(writer: ByteWriter, texts: readonly string[]): void {
+function writeTexts(writer: BinaryWriter, texts: readonly string[]): void {
   writer.varint(texts.length)
   for (const text of texts) writer.text(text)
 }
 
 /** Decodes what {@link encodeCommands} wrote. Throws STORAGE_FAILED if the bytes are corrupt. */
 export function decodeCommands(entry: Uint8Array): MetaCommand[] {
-  const reader = new ByteReader(entry)
+  const reader = createEntryReader(entry)
   const version = reader.u8()
   if (version !== BATCH_VERSION) throw damaged(`a batch has the unknown version ${version}`)
   const commands: MetaCommand[] = []
@@ -84,19 +85,19 @@ export function decodeCommands(entry: Uint8Array): MetaCommand[] {
   return commands
 }
 
-function readCommand(reader: ByteReader): MetaCommand {
+function readCommand(reader: BinaryReader): MetaCommand {
   const op = reader.u8()
   const type = OPS[op]
-  const host = () => reader.text() as HostId
+  const host = () => reader.strictText() as HostId
   switch (type) {
     case 'found':
-      return { type, id: reader.text(), name: reader.text(), founder: host(), services: readTexts(reader) }
+      return { type, id: reader.strictText(), name: reader.strictText(), founder: host(), services: readTexts(reader) }
     case 'assign': {
-      const [service, store, expected] = [reader.text(), host(), host()]
+      const [service, store, expected] = [reader.strictText(), host(), host()]
       return { type, service, store, expected: expected === '' ? null : expected }
     }
     case 'created':
-      return { type, service: reader.text(), store: host() }
+      return { type, service: reader.strictText(), store: host() }
     case 'set':
       return { type, changes: readList(reader, readChange) }
     case 'register':
@@ -114,22 +115,22 @@ function readCommand(reader: ByteReader): MetaCommand {
   }
 }
 
-function readChange(reader: ByteReader): SettingChange {
-  const [section, name] = [reader.text(), reader.text()]
+function readChange(reader: BinaryReader): SettingChange {
+  const [section, name] = [reader.strictText(), reader.strictText()]
   const value = reader.u8() === 0 ? null : reader.bytes().slice()
   const expected = reader.varint()
   return { section, name, value, expected: expected === 0 ? null : expected - 1 }
 }
 
-function readTexts(reader: ByteReader): string[] {
-  return readList(reader, (each) => each.text())
+function readTexts(reader: BinaryReader): string[] {
+  return readList(reader, (each) => each.strictText())
 }
 
 /**
  * Decodes a list without preallocating it, so that a corrupt count fails when the bytes run out instead of exhausting
  * memory.
  */
-function readList<T>(reader: ByteReader, item: (reader: ByteReader) => T): T[] {
+function readList<T>(reader: BinaryReader, item: (reader: BinaryReader) => T): T[] {
   const items: T[] = []
   for (let left = reader.varint(); left > 0; left--) items.push(item(reader))
   return items

@@ -1,6 +1,7 @@
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
-import { ByteReader, ByteWriter } from '../range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { ClusterRecord, GoneHost, MetaChange, MetaMember, Origin, Setting } from './contract.ts'
 
 /**
@@ -70,25 +71,25 @@ export function clusterValue({ id, name, founder, foundedMs }: ClusterRecord): U
   writer.text(name)
   writer.text(founder)
   writer.varint(foundedMs)
-  return writer.finish()
+  return writer.view()
 }
 
 export function originValue({ store, created }: Origin): Uint8Array {
   const writer = begin()
   writer.text(store)
   writer.u8(created ? 1 : 0)
-  return writer.finish()
+  return writer.view()
 }
 
 export function settingValue({ version, value }: Setting): Uint8Array {
   const writer = begin()
   writer.varint(version)
   writer.bytes(value)
-  return writer.finish()
+  return writer.view()
 }
 
 export function gateValue(): Uint8Array {
-  return begin().finish()
+  return begin().view()
 }
 
 export function memberValue({ incarnation, fenced, leaving, features }: MetaMember): Uint8Array {
@@ -97,13 +98,13 @@ export function memberValue({ incarnation, fenced, leaving, features }: MetaMemb
   writer.u8((fenced ? FENCED : 0) | (leaving ? LEAVING : 0))
   writer.varint(features.length)
   for (const feature of features) writer.text(feature)
-  return writer.finish()
+  return writer.view()
 }
 
 export function goneValue({ goneMs }: GoneHost): Uint8Array {
   const writer = begin()
   writer.varint(goneMs)
-  return writer.finish()
+  return writer.view()
 }
 
 export interface MetaTotals {
@@ -119,7 +120,7 @@ export function totalsValue({ revision, settings, bytes }: MetaTotals): Uint8Arr
   writer.varint(revision)
   writer.varint(settings)
   writer.varint(bytes)
-  return writer.finish()
+  return writer.view()
 }
 
 export function readTotals(value: Uint8Array | undefined): MetaTotals {
@@ -151,37 +152,37 @@ export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
   }
 }
 
-function readCluster(reader: ByteReader): ClusterRecord {
-  const [id, name, founder] = [reader.text(), reader.text(), reader.text() as HostId]
+function readCluster(reader: BinaryReader): ClusterRecord {
+  const [id, name, founder] = [reader.strictText(), reader.strictText(), reader.strictText() as HostId]
   return { id, name, founder, foundedMs: reader.varint() }
 }
 
-function readOrigin(service: string, reader: ByteReader): Origin {
-  return { service, store: reader.text() as HostId, created: reader.u8() === 1 }
+function readOrigin(service: string, reader: BinaryReader): Origin {
+  return { service, store: reader.strictText() as HostId, created: reader.u8() === 1 }
 }
 
-function readSetting(path: string, reader: ByteReader): Setting {
+function readSetting(path: string, reader: BinaryReader): Setting {
   const cut = path.indexOf('\0')
   if (cut < 0) throw damaged('a setting has no section')
   const version = reader.varint()
   return { section: path.slice(0, cut), name: path.slice(cut + 1), value: reader.bytes().slice(), version }
 }
 
-function readMember(host: HostId, reader: ByteReader): MetaMember {
+function readMember(host: HostId, reader: BinaryReader): MetaMember {
   const incarnation = reader.varint()
   const flags = reader.u8()
-  const features = Array.from({ length: reader.varint() }, () => reader.text())
+  const features = Array.from({ length: reader.varint() }, () => reader.strictText())
   return { host, incarnation, fenced: (flags & FENCED) !== 0, leaving: (flags & LEAVING) !== 0, features }
 }
 
-function begin(): ByteWriter {
-  const writer = new ByteWriter(32)
+function begin(): BinaryWriter {
+  const writer = createEntryWriter(32)
   writer.u8(RECORD_VERSION)
   return writer
 }
 
-function read<T>(value: Uint8Array, body: (reader: ByteReader) => T): T {
-  const reader = new ByteReader(value)
+function read<T>(value: Uint8Array, body: (reader: BinaryReader) => T): T {
+  const reader = createEntryReader(value)
   const version = reader.u8()
   if (version !== RECORD_VERSION) throw damaged(`a record has the unknown version ${version}`)
   const record = body(reader)

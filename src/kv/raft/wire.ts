@@ -1,6 +1,7 @@
 import { assert, unreachable } from '../../base/assert.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import type { ConfigChange, ConfState, Entry, MemberChange, Message, ReplicaId, SnapshotMeta } from './contract.ts'
-import { FrameBytes, FrameCursor } from './frame-bytes.ts'
+import { createFrameReader, createFrameWriter } from './frame-bytes.ts'
 
 /**
  * Wire format of a frame, which carries the Raft messages of many groups between two stores:
@@ -55,7 +56,7 @@ export interface GroupMessage {
 
 /** Collects the Raft messages for one store into a frame. */
 export class FrameWriter {
-  readonly #bytes = new FrameBytes()
+  readonly #bytes = createFrameWriter()
   #group = ''
 
   add(group: string, message: Message): void {
@@ -82,7 +83,7 @@ export class FrameWriter {
 
   /** A view of the frame so far; empty if it has no messages. */
   get written(): Uint8Array {
-    return this.#bytes.written
+    return this.#bytes.view()
   }
 }
 
@@ -91,21 +92,21 @@ export class FrameWriter {
  * caller must bound.
  */
 export function readFrame(frame: Uint8Array): GroupMessage[] {
-  const cursor = new FrameCursor(frame, 'a frame of raft messages')
+  const cursor = createFrameReader(frame, 'a frame of raft messages')
   const version = cursor.u8()
   if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const messages: GroupMessage[] = []
   let group = ''
   while (!cursor.done) {
     const kind = cursor.u8()
-    if ((kind & SAME_GROUP) === 0) group = cursor.text(GROUP_BYTES_MAX)
+    if ((kind & SAME_GROUP) === 0) group = cursor.name(GROUP_BYTES_MAX)
     else if (group === '') throw cursor.malformed('the first message names no group')
     messages.push({ group, message: readMessage(cursor, kind & ~SAME_GROUP) })
   }
   return messages
 }
 
-function writeBody(bytes: FrameBytes, message: Message): void {
+function writeBody(bytes: BinaryWriter, message: Message): void {
   switch (message.type) {
     case 'append':
       return writeAppend(bytes, message)
@@ -143,7 +144,7 @@ function writeBody(bytes: FrameBytes, message: Message): void {
   }
 }
 
-function writeAppend(bytes: FrameBytes, message: Extract<Message, { type: 'append' }>): void {
+function writeAppend(bytes: BinaryWriter, message: Extract<Message, { type: 'append' }>): void {
   const { previousIndex, previousTerm, commit, entries } = message
   bytes.u8(ANSWERS.indexOf(message.answer))
   bytes.varint(previousIndex)
@@ -160,12 +161,12 @@ function writeAppend(bytes: FrameBytes, message: Extract<Message, { type: 'appen
     )
     bytes.varint((entry.term - term) * 4 + TYPES.indexOf(entry.type))
     if (entry.change !== null) writeChange(bytes, entry.change)
-    bytes.data(entry.data)
+    bytes.bytes(entry.data)
     term = entry.term
   }
 }
 
-function writeChange(bytes: FrameBytes, { members, leave }: ConfigChange): void {
+function writeChange(bytes: BinaryWriter, { members, leave }: ConfigChange): void {
   bytes.u8(leave === 'auto' ? 0 : 1)
   bytes.varint(members.length)
   for (const { type, id } of members) {
@@ -174,7 +175,7 @@ function writeChange(bytes: FrameBytes, { members, leave }: ConfigChange): void 
   }
 }
 
-export function writeSnapshot(bytes: FrameBytes, { index, term, config }: SnapshotMeta): void {
+export function writeSnapshot(bytes: BinaryWriter, { index, term, config }: SnapshotMeta): void {
   bytes.varint(index)
   bytes.varint(term)
   for (const ids of [config.voters, config.outgoing, config.learners, config.learnersNext]) {
@@ -184,7 +185,7 @@ export function writeSnapshot(bytes: FrameBytes, { index, term, config }: Snapsh
   bytes.u8(config.autoLeave ? 1 : 0)
 }
 
-function readMessage(cursor: FrameCursor, kind: number): Message {
+function readMessage(cursor: BinaryReader, kind: number): Message {
   const from = cursor.positive()
   const to = cursor.positive()
   const term = cursor.varint()
@@ -222,7 +223,7 @@ function readMessage(cursor: FrameCursor, kind: number): Message {
   }
 }
 
-function readAppend(cursor: FrameCursor, from: ReplicaId, to: ReplicaId, term: number): Message {
+function readAppend(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: number): Message {
   const answer = ANSWERS[cursor.u8()]
   if (answer === undefined) throw cursor.malformed('unknown acknowledgement mode in an append')
   const previousIndex = cursor.varint()
@@ -238,14 +239,14 @@ function readAppend(cursor: FrameCursor, from: ReplicaId, to: ReplicaId, term: n
     index++
     entryTerm += Math.floor(head / 4)
     const change = type === 'config' ? readChange(cursor) : null
-    const data = cursor.data()
+    const data = cursor.bytes()
     entries.push({ index, term: entryTerm, type, data: data.length === 0 ? NO_BYTES : data, change })
   }
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(entryTerm)) throw cursor.malformed('a number is too large')
   return { type: 'append', from, to, term, previousIndex, previousTerm, entries, commit, answer }
 }
 
-function readAppendAnswer(cursor: FrameCursor, from: ReplicaId, to: ReplicaId, term: number): Message {
+function readAppendAnswer(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: number): Message {
   const accepted = cursor.flag()
   const index = cursor.varint()
   const hintIndex = accepted ? 0 : cursor.varint()
@@ -253,7 +254,7 @@ function readAppendAnswer(cursor: FrameCursor, from: ReplicaId, to: ReplicaId, t
   return { type: 'append-answer', from, to, term, accepted, index, hintIndex, hintTerm }
 }
 
-function readChange(cursor: FrameCursor): ConfigChange {
+function readChange(cursor: BinaryReader): ConfigChange {
   const leave = cursor.flag() ? 'explicit' : 'auto'
   const members: MemberChange[] = []
   const count = cursor.varint()
@@ -266,7 +267,7 @@ function readChange(cursor: FrameCursor): ConfigChange {
   return { members, leave }
 }
 
-export function readSnapshot(cursor: FrameCursor): SnapshotMeta {
+export function readSnapshot(cursor: BinaryReader): SnapshotMeta {
   const index = cursor.positive()
   const term = cursor.varint()
   let left = MEMBERS_MAX
@@ -281,11 +282,11 @@ export function readSnapshot(cursor: FrameCursor): SnapshotMeta {
   return { index, term, config }
 }
 
-function readCommit(cursor: FrameCursor): { commit: number; commitTerm: number } {
+function readCommit(cursor: BinaryReader): { commit: number; commitTerm: number } {
   return { commit: cursor.varint(), commitTerm: cursor.varint() }
 }
 
-function readBits(cursor: FrameCursor): [boolean, boolean] {
+function readBits(cursor: BinaryReader): [boolean, boolean] {
   const bits = cursor.u8()
   if (bits > 3) throw cursor.malformed(`unknown flag bits in ${bits}`)
   return [(bits & 1) !== 0, (bits & 2) !== 0]

@@ -1,9 +1,10 @@
 import { unreachable } from '../../base/assert.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
 import { decodeDescriptor, encodeDescriptor } from './schema.ts'
-import { ByteReader, ByteWriter } from './wire.ts'
+import { createEntryReader, createEntryWriter } from './wire.ts'
 
 /** An entry in a range's log. It contains every input that affects the result, so all replicas reach the same state. */
 export type Entry<Command> = CommandsEntry<Command> | SplitEntry | MergeEntry
@@ -123,7 +124,7 @@ export function encodeEntry<Command>(
   entry: Entry<Command>,
   encode: (commands: readonly Command[]) => Uint8Array,
 ): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.u8(FORMAT)
   writer.u8(KINDS.indexOf(entry.type))
   writer.varint(entry.logic)
@@ -131,7 +132,7 @@ export function encodeEntry<Command>(
   writer.varint(entry.epochVersion)
   if (entry.type !== 'commands') {
     encodeAdminEntry(writer, entry)
-    return writer.finish()
+    return writer.view()
   }
   writer.varint(entry.runs.length)
   for (const run of entry.runs) {
@@ -143,7 +144,7 @@ export function encodeEntry<Command>(
   }
   writer.bytes(encode(entry.commands))
   encodeApart(writer, entry.runs)
-  return writer.finish()
+  return writer.view()
 }
 
 /**
@@ -155,7 +156,7 @@ export function decodeEntry<Command>(
   decode: (entry: Uint8Array) => Command[],
   logicMax = Number.POSITIVE_INFINITY,
 ): Entry<Command> {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   const format = reader.u8()
   const type = KINDS[reader.u8()]
   if (format !== FORMAT || type === undefined) {
@@ -170,7 +171,7 @@ export function decodeEntry<Command>(
   const runs: Run[] = []
   for (let left = reader.varint(); left > 0; left--) {
     runs.push({
-      stream: reader.text(),
+      stream: reader.strictText(),
       previous: reader.varint(),
       first: reader.varint(),
       count: reader.varint(),
@@ -184,7 +185,7 @@ export function decodeEntry<Command>(
   return { type, ...head, runs, commands }
 }
 
-function encodeAdminEntry(writer: ByteWriter, entry: SplitEntry | MergeEntry): void {
+function encodeAdminEntry(writer: BinaryWriter, entry: SplitEntry | MergeEntry): void {
   switch (entry.type) {
     case 'split':
       writer.bytes(entry.key)
@@ -215,16 +216,16 @@ function encodeAdminEntry(writer: ByteWriter, entry: SplitEntry | MergeEntry): v
 }
 
 function decodeAdminEntry(
-  reader: ByteReader,
+  reader: BinaryReader,
   type: (SplitEntry | MergeEntry)['type'],
   head: EntryHead,
 ): SplitEntry | MergeEntry {
   switch (type) {
     case 'split':
-      return { type, ...head, key: reader.bytes(), child: reader.text() }
+      return { type, ...head, key: reader.bytes(), child: reader.strictText() }
     case 'merge-begin': {
-      const attempt = { right: reader.text(), version: reader.varint(), confVersion: reader.varint() }
-      return { type, ...head, ...attempt, stores: Array.from({ length: reader.varint() }, () => reader.text()) }
+      const attempt = { right: reader.strictText(), version: reader.varint(), confVersion: reader.varint() }
+      return { type, ...head, ...attempt, stores: Array.from({ length: reader.varint() }, () => reader.strictText()) }
     }
     case 'merge-commit':
       return {
@@ -236,9 +237,9 @@ function decodeAdminEntry(
       }
     case 'merge-cancel':
     case 'merge-end':
-      return { type, ...head, right: reader.text(), version: reader.varint() }
+      return { type, ...head, right: reader.strictText(), version: reader.varint() }
     case 'freeze':
-      return { type, ...head, left: reader.text(), confVersion: reader.varint() }
+      return { type, ...head, left: reader.strictText(), confVersion: reader.varint() }
     case 'thaw':
       return { type, ...head }
     default:
@@ -250,7 +251,7 @@ function decodeAdminEntry(
  * Encodes, for each client batch, the sequence numbers that are pending on another range. Almost no batch has any, so
  * they form an optional trailer of the entry.
  */
-function encodeApart(writer: ByteWriter, runs: readonly Run[]): void {
+function encodeApart(writer: BinaryWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {
     if (apart === undefined || apart.length === 0) return
     writer.varint(i)
@@ -262,7 +263,7 @@ function encodeApart(writer: ByteWriter, runs: readonly Run[]): void {
   })
 }
 
-function decodeApart(reader: ByteReader, runs: Run[]): void {
+function decodeApart(reader: BinaryReader, runs: Run[]): void {
   while (!reader.done) {
     const run = runs[reader.varint()]
     const apart = Array.from({ length: reader.varint() }, (): Interval => [reader.varint(), reader.varint()])

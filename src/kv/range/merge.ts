@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { compareBytes } from '../engine/bytes.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeEntry } from './entry.ts'
-import { ByteReader, ByteWriter } from './wire.ts'
+import { createEntryReader, createEntryWriter } from './wire.ts'
 
 /**
  * A range's state in the merge protocol. It is part of the replicated state.
@@ -47,7 +47,7 @@ export const NO_MERGE: MergeState = { taking: null, frozen: null }
 const FORMAT = 1
 
 export function encodeMergeState({ taking, frozen }: MergeState): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.u8(FORMAT)
   writer.u8((taking === null ? 0 : 1) | (frozen === null ? 0 : 2) | (taking?.cancelled ? 4 : 0))
   if (taking !== null) {
@@ -60,11 +60,11 @@ export function encodeMergeState({ taking, frozen }: MergeState): Uint8Array {
     writer.text(frozen.left)
     writer.varint(frozen.index)
   }
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeMergeState(bytes: Uint8Array): MergeState {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   const format = reader.u8()
   if (format !== FORMAT) {
     throw new BrokerError('STORAGE_FAILED', `Cannot read a merge state: unsupported format ${format}`)
@@ -74,10 +74,10 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
   let taking: MergeAttempt | null = null
   let frozen: Frozen | null = null
   if ((bits & 1) !== 0) {
-    const head = { right: reader.text(), version: reader.varint() }
-    taking = { ...head, stores: Array.from({ length: reader.varint() }, () => reader.text()), cancelled }
+    const head = { right: reader.strictText(), version: reader.varint() }
+    taking = { ...head, stores: Array.from({ length: reader.varint() }, () => reader.strictText()), cancelled }
   }
-  if ((bits & 2) !== 0) frozen = { left: reader.text(), index: reader.varint() }
+  if ((bits & 2) !== 0) frozen = { left: reader.strictText(), index: reader.varint() }
   reader.end()
   return { taking, frozen }
 }

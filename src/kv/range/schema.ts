@@ -1,6 +1,6 @@
 import type { RangeDescriptor, ReplicaDescriptor, ServiceName } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
-import { ByteReader, ByteWriter, numberedKey } from './wire.ts'
+import { createEntryReader, createEntryWriter, numberedKey } from './wire.ts'
 
 /**
  * Key layout of a range's metadata, in the column family `meta`:
@@ -93,15 +93,15 @@ export interface AppliedState {
 }
 
 export function encodeApplied(state: AppliedState): Uint8Array {
-  const writer = new ByteWriter(32)
+  const writer = createEntryWriter(32)
   writer.varint(state.index)
   writer.varint(state.nowMs)
   writer.varint(state.hash)
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeApplied(bytes: Uint8Array): AppliedState {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   return { index: reader.varint(), nowMs: reader.varint(), hash: reader.varint() }
 }
 
@@ -118,18 +118,18 @@ export interface Mark {
 }
 
 export function encodeMark(mark: Mark): Uint8Array {
-  const writer = new ByteWriter(32)
+  const writer = createEntryWriter(32)
   writer.varint(mark.number)
   writer.varint(mark.nowMs)
   for (const [from, to] of mark.open ?? []) {
     writer.varint(from)
     writer.varint(to)
   }
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeMark(bytes: Uint8Array): Mark {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   const mark = { number: reader.varint(), nowMs: reader.varint() }
   if (reader.done) return mark
   const open: Interval[] = []
@@ -138,7 +138,7 @@ export function decodeMark(bytes: Uint8Array): Mark {
 }
 
 export function encodeDescriptor(descriptor: RangeDescriptor): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.text(descriptor.id)
   writer.text(descriptor.service)
   writer.varint(descriptor.epoch.version)
@@ -153,19 +153,23 @@ export function encodeDescriptor(descriptor: RangeDescriptor): Uint8Array {
     writer.varint(replica)
     writer.u8(role === 'voter' ? 1 : 2)
   }
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeDescriptor(bytes: Uint8Array): RangeDescriptor {
-  const reader = new ByteReader(bytes)
-  const id = reader.text()
-  const service = reader.text() as ServiceName
+  const reader = createEntryReader(bytes)
+  const id = reader.strictText()
+  const service = reader.strictText() as ServiceName
   const epoch = { version: reader.varint(), confVersion: reader.varint() }
   const start = reader.u8() === 1 ? reader.bytes() : undefined
   const end = reader.u8() === 1 ? reader.bytes() : undefined
   const replicas: ReplicaDescriptor[] = []
   for (let left = reader.varint(); left > 0; left--) {
-    replicas.push({ store: reader.text(), replica: reader.varint(), role: reader.u8() === 1 ? 'voter' : 'learner' })
+    replicas.push({
+      store: reader.strictText(),
+      replica: reader.varint(),
+      role: reader.u8() === 1 ? 'voter' : 'learner',
+    })
   }
   return { id, service, epoch, start, end, replicas }
 }

@@ -1,5 +1,6 @@
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import type { CommandBatch, QueryRequest } from '../client/transport.ts'
-import { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
+import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { LOST, type ResponseCodec } from '../range/client-sessions.ts'
 import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { type Interval, NO_INTERVALS } from '../range/intervals.ts'
@@ -18,7 +19,7 @@ const STREAM_BYTES_MAX = 1_024
 const KEYS_MAX = 65_536
 
 /** Reads a request's header and returns its service. The rest of the request needs that service's codec. */
-export function serviceOf(cursor: FrameCursor): ServiceName {
+export function serviceOf(cursor: BinaryReader): ServiceName {
   const version = cursor.u8()
   if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const service = SERVICE_NAMES[cursor.u8()]
@@ -27,7 +28,7 @@ export function serviceOf(cursor: FrameCursor): ServiceName {
 }
 
 /** A buffer that is reused to encode command batches, because they can be large. */
-const batchBytes = new FrameBytes()
+const batchBytes = createFrameWriter()
 
 /**
  * Encodes a command batch. The returned frame is valid until the next call.
@@ -46,23 +47,23 @@ export function encodeBatch<Command>(
   bytes.text(stream)
   for (const number of [previous, first, count, answered, batch.bytes]) bytes.varint(number)
   bytes.varint(batch.keys.length)
-  for (const key of batch.keys) bytes.data(key)
-  bytes.data(codec.encode(batch.commands))
+  for (const key of batch.keys) bytes.bytes(key)
+  bytes.bytes(codec.encode(batch.commands))
   for (const [from, to] of apart) {
     bytes.varint(from)
     bytes.varint(to)
   }
-  return bytes.written
+  return bytes.view()
 }
 
 export function decodeBatch<Command>(
-  cursor: FrameCursor,
+  cursor: BinaryReader,
   codec: CallCodec<Command>,
 ): CommandBatch<Command> & { receipt: number } {
-  const range = cursor.text(NAME_BYTES_MAX)
+  const range = cursor.name(NAME_BYTES_MAX)
   const epochVersion = cursor.varint()
   const receipt = cursor.varint()
-  const stream = cursor.text(STREAM_BYTES_MAX)
+  const stream = cursor.name(STREAM_BYTES_MAX)
   const run = {
     stream,
     previous: cursor.varint(),
@@ -74,8 +75,8 @@ export function decodeBatch<Command>(
   const count = cursor.varint()
   if (count > KEYS_MAX) throw cursor.malformed(`it has ${count} keys`)
   const keys: Uint8Array[] = []
-  while (keys.length < count) keys.push(cursor.data())
-  const commands = codec.decode(cursor.data())
+  while (keys.length < count) keys.push(cursor.bytes())
+  const commands = codec.decode(cursor.bytes())
   if (commands.length !== run.count) throw cursor.malformed('the command count does not match the run')
   const batch = { range, epochVersion, run, keys, commands, bytes, early: receipt > 0, receipt }
   if (cursor.done) return batch
@@ -90,19 +91,19 @@ export function encodeRequest<Query>(
   values: ResponseCodec,
 ): Uint8Array {
   const bytes = begin(service, request)
-  bytes.data(request.key)
+  bytes.bytes(request.key)
   bytes.u8(request.linearizable ? 1 : 0)
-  bytes.data(values.encode([request.query]))
-  return bytes.take()
+  bytes.bytes(values.encode([request.query]))
+  return bytes.view()
 }
 
-export function decodeRequest<Query>(cursor: FrameCursor, values: ResponseCodec): QueryRequest<Query> {
-  const range = cursor.text(NAME_BYTES_MAX)
+export function decodeRequest<Query>(cursor: BinaryReader, values: ResponseCodec): QueryRequest<Query> {
+  const range = cursor.name(NAME_BYTES_MAX)
   const epochVersion = cursor.varint()
-  const key = cursor.data()
+  const key = cursor.bytes()
   const linearizable = cursor.flag()
-  const [query] = values.decode(cursor.data()) as Query[]
-  if (!cursor.done) throw cursor.malformed('unexpected trailing bytes')
+  const [query] = values.decode(cursor.bytes()) as Query[]
+  cursor.end()
   return { range, epochVersion, key, query: query as Query, linearizable }
 }
 
@@ -113,17 +114,17 @@ export function decodeRequest<Query>(cursor: FrameCursor, values: ResponseCodec)
 export function encodeResponses(responses: readonly unknown[], values: ResponseCodec): Uint8Array {
   const lost: number[] = []
   for (let at = 0; at < responses.length; at++) if (responses[at] === LOST) lost.push(at)
-  const bytes = new FrameBytes()
+  const bytes = createFrameWriter()
   bytes.varint(lost.length)
   for (const at of lost) bytes.varint(at)
-  bytes.data(values.encode(lost.length === 0 ? responses : responses.map((each) => (each === LOST ? null : each))))
-  return bytes.written
+  bytes.bytes(values.encode(lost.length === 0 ? responses : responses.map((each) => (each === LOST ? null : each))))
+  return bytes.view()
 }
 
 export function decodeResponses<Response>(frame: Uint8Array, values: ResponseCodec): (Response | typeof LOST)[] {
-  const cursor = new FrameCursor(frame, 'range responses')
+  const cursor = createFrameReader(frame, 'range responses')
   const lost = Array.from({ length: Math.min(cursor.varint(), KEYS_MAX) }, () => cursor.varint())
-  const responses = values.decode(cursor.data()) as (Response | typeof LOST)[]
+  const responses = values.decode(cursor.bytes()) as (Response | typeof LOST)[]
   for (const at of lost) if (at < responses.length) responses[at] = LOST
   return responses
 }
@@ -131,8 +132,8 @@ export function decodeResponses<Response>(frame: Uint8Array, values: ResponseCod
 function begin(
   service: ServiceName,
   call: { range: string; epochVersion: number },
-  bytes = new FrameBytes(),
-): FrameBytes {
+  bytes = createFrameWriter(),
+): BinaryWriter {
   bytes.clear()
   bytes.u8(VERSION)
   bytes.u8(SERVICE_NAMES.indexOf(service))

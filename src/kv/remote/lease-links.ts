@@ -1,5 +1,5 @@
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
 import type { HostId } from '../../base/ids.ts'
-import { ByteFieldReader, ByteFieldWriter } from '../../cluster/binary.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
@@ -41,7 +41,7 @@ export class LeaseLinks {
     this.#peers = peers
     peers.handleMessages(LEASE, {
       received: (from, frame) => {
-        const envelopes = decodeLeaseMessages(Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength))
+        const envelopes = decodeLeaseMessages(asBuffer(frame))
         if (envelopes === null) this.malformed++
         else for (const { kind, range, message } of envelopes) this.#receivers.get(kind)?.(from, range, message)
       },
@@ -75,19 +75,18 @@ const KINDS = ['match', 'node'] as const
 const TYPES = ['ask', 'applied', 'granted', 'refused'] as const
 const REASONS = ['not-ready', 'version', 'fenced'] as const
 
-class Reader extends ByteFieldReader {
-  /** Reads a float64 that must be a non-negative integer. */
-  whole(): number {
-    const value = this.float64()
-    if (!Number.isSafeInteger(value) || value < 0) this.bad = true
-    return this.bad ? 0 : value
-  }
+/** Reads a float64 that must be a non-negative integer. */
+function readInteger(reader: BinaryReader): number {
+  const value = reader.f64()
+  if (!Number.isSafeInteger(value) || value < 0) reader.bad = true
+  return reader.bad ? 0 : value
+}
 
-  one<Word>(words: readonly Word[]): Word {
-    const word = words[this.uint8()]
-    if (word === undefined) this.bad = true
-    return word ?? words[0]!
-  }
+/** Reads a byte that must be an index into `values`, and returns the value at that index. */
+function readEnum<Value>(reader: BinaryReader, values: readonly Value[]): Value {
+  const value = values[reader.u8()]
+  if (value === undefined) reader.bad = true
+  return value ?? values[0]!
 }
 
 /**
@@ -95,25 +94,25 @@ class Reader extends ByteFieldReader {
  * endian.
  */
 export function encodeLeaseMessages(envelopes: readonly LeaseEnvelope[]): Uint8Array {
-  const writer = new ByteFieldWriter()
-  writer.uint8(FORMAT)
+  const writer = new BinaryWriter()
+  writer.u8(FORMAT)
   for (const { kind, range, message } of envelopes) {
-    writer.uint8(KINDS.indexOf(kind))
-    writer.longText(range)
+    writer.u8(KINDS.indexOf(kind))
+    writer.text32(range)
     const { type, value } = flat(message)
-    writer.uint8(TYPES.indexOf(type))
-    writer.longText(value.holder)
-    writer.float64(value.incarnation)
-    if ('ask' in value) writer.float64(value.ask)
-    if ('applied' in value) writer.float64(value.applied)
-    if ('version' in value) writer.float64(value.version)
+    writer.u8(TYPES.indexOf(type))
+    writer.text32(value.holder)
+    writer.f64(value.incarnation)
+    if ('ask' in value) writer.f64(value.ask)
+    if ('applied' in value) writer.f64(value.applied)
+    if ('version' in value) writer.f64(value.version)
     if ('index' in value) {
-      writer.float64(value.index)
-      writer.float64(value.forMs)
+      writer.f64(value.index)
+      writer.f64(value.forMs)
     }
-    if ('reason' in value) writer.uint8(REASONS.indexOf(value.reason))
+    if ('reason' in value) writer.u8(REASONS.indexOf(value.reason))
   }
-  return writer.bytes()
+  return writer.copy()
 }
 
 function flat(message: MatchMessage) {
@@ -124,39 +123,42 @@ function flat(message: MatchMessage) {
 
 /** Decodes lease messages. Returns null if the frame is malformed. */
 export function decodeLeaseMessages(bytes: Buffer): LeaseEnvelope[] | null {
-  const reader = new Reader(bytes)
-  if (reader.uint8() !== FORMAT) return null
+  const reader = new BinaryReader(bytes, NON_THROWING)
+  if (reader.u8() !== FORMAT) return null
   const envelopes: LeaseEnvelope[] = []
   while (reader.left > 0) {
-    const kind = reader.one(KINDS)
-    const range = reader.longText()
+    const kind = readEnum(reader, KINDS)
+    const range = reader.text32()
     envelopes.push({ kind, range, message: readMessage(reader) })
   }
   return reader.bad ? null : envelopes
 }
 
-function readMessage(reader: Reader): MatchMessage {
-  const type = reader.one(TYPES)
-  const who = { holder: reader.longText(), incarnation: reader.whole() }
+function readMessage(reader: BinaryReader): MatchMessage {
+  const type = readEnum(reader, TYPES)
+  const who = { holder: reader.text32(), incarnation: readInteger(reader) }
   switch (type) {
     case 'ask':
-      return { type, ask: { ...who, ask: reader.whole(), applied: reader.whole(), version: reader.whole() } }
+      return {
+        type,
+        ask: { ...who, ask: readInteger(reader), applied: readInteger(reader), version: readInteger(reader) },
+      }
     case 'applied':
-      return { type, report: { ...who, applied: reader.whole() } }
+      return { type, report: { ...who, applied: readInteger(reader) } }
     default:
       return { type: 'answer', answer: readAnswer(reader, type, who) }
   }
 }
 
 function readAnswer(
-  reader: Reader,
+  reader: BinaryReader,
   type: LeaseResponse['type'],
   who: { holder: string; incarnation: number },
 ): LeaseResponse {
-  const ask = reader.whole()
-  if (type === 'refused') return { type, ...who, ask, reason: reader.one(REASONS) }
-  const index = reader.whole()
-  const forMs = reader.float64()
+  const ask = readInteger(reader)
+  if (type === 'refused') return { type, ...who, ask, reason: readEnum(reader, REASONS) }
+  const index = readInteger(reader)
+  const forMs = reader.f64()
   // Reject implausible durations: no lease lasts longer than an hour.
   if (!(forMs >= 0 && forMs <= 3_600_000)) reader.bad = true
   return { type, ...who, ask, index, forMs }

@@ -1,4 +1,5 @@
-import { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { FrameWriter, readFrame } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
@@ -41,7 +42,7 @@ const NAME_BYTES_MAX = 255
  * every few dozen frames.
  */
 const raft = new FrameWriter()
-const bytes = new FrameBytes()
+const bytes = createFrameWriter()
 
 /** Encodes packets into a frame that is valid until the next call. */
 export function encodePackets(packets: readonly Packet[]): Uint8Array {
@@ -49,29 +50,29 @@ export function encodePackets(packets: readonly Packet[]): Uint8Array {
   for (const packet of packets) if (packet.type === 'raft') raft.add(packet.range, packet.message)
   bytes.clear()
   bytes.u8(VERSION)
-  bytes.data(raft.written)
+  bytes.bytes(raft.written)
   for (const packet of packets) if (packet.type !== 'raft') encodeOther(bytes, packet)
-  return bytes.written
+  return bytes.view()
 }
 
 /** Decodes a frame, Raft packets first. Throws INVALID_ARGUMENT if it is malformed. */
 export function decodePackets(frame: Uint8Array): Packet[] {
-  const cursor = new FrameCursor(frame, 'a frame of store packets')
+  const cursor = createFrameReader(frame, 'a frame of store packets')
   const version = cursor.u8()
   if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
-  const raft = cursor.data()
+  const raft = cursor.bytes()
   const packets: Packet[] =
     raft.length === 0 ? [] : readFrame(raft).map(({ group, message }) => ({ type: 'raft', range: group, message }))
   while (!cursor.done) packets.push(decodeOther(cursor))
   return packets
 }
 
-function encodeOther(bytes: FrameBytes, packet: Exclude<Packet, { type: 'raft' }>): void {
+function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft' }>): void {
   bytes.u8(KINDS[packet.type])
-  if (packet.type === 'introduction') bytes.data(encodeDescriptor(packet.descriptor))
+  if (packet.type === 'introduction') bytes.bytes(encodeDescriptor(packet.descriptor))
   else if (packet.type === 'snapshot') {
     bytes.u8((SERVICE_NAMES.indexOf(packet.service) << 1) | (packet.toSender ? 1 : 0))
-    bytes.data(encodeSnapshotMessage(packet.message))
+    bytes.bytes(encodeSnapshotMessage(packet.message))
   } else {
     bytes.text(packet.range)
     if (packet.type === 'merge-ask') encodeMergeRequest(bytes, packet)
@@ -86,34 +87,34 @@ function encodeOther(bytes: FrameBytes, packet: Exclude<Packet, { type: 'raft' }
   }
 }
 
-function decodeOther(cursor: FrameCursor): Packet {
+function decodeOther(cursor: BinaryReader): Packet {
   const kind = cursor.u8()
   switch (kind) {
     case KINDS.stranger:
-      return { type: 'stranger', range: cursor.text(NAME_BYTES_MAX), replica: cursor.positive() }
+      return { type: 'stranger', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS.gone:
-      return { type: 'gone', range: cursor.text(NAME_BYTES_MAX), replica: cursor.positive() }
+      return { type: 'gone', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS.merged: {
-      const [range, into] = [cursor.text(NAME_BYTES_MAX), cursor.text(NAME_BYTES_MAX)]
+      const [range, into] = [cursor.name(NAME_BYTES_MAX), cursor.name(NAME_BYTES_MAX)]
       return { type: 'merged', range, into, version: cursor.positive() }
     }
     case KINDS['merge-ask']:
-      return decodeMergeRequest(cursor, cursor.text(NAME_BYTES_MAX))
+      return decodeMergeRequest(cursor, cursor.name(NAME_BYTES_MAX))
     case KINDS['merge-answer']:
-      return decodeMergeResponse(cursor, cursor.text(NAME_BYTES_MAX), readDescriptor)
+      return decodeMergeResponse(cursor, cursor.name(NAME_BYTES_MAX), readDescriptor)
     case KINDS.damaged:
-      return { type: 'damaged', range: cursor.text(NAME_BYTES_MAX), replica: cursor.positive() }
+      return { type: 'damaged', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS.everywhere:
-      return { type: 'everywhere', range: cursor.text(NAME_BYTES_MAX), index: cursor.positive() }
+      return { type: 'everywhere', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive() }
     case KINDS.audit:
-      return { type: 'audit', range: cursor.text(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
+      return { type: 'audit', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
     case KINDS.introduction:
       return { type: 'introduction', descriptor: readDescriptor(cursor) }
     case KINDS.snapshot: {
       const bits = cursor.u8()
       const service = SERVICE_NAMES[bits >> 1]
       if (service === undefined) throw cursor.malformed(`unknown service ${bits >> 1}`)
-      return { type: 'snapshot', service, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(cursor.data()) }
+      return { type: 'snapshot', service, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(cursor.bytes()) }
     }
     default:
       throw cursor.malformed(`unknown packet kind ${kind}`)
@@ -121,9 +122,9 @@ function decodeOther(cursor: FrameCursor): Packet {
 }
 
 /** Decodes a descriptor from a copy of its bytes, because it outlives the frame. */
-function readDescriptor(cursor: FrameCursor): RangeDescriptor {
+function readDescriptor(cursor: BinaryReader): RangeDescriptor {
   try {
-    return decodeDescriptor(new Uint8Array(cursor.data()))
+    return decodeDescriptor(new Uint8Array(cursor.bytes()))
   } catch (cause) {
     throw cursor.malformed('a descriptor cannot be read', cause)
   }

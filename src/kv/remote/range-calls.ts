@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
-import { FrameCursor } from '../raft/frame-bytes.ts'
+import { createFrameReader } from '../raft/frame-bytes.ts'
 import type { ResponseCodec } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { BYTES } from './bytes-codec.ts'
@@ -184,7 +184,7 @@ export class RangeCalls {
   }
 
   #propose(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
-    const cursor = new FrameCursor(frame, 'a batch of commands')
+    const cursor = createFrameReader(frame, 'a batch of commands')
     const { transport, codec } = this.#of(serviceOf(cursor))
     const batch = decodeBatch(cursor, codec)
     transport.propose(this.#peers.node, batch, (error, responses) => {
@@ -195,7 +195,7 @@ export class RangeCalls {
   }
 
   #query(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
-    const cursor = new FrameCursor(frame, 'a range query')
+    const cursor = createFrameReader(frame, 'a range query')
     const { transport, codec } = this.#of(serviceOf(cursor))
     transport.query(this.#peers.node, decodeRequest(cursor, codec.values), (error, answer) => {
       if (error !== null) call.fail(error)

@@ -1,4 +1,4 @@
-import { FrameBytes } from '../raft/frame-bytes.ts'
+import { createFrameWriter } from '../raft/frame-bytes.ts'
 import type { SnapshotLimits } from './contract.ts'
 
 /**
@@ -155,9 +155,9 @@ export class Unpacker {
 }
 
 function headOf({ of, key, value }: Pair): Uint8Array {
-  const bytes = new FrameBytes(32)
+  const bytes = createFrameWriter(32)
   bytes.u8(OF.indexOf(of))
   bytes.varint(key.length)
   bytes.varint(value.length)
-  return bytes.take()
+  return bytes.view()
 }

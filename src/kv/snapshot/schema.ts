@@ -1,5 +1,5 @@
 import type { Bounds, Engine } from '../engine/engine.ts'
-import { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
+import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import type { ReplicaId } from '../raft/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { afterPrefix, recordOf } from '../range/schema.ts'
@@ -50,7 +50,7 @@ export function isMarker(key: Uint8Array, service: string): boolean {
 }
 
 export function encodeMarker({ replica, snapshot, boundaries }: Marker): Uint8Array {
-  const bytes = new FrameBytes()
+  const bytes = createFrameWriter()
   bytes.u8(FORMAT)
   bytes.varint(replica)
   bytes.varint(snapshot.index)
@@ -59,23 +59,23 @@ export function encodeMarker({ replica, snapshot, boundaries }: Marker): Uint8Ar
   for (const { start, end } of boundaries) {
     for (const bound of [start, end]) {
       bytes.u8(bound === undefined ? 0 : 1)
-      if (bound !== undefined) bytes.data(bound)
+      if (bound !== undefined) bytes.bytes(bound)
     }
   }
-  return bytes.take()
+  return bytes.view()
 }
 
 export function decodeMarker(value: Uint8Array): Marker {
-  const cursor = new FrameCursor(value, 'a snapshot install marker')
+  const cursor = createFrameReader(value, 'a snapshot install marker')
   const format = cursor.u8()
   if (format !== FORMAT) throw cursor.malformed(`unsupported format ${format}`)
   const replica = cursor.positive()
   const snapshot = { index: cursor.positive(), term: cursor.varint() }
   const count = cursor.varint()
   if (count > BOUNDARIES_MAX) throw cursor.malformed(`it has ${count} boundaries`)
-  const bound = () => (cursor.flag() ? cursor.data() : undefined)
+  const bound = () => (cursor.flag() ? cursor.bytes() : undefined)
   const boundaries = Array.from({ length: count }, (): Bounds => ({ start: bound(), end: bound() }))
-  if (!cursor.done) throw cursor.malformed('unexpected trailing bytes')
+  cursor.end()
   return { replica, snapshot, boundaries }
 }
 

@@ -1,5 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
-import { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { readSnapshot, writeSnapshot } from '../raft/wire.ts'
 import { SERVICE_NAMES } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
@@ -25,22 +26,22 @@ const LAST_RECORDS_MAX = 16
 const REASON_BYTES_MAX = 1024
 
 export function encodeSnapshotMessage(message: SnapshotMessage): Uint8Array {
-  const bytes = new FrameBytes(message.type === 'chunk' ? message.bytes.length + 64 : 256)
+  const bytes = createFrameWriter(message.type === 'chunk' ? message.bytes.length + 64 : 256)
   bytes.u8(VERSION)
   bytes.u8(KINDS[message.type])
   bytes.varint(message.stream)
   writeBody(bytes, message)
-  return bytes.take()
+  return bytes.view()
 }
 
 /** Decodes a message. Throws a BrokerError if it is malformed. */
 export function decodeSnapshotMessage(frame: Uint8Array): SnapshotMessage {
-  const cursor = new FrameCursor(frame, 'a snapshot message')
+  const cursor = createFrameReader(frame, 'a snapshot message')
   const version = cursor.u8()
   if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const kind = cursor.u8()
   const message = readBody(cursor, kind, cursor.varint())
-  if (!cursor.done) throw cursor.malformed('unexpected trailing bytes')
+  cursor.end()
   return message
 }
 
@@ -55,25 +56,25 @@ export function checksumOfLast(last: SnapshotEnd['last'], before: number, checks
   return sum
 }
 
-function writeBody(bytes: FrameBytes, message: SnapshotMessage): void {
+function writeBody(bytes: BinaryWriter, message: SnapshotMessage): void {
   switch (message.type) {
     case 'offer':
       bytes.varint(message.from)
       bytes.varint(message.to)
       bytes.varint(message.term)
       writeSnapshot(bytes, message.snapshot)
-      return bytes.data(encodeDescriptor(message.descriptor))
+      return bytes.bytes(encodeDescriptor(message.descriptor))
     case 'chunk':
       bytes.varint(message.number)
       bytes.varint(message.checksum)
-      return bytes.data(message.bytes)
+      return bytes.bytes(message.bytes)
     case 'end':
       bytes.varint(message.chunks)
       bytes.varint(message.checksum)
       bytes.varint(message.last.length)
       for (const { key, value } of message.last) {
-        bytes.data(key)
-        bytes.data(value)
+        bytes.bytes(key)
+        bytes.bytes(value)
       }
       return
     case 'credit':
@@ -87,12 +88,12 @@ function writeBody(bytes: FrameBytes, message: SnapshotMessage): void {
   }
 }
 
-function readBody(cursor: FrameCursor, kind: number, stream: number): SnapshotMessage {
+function readBody(cursor: BinaryReader, kind: number, stream: number): SnapshotMessage {
   switch (kind) {
     case KINDS.offer: {
       const ends = { from: cursor.positive(), to: cursor.positive(), term: cursor.varint() }
       const snapshot = readSnapshot(cursor)
-      const descriptor = decodeDescriptor(cursor.data())
+      const descriptor = decodeDescriptor(cursor.bytes())
       const { id, service } = descriptor
       if (!SERVICES.includes(service)) throw cursor.malformed(`"${service}" is not a service`)
       if (id === '' || id.includes('\0')) throw cursor.malformed(`"${id}" is not a valid range id`)
@@ -101,14 +102,14 @@ function readBody(cursor: FrameCursor, kind: number, stream: number): SnapshotMe
     case KINDS.chunk: {
       const number = cursor.positive()
       const checksum = cursor.varint()
-      return { type: 'chunk', stream, number, bytes: cursor.data(), checksum }
+      return { type: 'chunk', stream, number, bytes: cursor.bytes(), checksum }
     }
     case KINDS.end: {
       const chunks = cursor.varint()
       const checksum = cursor.varint()
       const count = cursor.varint()
       if (count > LAST_RECORDS_MAX) throw cursor.malformed(`too many final records: ${count}`)
-      const last = Array.from({ length: count }, () => ({ key: cursor.data(), value: cursor.data() }))
+      const last = Array.from({ length: count }, () => ({ key: cursor.bytes(), value: cursor.bytes() }))
       return { type: 'end', stream, chunks, checksum, last }
     }
     case KINDS.credit:
@@ -116,7 +117,7 @@ function readBody(cursor: FrameCursor, kind: number, stream: number): SnapshotMe
     case KINDS.done:
       return { type: 'done', stream, outcome: cursor.flag() ? 'needless' : 'installed' }
     case KINDS.cancel:
-      return { type: 'cancel', stream, reason: cursor.text(REASON_BYTES_MAX) }
+      return { type: 'cancel', stream, reason: cursor.name(REASON_BYTES_MAX) }
     default:
       throw cursor.malformed(`unknown message kind ${kind}`)
   }

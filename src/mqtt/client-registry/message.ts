@@ -1,4 +1,4 @@
-import { ByteFieldReader, ByteFieldWriter } from '../../cluster/binary.ts'
+import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
 
 /**
  * The messages of the client registry. `key` identifies a client and `time` its CONNECT. Messages between two nodes
@@ -29,30 +29,30 @@ const TYPES = ['claim', 'withdraw', 'digest', 'reset', 'granted', 'close', 'behi
 
 /** Encodes `format u8 | run f64 | (type u8 | fields) ...`, big endian. Strings are `length u32 | UTF-8`. */
 export function encodeMessages(run: number, messages: readonly ClientMessage[]): Uint8Array {
-  const writer = new ByteFieldWriter()
-  writer.uint8(FORMAT)
-  writer.float64(run)
+  const writer = new BinaryWriter()
+  writer.u8(FORMAT)
+  writer.f64(run)
   for (const message of messages) {
-    writer.uint8(TYPES.indexOf(message.type))
+    writer.u8(TYPES.indexOf(message.type))
     if ('key' in message) {
-      writer.longText(message.key)
-      writer.float64(message.time)
+      writer.text32(message.key)
+      writer.f64(message.time)
     }
-    if (message.type === 'claim') writer.uint8(message.fresh ? 1 : 0)
-    else if (message.type === 'behind') writer.float64(message.by)
+    if (message.type === 'claim') writer.u8(message.fresh ? 1 : 0)
+    else if (message.type === 'behind') writer.f64(message.by)
     else if (message.type === 'digest') {
-      writer.uint32(message.count)
-      writer.uint32(message.hash)
+      writer.u32(message.count)
+      writer.u32(message.hash)
     }
   }
-  return writer.bytes()
+  return writer.copy()
 }
 
 /** Returns null if the bytes are malformed. */
 export function decodeMessages(bytes: Buffer): { run: number; messages: ClientMessage[] } | null {
-  const reader = new ByteFieldReader(bytes)
-  if (reader.uint8() !== FORMAT) return null
-  const run = reader.float64()
+  const reader = new BinaryReader(bytes, NON_THROWING)
+  if (reader.u8() !== FORMAT) return null
+  const run = reader.f64()
   const messages: ClientMessage[] = []
   while (reader.left > 0) {
     const message = readMessage(reader)
@@ -62,16 +62,16 @@ export function decodeMessages(bytes: Buffer): { run: number; messages: ClientMe
   return reader.bad || !Number.isSafeInteger(run) ? null : { run, messages }
 }
 
-function readMessage(reader: ByteFieldReader): ClientMessage | null {
-  const type = TYPES[reader.uint8()]
+function readMessage(reader: BinaryReader): ClientMessage | null {
+  const type = TYPES[reader.u8()]
   if (type === undefined) return null
   if (type === 'reset' || type === 'resync') return { type }
-  if (type === 'digest') return { type, count: reader.uint32(), hash: reader.uint32() }
-  const key = reader.longText()
-  const time = reader.float64()
+  if (type === 'digest') return { type, count: reader.u32(), hash: reader.u32() }
+  const key = reader.text32()
+  const time = reader.f64()
   if (reader.bad || !Number.isSafeInteger(time)) return null
-  if (type === 'claim') return { type, key, time, fresh: reader.uint8() === 1 }
+  if (type === 'claim') return { type, key, time, fresh: reader.u8() === 1 }
   if (type !== 'behind') return { type, key, time }
-  const by = reader.float64()
+  const by = reader.f64()
   return Number.isSafeInteger(by) ? { type, key, time, by } : null
 }

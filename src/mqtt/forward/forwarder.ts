@@ -1,3 +1,4 @@
+import { asBuffer } from '../../base/binary.ts'
 import type { Clock, Random } from '../../base/clock.ts'
 import type { HostId, TenantId } from '../../base/ids.ts'
 import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
@@ -339,8 +340,4 @@ export class Forwarder implements OtherNodes, MetricSource {
       if (busy) this.#retryLater()
     })
   }
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }

@@ -1,6 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { ByteReader, ByteWriter } from '../../kv/range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import type { RetainLimits, RetainResult } from '../contract.ts'
 import { damaged, readSlot } from './schema.ts'
 import type { Usage } from './usage-index.ts'
@@ -49,14 +50,14 @@ const BATCH_VERSION = 1
 const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild'] as const
 
 export function encodeCommands(commands: readonly RetainCommand[]): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.u8(BATCH_VERSION)
   writer.varint(commands.length)
   for (const command of commands) writeCommand(writer, command)
-  return writer.finish()
+  return writer.view()
 }
 
-function writeCommand(writer: ByteWriter, command: RetainCommand): void {
+function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
   writer.u8(OPS.indexOf(command.type))
   switch (command.type) {
     case 'set':
@@ -96,13 +97,13 @@ function readFloat(bytes: Uint8Array): number {
 }
 
 /** Encodes a quota limit as `limit + 1`, or as 0 for no limit. */
-function writeLimit(writer: ByteWriter, limit: number): void {
+function writeLimit(writer: BinaryWriter, limit: number): void {
   writer.varint(limit === Infinity ? 0 : limit + 1)
 }
 
 /** Decodes the output of {@link encodeCommands}. Throws STORAGE_FAILED if the bytes are not a valid batch. */
 export function decodeCommands(entry: Uint8Array): RetainCommand[] {
-  const reader = new ByteReader(entry)
+  const reader = createEntryReader(entry)
   const version = reader.u8()
   if (version !== BATCH_VERSION) throw damaged(`a batch has version ${version}`)
   const commands: RetainCommand[] = []
@@ -111,7 +112,7 @@ export function decodeCommands(entry: Uint8Array): RetainCommand[] {
   return commands
 }
 
-function readCommand(reader: ByteReader): RetainCommand {
+function readCommand(reader: BinaryReader): RetainCommand {
   const op = reader.u8()
   const type = OPS[op]
   switch (type) {
@@ -136,7 +137,7 @@ function readCommand(reader: ByteReader): RetainCommand {
   }
 }
 
-function readLimit(reader: ByteReader): number {
+function readLimit(reader: BinaryReader): number {
   const limit = reader.varint()
   return limit === 0 ? Infinity : limit - 1
 }

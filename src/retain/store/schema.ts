@@ -1,3 +1,4 @@
+import { asBuffer } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../base/message.ts'
@@ -232,10 +233,6 @@ export function readTimeKey(indexStart: Uint8Array, key: Uint8Array): { deadline
   const at = indexStart.length + 1
   if (bytes.length <= at + 8) throw damaged('a time index entry contains no topic')
   return { deadlineMs: Number(bytes.readBigUInt64BE(at)), slotKey: bytes.subarray(at + 8) }
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 export function damaged(reason: string): BrokerError {

@@ -1,7 +1,7 @@
 import { compareBytes, earlierEnd } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { ByteReader, ByteWriter } from '../../kv/range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import {
   afterUsageIndex,
   damaged,
@@ -283,30 +283,30 @@ function startsWith(key: Uint8Array, prefix: Uint8Array): boolean {
 }
 
 export function encodeUsage({ topics, bytes }: Usage): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.varint(topics)
   writer.varint(bytes)
-  return writer.finish().slice()
+  return writer.view().slice()
 }
 
 export function decodeUsage(value: Uint8Array): Usage {
-  const reader = new ByteReader(value)
+  const reader = createEntryReader(value)
   return { topics: reader.varint(), bytes: reader.varint() }
 }
 
 export function encodeHead({ end, position, total }: Head): Uint8Array {
-  const writer = new ByteWriter()
+  const writer = createEntryWriter()
   writer.u8(FORMAT)
   writer.u8((end === null ? 0 : 1) | (position === null ? 0 : 2))
   writer.varint(total.topics)
   writer.varint(total.bytes)
   if (end !== null) writer.bytes(end)
   if (position !== null) writer.bytes(position)
-  return writer.finish().slice()
+  return writer.view().slice()
 }
 
 export function decodeHead(value: Uint8Array): Head {
-  const reader = new ByteReader(value)
+  const reader = createEntryReader(value)
   const format = reader.u8()
   if (format !== FORMAT) throw damaged(`the usage index has unknown format ${format}`)
   const flags = reader.u8()

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { FieldReader, FieldWriter } from '../../../src/cluster/overlay/core/bytes.ts'
+import { BinaryReader, BinaryWriter, NON_THROWING } from '../../../src/base/binary.ts'
 import type { Hint } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { HINT_TTL_MS_MAX, KEY_BYTES_MAX, VERSION_MAX } from '../../../src/cluster/overlay/core/options.ts'
@@ -33,15 +33,15 @@ test('decoded values do not alias the input buffer', () => {
 })
 
 test.each([0, 1, 127, 128, 16_383, 16_384, 2 ** 31, 2 ** 32, 2 ** 48, 2 ** 53 - 1])('varint %i', (value) => {
-  const writer = new FieldWriter()
+  const writer = new BinaryWriter()
   writer.varint(value)
-  expect(positionBytes({ mark: value, version: 0, resetTo: 0 })).toBe(writer.at + 2)
-  const bytes = Buffer.from(writer.bytes())
-  expect(new FieldReader(bytes).varint()).toBe(value)
-  const short = new FieldReader(bytes, 0, bytes.length - 1)
+  expect(positionBytes({ mark: value, version: 0, resetTo: 0 })).toBe(writer.length + 2)
+  const bytes = Buffer.from(writer.copy())
+  expect(new BinaryReader(bytes, NON_THROWING).varint()).toBe(value)
+  const short = new BinaryReader(bytes.subarray(0, -1), NON_THROWING)
   expect([short.varint(), short.bad]).toEqual([0, true])
-  const bounded = new FieldReader(bytes)
-  bounded.varint(value - 1)
+  const bounded = new BinaryReader(bytes, NON_THROWING)
+  bounded.varintUpTo(value - 1)
   expect(bounded.bad).toBe(true)
 })
 

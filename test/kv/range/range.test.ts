@@ -17,7 +17,7 @@ import {
   recordOf,
   streamOf,
 } from '../../../src/kv/range/schema.ts'
-import { ByteReader, ByteWriter } from '../../../src/kv/range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../../../src/kv/range/wire.ts'
 import { bytes, Toy, type ToyCommand } from '../toy.ts'
 
 const DESCRIPTOR: RangeDescriptor = {
@@ -322,9 +322,9 @@ describe('bytes', () => {
   })
 
   test.each([0, 127, 128, 16_383, 16_384, 2 ** 31, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER])('varint %i', (value) => {
-    const writer = new ByteWriter()
+    const writer = createEntryWriter()
     writer.varint(value)
-    const reader = new ByteReader(writer.finish())
+    const reader = createEntryReader(writer.view())
     expect(reader.varint()).toBe(value)
     reader.end()
   })

@@ -16,8 +16,9 @@
  * upgraded. Decoding never throws and allocates in proportion to the bytes.
  */
 
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
 import type { HostId } from '../../../base/ids.ts'
-import { FieldReader, FieldWriter } from './bytes.ts'
+import { readBlob, readText } from './bytes.ts'
 import { BUCKETS, type Hint } from './lww-map.ts'
 import type { Delta, Digest, HintPush, HintSums, Message, Position } from './message.ts'
 import { HINT_TTL_MS_MAX, HINT_VALUE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, VERSION_MAX } from './options.ts'
@@ -36,25 +37,26 @@ export interface DecodedPayload {
 }
 
 export function encodePayload(messages: readonly Message[]): Uint8Array {
-  const writer = new FieldWriter()
-  writer.uint8(WIRE_VERSION)
+  const writer = new BinaryWriter()
+  writer.u8(WIRE_VERSION)
   for (const message of messages) {
-    writer.uint8(TYPE[message.type])
-    const hole = writer.hole()
+    writer.u8(TYPE[message.type])
+    const lengthAt = writer.length
+    writer.u32(0)
     writeBody(writer, message)
-    writer.patch(hole)
+    writer.patchLength(lengthAt, 4)
   }
-  return writer.bytes()
+  return writer.copy()
 }
 
 /** Decodes a payload. Returns null if it is malformed. */
 export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
-  const reader = new FieldReader(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength))
-  if (reader.uint8() !== WIRE_VERSION) return null
+  const reader = new BinaryReader(asBuffer(bytes), NON_THROWING)
+  if (reader.u8() !== WIRE_VERSION) return null
   const decoded: DecodedPayload = { messages: [], unknown: 0 }
   while (reader.left > 0) {
-    const type = reader.uint8()
-    const body = reader.part(reader.uint32())
+    const type = reader.u8()
+    const body = reader.part(reader.u32())
     if (reader.bad) return null
     const message = readBody(type, body)
     if (body.bad) return null
@@ -80,14 +82,14 @@ function varintBytes(value: number): number {
   return bytes
 }
 
-function writeBody(writer: FieldWriter, message: Message): void {
+function writeBody(writer: BinaryWriter, message: Message): void {
   switch (message.type) {
     case 'digest':
       return writeDigest(writer, message)
     case 'delta':
       return writeDelta(writer, message)
     case 'hint-sums':
-      for (const sum of message.sums) writer.uint32(sum)
+      for (const sum of message.sums) writer.u32(sum)
       return
     case 'hints':
       return writeHints(writer, message)
@@ -95,7 +97,7 @@ function writeBody(writer: FieldWriter, message: Message): void {
 }
 
 /** Decodes a message body. Returns null for a message type that this release does not know. */
-function readBody(type: number, body: FieldReader): Message | null {
+function readBody(type: number, body: BinaryReader): Message | null {
   switch (type) {
     case TYPE.digest:
       return readDigest(body)
@@ -110,11 +112,11 @@ function readBody(type: number, body: FieldReader): Message | null {
   }
 }
 
-function writeDigest(writer: FieldWriter, digest: Digest): void {
-  writer.uint8((digest.asks ? 1 : 0) | (digest.hints === null ? 0 : 2))
+function writeDigest(writer: BinaryWriter, digest: Digest): void {
+  writer.u8((digest.asks ? 1 : 0) | (digest.hints === null ? 0 : 2))
   if (digest.hints !== null) {
-    writer.uint32(digest.hints[0])
-    writer.uint32(digest.hints[1])
+    writer.u32(digest.hints[0])
+    writer.u32(digest.hints[1])
   }
   for (const { mark, version, resetTo } of digest.positions) {
     writer.varint(mark)
@@ -123,19 +125,19 @@ function writeDigest(writer: FieldWriter, digest: Digest): void {
   }
 }
 
-function readDigest(body: FieldReader): Digest {
-  const flags = body.uint8()
-  const hints = (flags & 2) === 0 ? null : ([body.uint32(), body.uint32()] as const)
+function readDigest(body: BinaryReader): Digest {
+  const flags = body.u8()
+  const hints = (flags & 2) === 0 ? null : ([body.u32(), body.u32()] as const)
   const positions: Position[] = []
   while (body.left > 0) {
-    const mark = body.varint(MARK_MAX)
-    const version = body.varint(VERSION_MAX)
-    positions.push({ mark, version, resetTo: body.varint(VERSION_MAX) })
+    const mark = body.varintUpTo(MARK_MAX)
+    const version = body.varintUpTo(VERSION_MAX)
+    positions.push({ mark, version, resetTo: body.varintUpTo(VERSION_MAX) })
   }
   return { type: 'digest', asks: (flags & 1) !== 0, positions, hints }
 }
 
-function writeDelta(writer: FieldWriter, delta: Delta): void {
+function writeDelta(writer: BinaryWriter, delta: Delta): void {
   writer.text(delta.host)
   writer.varint(delta.life)
   writer.varint(delta.from)
@@ -146,25 +148,25 @@ function writeDelta(writer: FieldWriter, delta: Delta): void {
   for (const entry of delta.entries) {
     writer.text(entry.key)
     writer.varint((entry.version - version) * 2 + (entry.value === null ? 1 : 0))
-    if (entry.value !== null) writer.blob(entry.value)
+    if (entry.value !== null) writer.bytes(entry.value)
     version = entry.version
   }
 }
 
-function readDelta(body: FieldReader): Delta {
-  const host = body.text(1, HOST_BYTES_MAX) as HostId
+function readDelta(body: BinaryReader): Delta {
+  const host = readText(body, 1, HOST_BYTES_MAX) as HostId
   const life = body.varint()
-  const from = body.varint(VERSION_MAX)
-  const to = body.varint(VERSION_MAX)
-  const last = body.varint(VERSION_MAX)
-  const forgotten = body.varint(VERSION_MAX)
+  const from = body.varintUpTo(VERSION_MAX)
+  const to = body.varintUpTo(VERSION_MAX)
+  const last = body.varintUpTo(VERSION_MAX)
+  const forgotten = body.varintUpTo(VERSION_MAX)
   if (from > to || to > last || forgotten > last) body.bad = true
   const entries: Entry[] = []
   let version = from
   while (body.left > 0) {
-    const key = body.text(2, KEY_BYTES_MAX + 1)
+    const key = readText(body, 2, KEY_BYTES_MAX + 1)
     const step = body.varint()
-    const value = step % 2 === 1 ? null : body.blob(VALUE_BYTES_MAX)
+    const value = step % 2 === 1 ? null : readBlob(body, VALUE_BYTES_MAX)
     if (step < 2 || parseKey(key) === null) body.bad = true
     version += Math.floor(step / 2)
     if (version > to) body.bad = true
@@ -173,37 +175,37 @@ function readDelta(body: FieldReader): Delta {
   return { type: 'delta', host, life, from, to, last, forgotten, entries }
 }
 
-function readSums(body: FieldReader): HintSums {
+function readSums(body: BinaryReader): HintSums {
   const sums = new Uint32Array(BUCKETS)
-  for (let bucket = 0; bucket < BUCKETS; bucket++) sums[bucket] = body.uint32()
+  for (let bucket = 0; bucket < BUCKETS; bucket++) sums[bucket] = body.u32()
   return { type: 'hint-sums', sums }
 }
 
-function writeHints(writer: FieldWriter, push: HintPush): void {
-  writer.uint8((push.news ? 1 : 0) | (push.more ? 2 : 0))
+function writeHints(writer: BinaryWriter, push: HintPush): void {
+  writer.u8((push.news ? 1 : 0) | (push.more ? 2 : 0))
   writer.varint(push.buckets.length)
-  for (const bucket of push.buckets) writer.uint8(bucket)
+  for (const bucket of push.buckets) writer.u8(bucket)
   for (const hint of push.hints) {
     writer.text(hint.key)
     writer.varint(hint.timestamp)
     writer.text(hint.by)
     writer.varint(hint.ttlMs * 2 + (hint.value === null ? 1 : 0))
-    if (hint.value !== null) writer.blob(hint.value)
+    if (hint.value !== null) writer.bytes(hint.value)
   }
 }
 
-function readHints(body: FieldReader): HintPush {
-  const flags = body.uint8()
-  const count = body.varint(BUCKETS)
+function readHints(body: BinaryReader): HintPush {
+  const flags = body.u8()
+  const count = body.varintUpTo(BUCKETS)
   const buckets: number[] = []
-  for (let at = 0; at < count && !body.bad; at++) buckets.push(body.uint8())
+  for (let at = 0; at < count && !body.bad; at++) buckets.push(body.u8())
   const hints: Hint[] = []
   while (body.left > 0) {
-    const key = body.text(1, KEY_BYTES_MAX)
+    const key = readText(body, 1, KEY_BYTES_MAX)
     const timestamp = body.varint()
-    const by = body.text(1, HOST_BYTES_MAX) as HostId
-    const ttl = body.varint(HINT_TTL_MS_MAX * 2 + 1)
-    const value = ttl % 2 === 1 ? null : body.blob(HINT_VALUE_BYTES_MAX)
+    const by = readText(body, 1, HOST_BYTES_MAX) as HostId
+    const ttl = body.varintUpTo(HINT_TTL_MS_MAX * 2 + 1)
+    const value = ttl % 2 === 1 ? null : readBlob(body, HINT_VALUE_BYTES_MAX)
     if (ttl < 2) body.bad = true
     if (!body.bad) hints.push({ key, value, timestamp, by, ttlMs: Math.floor(ttl / 2) })
   }

@@ -16,8 +16,9 @@
  */
 
 import { assert } from '../../../base/assert.ts'
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
 import type { HostId } from '../../../base/ids.ts'
-import { FieldReader, FieldWriter } from './bytes.ts'
+import { readAddress, readMetadata, readName, writeMetadata, writeName } from './bytes.ts'
 import { type Address, type ClusterId, type HostRecord, type HostState, INCARNATION_MAX } from './member.ts'
 import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
 
@@ -48,25 +49,25 @@ const STATES: readonly HostState[] = ['alive', 'suspect', 'dead', 'left']
 export type WireFault = 'oversized' | 'version' | 'malformed'
 
 export function encodeHeader(header: Header): Uint8Array {
-  const writer = new FieldWriter()
-  writer.uint8(WIRE_VERSION)
-  writer.name(header.clusterName)
-  writer.name(header.clusterId)
-  writer.name(header.sender)
-  writer.uint64(header.life)
-  return writer.bytes()
+  const writer = new BinaryWriter()
+  writer.u8(WIRE_VERSION)
+  writeName(writer, header.clusterName)
+  writeName(writer, header.clusterId)
+  writeName(writer, header.sender)
+  writer.u64(header.life)
+  return writer.copy()
 }
 
 /** Encodes one message with its type and length. Gossip reuses the result for every retransmission. */
 export function encodeMessage(message: Message): Uint8Array {
-  const writer = new FieldWriter(message.type === 'payload' ? message.bytes.length + MESSAGE_OVERHEAD_BYTES : 128)
-  writer.uint8(TYPE[message.type])
-  writer.uint16(0)
+  const writer = new BinaryWriter(message.type === 'payload' ? message.bytes.length + MESSAGE_OVERHEAD_BYTES : 128)
+  writer.u8(TYPE[message.type])
+  writer.u16(0)
   writeBody(writer, message)
-  const length = writer.at - MESSAGE_OVERHEAD_BYTES
+  const length = writer.length - MESSAGE_OVERHEAD_BYTES
   assert(length <= MESSAGE_BYTES_MAX, 'A message must fit into 65,535 bytes')
-  writer.patch16(1, length)
-  return writer.bytes()
+  writer.patchLength(1, 2)
+  return writer.copy()
 }
 
 /** Concatenates a header and messages into a new buffer, which the caller owns. */
@@ -86,74 +87,72 @@ export function joinPacket(header: Uint8Array, messages: readonly Uint8Array[]):
 export function decodePacket(bytes: Uint8Array, bytesMax: number): Packet | WireFault {
   if (bytes.length > bytesMax) return 'oversized'
   if (bytes.length > 0 && bytes[0] !== WIRE_VERSION) return 'version'
-  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  const reader = new FieldReader(buffer)
-  reader.uint8()
+  const reader = new BinaryReader(asBuffer(bytes), NON_THROWING)
+  reader.u8()
   const packet: Packet = {
-    clusterName: reader.name(1),
-    clusterId: reader.name(0) as ClusterId | '',
-    sender: reader.name(1) as HostId,
-    life: reader.uint64(),
+    clusterName: readName(reader, 1),
+    clusterId: readName(reader, 0) as ClusterId | '',
+    sender: readName(reader, 1) as HostId,
+    life: reader.u64(),
     messages: [],
     unknown: 0,
   }
   while (!reader.bad && reader.left > 0) {
-    const type = reader.uint8()
-    const length = reader.uint16()
+    const type = reader.u8()
+    const length = reader.u16()
     if (reader.bad || length > reader.left) return 'malformed'
-    const body = new FieldReader(buffer, reader.at, reader.at + length)
+    const body = reader.part(length)
     const message = readBody(type, body)
     if (body.bad) return 'malformed'
     if (message === null) packet.unknown++
     else packet.messages.push(message)
-    reader.at += length
   }
   return reader.bad ? 'malformed' : packet
 }
 
-function writeBody(writer: FieldWriter, message: Message): void {
+function writeBody(writer: BinaryWriter, message: Message): void {
   switch (message.type) {
     case 'ping':
-      writer.uint32(message.seq)
-      return writer.name(message.target)
+      writer.u32(message.seq)
+      return writeName(writer, message.target)
     case 'ping-req':
-      writer.uint32(message.seq)
-      writer.name(message.target)
-      return writer.name(message.address)
+      writer.u32(message.seq)
+      writeName(writer, message.target)
+      return writeName(writer, message.address)
     case 'ack':
-      writer.uint32(message.seq)
-      return writer.name(message.id)
+      writer.u32(message.seq)
+      return writeName(writer, message.id)
     case 'nack':
-      return writer.uint32(message.seq)
+      return writer.u32(message.seq)
     case 'alive':
       return writeRecord(writer, message.record)
     case 'suspect':
     case 'dead':
-      writer.name(message.id)
-      writer.uint48(message.incarnation)
-      return writer.name(message.by)
+      writeName(writer, message.id)
+      writer.u48(message.incarnation)
+      return writeName(writer, message.by)
     case 'left':
-      writer.name(message.id)
-      return writer.uint48(message.incarnation)
+      writeName(writer, message.id)
+      return writer.u48(message.incarnation)
     case 'push-pull':
       return
     case 'state':
-      writer.uint8(STATES.indexOf(message.state))
-      writer.uint48(message.incarnation)
-      writer.uint32(message.ageSeconds)
+      writer.u8(STATES.indexOf(message.state))
+      writer.u48(message.incarnation)
+      writer.u32(message.ageSeconds)
       return writeRecord(writer, message.record)
     case 'hello':
-      writer.name(message.address)
-      writer.uint32(message.seq)
-      writer.uint32(message.echo)
-      writer.name(message.supports)
-      writer.uint16(message.expect)
-      writer.uint16(message.sees)
-      writer.uint32(message.digest)
-      writer.uint48(message.formedAtMs)
-      writer.uint8((message.fresh ? 1 : 0) | (message.asks ? 2 : 0))
-      writer.uint8(message.known.length)
-      for (const address of message.known) writer.name(address)
+      writeName(writer, message.address)
+      writer.u32(message.seq)
+      writer.u32(message.echo)
+      writeName(writer, message.supports)
+      writer.u16(message.expect)
+      writer.u16(message.sees)
+      writer.u32(message.digest)
+      writer.u48(message.formedAtMs)
+      writer.u8((message.fresh ? 1 : 0) | (message.asks ? 2 : 0))
+      writer.u8(message.known.length)
+      for (const address of message.known) writeName(writer, address)
       return
     case 'payload':
       return writer.raw(message.bytes)
@@ -161,28 +160,28 @@ function writeBody(writer: FieldWriter, message: Message): void {
 }
 
 /** Decodes a message body. Returns null for a message type that this release does not know. */
-function readBody(type: number, body: FieldReader): Message | null {
+function readBody(type: number, body: BinaryReader): Message | null {
   switch (type) {
     case TYPE.ping:
-      return { type: 'ping', seq: body.uint32(), target: body.name(0) as HostId | '' }
+      return { type: 'ping', seq: body.u32(), target: readName(body, 0) as HostId | '' }
     case TYPE['ping-req']: {
-      const seq = body.uint32()
-      return { type: 'ping-req', seq, target: body.name(1) as HostId, address: body.address() as Address }
+      const seq = body.u32()
+      return { type: 'ping-req', seq, target: readName(body, 1) as HostId, address: readAddress(body) as Address }
     }
     case TYPE.ack:
-      return { type: 'ack', seq: body.uint32(), id: body.name(1) as HostId }
+      return { type: 'ack', seq: body.u32(), id: readName(body, 1) as HostId }
     case TYPE.nack:
-      return { type: 'nack', seq: body.uint32() }
+      return { type: 'nack', seq: body.u32() }
     case TYPE.alive:
       return { type: 'alive', record: readRecord(body) }
     case TYPE.suspect:
     case TYPE.dead: {
-      const id = body.name(1) as HostId
+      const id = readName(body, 1) as HostId
       const incarnation = readIncarnation(body)
-      return { type: type === TYPE.dead ? 'dead' : 'suspect', id, incarnation, by: body.name(1) as HostId }
+      return { type: type === TYPE.dead ? 'dead' : 'suspect', id, incarnation, by: readName(body, 1) as HostId }
     }
     case TYPE.left:
-      return { type: 'left', id: body.name(1) as HostId, incarnation: readIncarnation(body) }
+      return { type: 'left', id: readName(body, 1) as HostId, incarnation: readIncarnation(body) }
     case TYPE['push-pull']:
       return { type: 'push-pull' }
     case TYPE.state:
@@ -190,59 +189,59 @@ function readBody(type: number, body: FieldReader): Message | null {
     case TYPE.hello:
       return readHello(body)
     case TYPE.payload:
-      return { type: 'payload', bytes: body.rest() }
+      return { type: 'payload', bytes: new Uint8Array(body.raw(body.left)) }
     default:
       return null
   }
 }
 
-function readState(body: FieldReader): Message {
-  const state = STATES[body.uint8()]
+function readState(body: BinaryReader): Message {
+  const state = STATES[body.u8()]
   if (state === undefined) body.bad = true
   const incarnation = readIncarnation(body)
-  const ageSeconds = body.uint32()
+  const ageSeconds = body.u32()
   const record = readRecord(body)
   // A member's state may have a higher incarnation than its record, but never a lower one.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }
 
-function readHello(body: FieldReader): Message {
-  const address = body.address() as Address
-  const seq = body.uint32()
-  const echo = body.uint32()
-  const supports = body.name(0) as HostId | ''
-  const expect = body.uint16()
-  const sees = body.uint16()
-  const digest = body.uint32()
-  const formedAtMs = body.uint48()
-  const flags = body.uint8()
-  const count = body.uint8()
+function readHello(body: BinaryReader): Message {
+  const address = readAddress(body) as Address
+  const seq = body.u32()
+  const echo = body.u32()
+  const supports = readName(body, 0) as HostId | ''
+  const expect = body.u16()
+  const sees = body.u16()
+  const digest = body.u32()
+  const formedAtMs = body.u48()
+  const flags = body.u8()
+  const count = body.u8()
   if (count > KNOWN_MAX) body.bad = true
   const known: Address[] = []
-  for (let i = 0; i < count && !body.bad; i++) known.push(body.address() as Address)
+  for (let i = 0; i < count && !body.bad; i++) known.push(readAddress(body) as Address)
   const fresh = (flags & 1) !== 0
   const asks = (flags & 2) !== 0
   return { type: 'hello', address, seq, echo, supports, expect, sees, digest, formedAtMs, fresh, asks, known }
 }
 
-function writeRecord(writer: FieldWriter, record: HostRecord): void {
-  writer.name(record.id)
-  writer.uint48(record.incarnation)
-  writer.uint64(record.life)
-  writer.name(record.address)
-  writer.metadata(record.metadata)
+function writeRecord(writer: BinaryWriter, record: HostRecord): void {
+  writeName(writer, record.id)
+  writer.u48(record.incarnation)
+  writer.u64(record.life)
+  writeName(writer, record.address)
+  writeMetadata(writer, record.metadata)
 }
 
-function readRecord(body: FieldReader): HostRecord {
-  const id = body.name(1) as HostId
+function readRecord(body: BinaryReader): HostRecord {
+  const id = readName(body, 1) as HostId
   const incarnation = readIncarnation(body)
-  const life = body.uint64()
-  return { id, incarnation, life, address: body.address() as Address, metadata: body.metadata() }
+  const life = body.u64()
+  return { id, incarnation, life, address: readAddress(body) as Address, metadata: readMetadata(body) }
 }
 
-function readIncarnation(body: FieldReader): number {
-  const incarnation = body.uint48()
+function readIncarnation(body: BinaryReader): number {
+  const incarnation = body.u48()
   if (incarnation > INCARNATION_MAX) body.bad = true
   return incarnation
 }

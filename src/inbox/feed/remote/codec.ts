@@ -9,11 +9,13 @@
  *
  * Hot path: a pushed entry is encoded once, and a message for several queues is written once per chunk.
  */
+
+import { BinaryWriter } from '../../../base/binary.ts'
 import type { Message } from '../../../base/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { EndedEffect } from '../../store/command.ts'
 import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../store/queue-entry-codec.ts'
-import { damaged, RecordReader, RecordWriter } from '../../store/wire.ts'
+import { createRecordReader, damaged, type RecordReader } from '../../store/wire.ts'
 
 export type WatchRequest =
   /** Subscribes to the updates of a session's queue or, if `connection` is set, to that group member's assignments. */
@@ -68,7 +70,7 @@ const REASONS = ['expired', 'removed', 'replaced'] as const
 
 /** Encodes a batch of requests for one node. */
 export class WatchRequestWriter {
-  readonly #writer = new RecordWriter(1_024)
+  readonly #writer = new BinaryWriter(1_024)
   #empty = true
 
   get length(): number {
@@ -101,7 +103,7 @@ export class WatchRequestWriter {
   }
 }
 
-function writePass(writer: RecordWriter, request: ForwardedQos0): void {
+function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
   const { incarnation, hops, message, retain, subscriptionIds, position } = request
   writer.varint(incarnation)
   writer.u8(hops)
@@ -146,7 +148,7 @@ function readIds(reading: RecordReader): number[] {
 
 /** Encodes one chunk of updates. */
 export class FeedUpdateWriter {
-  readonly #writer = new RecordWriter(4_096)
+  readonly #writer = new BinaryWriter(4_096)
   readonly #cache = new EntryCache()
   readonly #format: number
   #last: Uint8Array | null = null
@@ -268,7 +270,7 @@ function readEntry(reading: RecordReader, values: { last: Uint8Array | null }): 
 }
 
 function begin(bytes: Uint8Array, formatMax: number): { reading: RecordReader; format: number } {
-  const reading = new RecordReader(bytes)
+  const reading = createRecordReader(bytes)
   const format = reading.u8()
   if (format < 1 || format > formatMax) throw damaged('it has an unsupported format')
   return { reading, format }

@@ -1,5 +1,6 @@
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { BinaryReader, binaryFormat } from '../../../base/binary.ts'
 
 /** The total size of one column family's SST files, and the part that is in level 0. */
 export interface FamilyFiles {
@@ -143,6 +144,9 @@ export class Manifest {
   }
 }
 
+/** RocksDB's varints have up to 64 bits. Only sequence numbers exceed 2^53, and the manifest reader ignores those. */
+const EDIT_FORMAT = binaryFormat('a version edit', null, 10, Number.POSITIVE_INFINITY)
+
 interface Edit {
   family: number
   name: string | null
@@ -152,67 +156,35 @@ interface Edit {
 
 /** Parses one version edit. Returns null if it has an unknown tag. */
 function readEdit(record: Buffer): Edit | null {
-  const reader = new EditReader(record)
+  const reader = new BinaryReader(record, EDIT_FORMAT)
   const edit: Edit = { family: 0, name: null, deleted: [], added: [] }
-  while (!reader.ended) {
+  while (!reader.done) {
     const tag = reader.varint()
     if (tag === TAG.deletedFile) {
       reader.varint()
       edit.deleted.push(reader.varint())
     } else if (tag === TAG.newFile4) edit.added.push(readNewFile(reader))
     else if (tag === TAG.family) edit.family = reader.varint()
-    else if (tag === TAG.familyAdd) edit.name = reader.slice().toString('latin1')
-    else if (tag === TAG.comparator || (tag & TAG.ignorable) !== 0) reader.slice()
+    else if (tag === TAG.familyAdd) edit.name = reader.bytes().toString('latin1')
+    else if (tag === TAG.comparator || (tag & TAG.ignorable) !== 0) reader.bytes()
     else if (tag === TAG.compactCursor) {
       reader.varint()
-      reader.slice()
+      reader.bytes()
     } else if (tag <= TAG.minLog || tag === TAG.maxFamily || tag === TAG.atomicGroup) reader.varint()
     else if (tag !== TAG.familyDrop) return null
   }
   return edit
 }
 
-function readNewFile(reader: EditReader): [number, File] {
+function readNewFile(reader: BinaryReader): [number, File] {
   const level = reader.varint()
   const number = reader.varint()
   const bytes = reader.varint()
   // Smallest and largest key, smallest and largest sequence number.
-  reader.slice()
-  reader.slice()
+  reader.bytes()
+  reader.bytes()
   reader.varint()
   reader.varint()
-  while (!reader.ended && reader.varint() !== FIELDS_END) reader.slice()
+  while (!reader.done && reader.varint() !== FIELDS_END) reader.bytes()
   return [number, { level, bytes }]
-}
-
-class EditReader {
-  readonly #bytes: Buffer
-  #at = 0
-
-  constructor(bytes: Buffer) {
-    this.#bytes = bytes
-  }
-
-  get ended(): boolean {
-    return this.#at >= this.#bytes.length
-  }
-
-  /** Exact up to 2^53. Only sequence numbers can be larger, and they are not used here. */
-  varint(): number {
-    let value = 0
-    let factor = 1
-    while (!this.ended) {
-      const byte = this.#bytes[this.#at++]!
-      value += (byte & 0x7f) * factor
-      if (byte < 0x80) break
-      factor *= 128
-    }
-    return value
-  }
-
-  slice(): Buffer {
-    const length = this.varint()
-    this.#at += length
-    return this.#bytes.subarray(this.#at - length, this.#at)
-  }
 }

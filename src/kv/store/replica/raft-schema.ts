@@ -1,8 +1,9 @@
+import type { BinaryReader, BinaryWriter } from '../../../base/binary.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ConfigChange, ConfState, Entry, HardState, MemberChange } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../../range/schema.ts'
-import { ByteReader, ByteWriter, numberedKey } from '../../range/wire.ts'
+import { createEntryReader, createEntryWriter, numberedKey } from '../../range/wire.ts'
 
 /**
  * Key layout of the Raft logs, in the column family `raft`:
@@ -50,18 +51,18 @@ export function rangeOfKey(key: Uint8Array): string {
 }
 
 export function encodeState({ hardState, compacted }: LogState): Uint8Array {
-  const writer = new ByteWriter(48)
+  const writer = createEntryWriter(48)
   writer.u8(FORMAT)
   writer.varint(hardState.term)
   writer.varint(hardState.vote ?? 0)
   writer.varint(hardState.commit)
   writer.varint(compacted.index)
   writer.varint(compacted.term)
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeState(bytes: Uint8Array): LogState {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   expectFormat(reader.u8())
   const hardState = { term: reader.varint(), vote: reader.varint() || null, commit: reader.varint() }
   const compacted = { index: reader.varint(), term: reader.varint() }
@@ -70,17 +71,17 @@ export function decodeState(bytes: Uint8Array): LogState {
 }
 
 export function encodeLogEntry({ term, type, data, change }: Entry): Uint8Array {
-  const writer = new ByteWriter(data.length + 32)
+  const writer = createEntryWriter(data.length + 32)
   writer.u8(FORMAT)
   writer.varint(term)
   writer.u8(TYPES.indexOf(type))
   if (change !== null) encodeChange(writer, change)
   writer.bytes(data)
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeLogEntry(index: number, bytes: Uint8Array): Entry {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   expectFormat(reader.u8())
   const term = reader.varint()
   const type = TYPES[reader.u8()]
@@ -91,7 +92,7 @@ export function decodeLogEntry(index: number, bytes: Uint8Array): Entry {
   return { index, term, type, data, change }
 }
 
-function encodeChange(writer: ByteWriter, { members, leave }: ConfigChange): void {
+function encodeChange(writer: BinaryWriter, { members, leave }: ConfigChange): void {
   writer.u8(LEAVES.indexOf(leave))
   writer.varint(members.length)
   for (const { type, id } of members) {
@@ -100,7 +101,7 @@ function encodeChange(writer: ByteWriter, { members, leave }: ConfigChange): voi
   }
 }
 
-function decodeChange(reader: ByteReader): ConfigChange {
+function decodeChange(reader: BinaryReader): ConfigChange {
   const leave = LEAVES[reader.u8()]
   const members: MemberChange[] = []
   for (let left = reader.varint(); left > 0; left--) {
@@ -131,7 +132,7 @@ export interface Place {
  */
 export function encodeConfig(config: ConfState, next: number): Uint8Array {
   const { voters, outgoing, learners, learnersNext, autoLeave } = config
-  const writer = new ByteWriter(64)
+  const writer = createEntryWriter(64)
   writer.u8(FORMAT)
   for (const ids of [voters, outgoing, learners, learnersNext]) {
     writer.varint(ids.length)
@@ -139,11 +140,11 @@ export function encodeConfig(config: ConfState, next: number): Uint8Array {
   }
   writer.u8(autoLeave ? 1 : 0)
   writer.varint(next)
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeConfig(bytes: Uint8Array): { config: ConfState; next: number } {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   expectFormat(reader.u8())
   const ids = () => Array.from({ length: reader.varint() }, () => reader.varint())
   const config = { voters: ids(), outgoing: ids(), learners: ids(), learnersNext: ids(), autoLeave: reader.u8() === 1 }
@@ -173,19 +174,19 @@ export interface ReplicaTombstone {
 }
 
 export function encodeTombstone(replica: number, absorption: Absorption | null = null): Uint8Array {
-  const writer = new ByteWriter(64)
+  const writer = createEntryWriter(64)
   writer.varint(replica)
-  if (absorption === null) return writer.finish()
+  if (absorption === null) return writer.view()
   writer.text(absorption.into)
   writer.varint(absorption.version)
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   const replica = reader.varint()
   if (reader.done) return { replica, absorption: null }
-  const absorption = { into: reader.text(), version: reader.varint() }
+  const absorption = { into: reader.strictText(), version: reader.varint() }
   reader.end()
   return { replica, absorption }
 }
@@ -200,17 +201,17 @@ export interface UninitializedRecord {
 }
 
 export function encodeUninitialized({ replica, emptiedFor, descriptor }: UninitializedRecord): Uint8Array {
-  const writer = new ByteWriter(128)
+  const writer = createEntryWriter(128)
   writer.u8(FORMAT)
   writer.varint(replica)
   writer.varint(emptiedFor?.index ?? 0)
   writer.varint(emptiedFor?.term ?? 0)
   writer.bytes(encodeDescriptor(descriptor))
-  return writer.finish()
+  return writer.view()
 }
 
 export function decodeUninitialized(bytes: Uint8Array): UninitializedRecord {
-  const reader = new ByteReader(bytes)
+  const reader = createEntryReader(bytes)
   expectFormat(reader.u8())
   const replica = reader.varint()
   const emptiedFor = { index: reader.varint(), term: reader.varint() }
@@ -221,20 +222,23 @@ export function decodeUninitialized(bytes: Uint8Array): UninitializedRecord {
 
 /** Encodes the payload of a `config` entry: the stores of the replicas that it adds. */
 export function encodePlaces(places: readonly Place[]): Uint8Array {
-  const writer = new ByteWriter(64)
+  const writer = createEntryWriter(64)
   writer.varint(places.length)
   for (const { replica, store } of places) {
     writer.varint(replica)
     writer.text(store)
   }
-  return writer.finish()
+  return writer.view()
 }
 
 /** Decodes the payload of a `config` entry. It is empty in the entry that leaves a joint configuration. */
 export function decodePlaces(bytes: Uint8Array): Place[] {
   if (bytes.length === 0) return []
-  const reader = new ByteReader(bytes)
-  const places = Array.from({ length: reader.varint() }, () => ({ replica: reader.varint(), store: reader.text() }))
+  const reader = createEntryReader(bytes)
+  const places = Array.from({ length: reader.varint() }, () => ({
+    replica: reader.varint(),
+    store: reader.strictText(),
+  }))
   reader.end()
   return places
 }

@@ -1,7 +1,8 @@
 import { deserialize, serialize } from 'node:v8'
+import type { BinaryReader, BinaryWriter } from '../../../base/binary.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ResponseCodec } from '../../range/client-sessions.ts'
-import { ByteReader, ByteWriter } from '../../range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../../range/wire.ts'
 
 // Hot path: every replica encodes the responses of every entry. For six numbers this codec takes 1 us. V8's serializer
 // takes 4.5 us and leaves an off-heap object for the garbage collector to visit.
@@ -31,15 +32,15 @@ const LONE_SURROGATE = /\p{Surrogate}/u
  */
 export const RESPONSE_CODEC: ResponseCodec = {
   encode(responses) {
-    const writer = new ByteWriter(16 + responses.length * 8)
+    const writer = createEntryWriter(16 + responses.length * 8)
     writer.u8(FORMAT)
     writer.varint(responses.length)
     for (const response of responses) if (!write(writer, response)) return serialize(responses)
-    return writer.finish()
+    return writer.view()
   },
   decode(bytes) {
     if (bytes[0] !== FORMAT) return deserialize(bytes) as unknown[]
-    const reader = new ByteReader(bytes)
+    const reader = createEntryReader(bytes)
     reader.u8()
     const responses = readAll(reader)
     reader.end()
@@ -48,7 +49,7 @@ export const RESPONSE_CODEC: ResponseCodec = {
 }
 
 /** Returns false if the custom format cannot represent the value. */
-function write(writer: ByteWriter, value: unknown): boolean {
+function write(writer: BinaryWriter, value: unknown): boolean {
   switch (typeof value) {
     case 'number':
       writeNumber(writer, value)
@@ -70,7 +71,7 @@ function write(writer: ByteWriter, value: unknown): boolean {
   }
 }
 
-function writeNumber(writer: ByteWriter, value: number): void {
+function writeNumber(writer: BinaryWriter, value: number): void {
   if (Number.isSafeInteger(value) && value >= 0 && !Object.is(value, -0)) {
     writer.u8(TAG.integer)
     writer.varint(value)
@@ -82,7 +83,7 @@ function writeNumber(writer: ByteWriter, value: number): void {
   writer.bytes(bytes)
 }
 
-function writeObject(writer: ByteWriter, value: object | null): boolean {
+function writeObject(writer: BinaryWriter, value: object | null): boolean {
   if (value === null) {
     writer.u8(TAG.null)
     return true
@@ -103,7 +104,7 @@ function writeObject(writer: ByteWriter, value: object | null): boolean {
   return prototype === Object.prototype && writeFields(writer, value)
 }
 
-function writeFields(writer: ByteWriter, value: object): boolean {
+function writeFields(writer: BinaryWriter, value: object): boolean {
   const keys = Object.keys(value)
   writer.u8(TAG.object)
   writer.varint(keys.length)
@@ -114,13 +115,13 @@ function writeFields(writer: ByteWriter, value: object): boolean {
   return true
 }
 
-function readAll(reader: ByteReader): unknown[] {
+function readAll(reader: BinaryReader): unknown[] {
   const values: unknown[] = []
   for (let left = reader.varint(); left > 0; left--) values.push(read(reader))
   return values
 }
 
-function read(reader: ByteReader): unknown {
+function read(reader: BinaryReader): unknown {
   const tag = reader.u8()
   switch (tag) {
     case TAG.undefined:
@@ -139,7 +140,7 @@ function read(reader: ByteReader): unknown {
       break
     }
     case TAG.text:
-      return reader.text()
+      return reader.strictText()
     case TAG.bytes:
       return new Uint8Array(reader.bytes())
     case TAG.array:
@@ -150,9 +151,9 @@ function read(reader: ByteReader): unknown {
   throw new BrokerError('STORAGE_FAILED', `Cannot decode a range response: the data is corrupt (tag ${tag})`)
 }
 
-function readFields(reader: ByteReader): Record<string, unknown> {
+function readFields(reader: BinaryReader): Record<string, unknown> {
   const fields: [string, unknown][] = []
-  for (let left = reader.varint(); left > 0; left--) fields.push([reader.text(), read(reader)])
+  for (let left = reader.varint(); left > 0; left--) fields.push([reader.strictText(), read(reader)])
   // Unlike assignment, `fromEntries` creates an own property even for `__proto__`.
   return Object.fromEntries(fields)
 }
