@@ -7,6 +7,6 @@ test.each([
   ['3.5.0', true],
   ['3.10.0', true],
   ['4.0.0', true],
-])('OpenSSL %s enables the hybrid key exchange: %s', (version, asked) => {
-  expect(tlsPolicy(version).ecdhCurve.includes('MLKEM')).toBe(asked)
+])('OpenSSL %s enables the hybrid key exchange: %s', (version, isEnabled) => {
+  expect(tlsPolicy(version).ecdhCurve.includes('MLKEM')).toBe(isEnabled)
 })

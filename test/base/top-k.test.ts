@@ -28,14 +28,14 @@ test('strings are ordered by their UTF-8 bytes', () => {
   }
 })
 
-test.each([1, 3, 100])('returns the %d smallest strings for any input order', (most) => {
+test.each([1, 3, 100])('returns the %d smallest strings for any input order', (limit) => {
   const random = seededRandom(7)
   const all = Array.from({ length: 500 }, (_, i) => `c${String(i).padStart(3, '0')}`)
   const shuffled = all.map((text) => ({ text, at: random.below(1e9) })).sort((a, b) => a.at - b.at)
   for (const texts of [all, all.toReversed(), shuffled.map(({ text }) => text)]) {
-    const first = new TopKStrings(most)
+    const first = new TopKStrings(limit)
     for (const text of texts) first.add(text)
-    expect(first.finish()).toEqual({ texts: all.slice(0, most), more: true })
+    expect(first.finish()).toEqual({ texts: all.slice(0, limit), more: true })
   }
 })
 

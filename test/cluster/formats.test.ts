@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { HostId } from '../../src/base/ids.ts'
 import { LwwMap } from '../../src/cluster/overlay/core/lww-map.ts'
-import { markOf } from '../../src/cluster/overlay/core/peer-state.ts'
+import { sourceIdOf } from '../../src/cluster/overlay/core/peer-state.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import { digestOf } from '../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../src/cluster/underlay/index.ts'
@@ -39,14 +39,14 @@ test('hashes match those of other releases', () => {
   const hints = new LwwMap(1_000)
   hints.merge({ key: 'k', value: Buffer.from('v'), timestamp: 5 * 1_024, by: 'h1' as HostId, ttlMs: 64 }, 5)
   const sums = [...hints.sum, hints.sums.findIndex((sum) => sum !== 0)]
-  expect([markOf('h1' as HostId, 7), digestOf(['h2', 'h1'] as HostId[]), ...sums]).toEqual([
+  expect([sourceIdOf('h1' as HostId, 7), digestOf(['h2', 'h1'] as HostId[]), ...sums]).toEqual([
     137447242907683, 699883368, 2924286594, 667218364, 252,
   ])
 })
 
 test('the membership state file', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
-  const path = join(folder, 'cluster.json')
+  const directory = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
+  const path = join(directory, 'cluster.json')
   const state: SavedState = {
     clusterName: 'flock',
     incarnation: 300,
@@ -78,5 +78,5 @@ test('the membership state file', () => {
 }
 `
   expectFrozen(state, text, format)
-  rmSync(folder, { recursive: true })
+  rmSync(directory, { recursive: true })
 })

@@ -7,26 +7,21 @@ import type { IncomingCall, Peers, RequestHandler, ResponseCallback } from '../.
 /** Fake peers that loop every request back to the same node. */
 function world() {
   let handler: RequestHandler<object | null, object>
-  const ask = (question: object | null, callback: ResponseCallback<object>) => {
+  const dispatch = (request: object | null, callback: ResponseCallback<object>) => {
     const call: Partial<IncomingCall<object>> = {
       answer: (value) => callback(null, value),
       fail: (error) => callback(error, null),
     }
-    handler(question, call as IncomingCall<object>)
+    handler(request, call as IncomingCall<object>)
   }
   const peers = {
     handleRequests: (_channel: unknown, given: typeof handler) => {
       handler = given
     },
-    request: (
-      _to: HostId,
-      _channel: unknown,
-      question: object,
-      _options: unknown,
-      callback: ResponseCallback<object>,
-    ) => ask(question, callback),
+    request: (_to: HostId, _channel: unknown, request: object, _options: unknown, callback: ResponseCallback<object>) =>
+      dispatch(request, callback),
   } as unknown as Peers
-  return { control: new AdminRpc(peers), ask }
+  return { control: new AdminRpc(peers), dispatch }
 }
 
 test('requests fail while the node is starting or stopping, and succeed in between', async () => {
@@ -38,11 +33,11 @@ test('requests fail while the node is starting or stopping, and succeed in betwe
   await expect(control.statusOf('n1' as HostId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
 
-test.each([[{ ask: 'the moon' }], [{}], [null]])('an unknown operation is refused: %j', (question) => {
-  const { control, ask } = world()
+test.each([[{ ask: 'the moon' }], [{}], [null]])('an unknown operation is refused: %j', (request) => {
+  const { control, dispatch } = world()
   control.serve(() => ({}))
   let refused: BrokerError | null = null
-  ask(question, (error) => {
+  dispatch(request, (error) => {
     refused = error
   })
   expect(refused).toMatchObject({ code: 'INVALID_ARGUMENT' })

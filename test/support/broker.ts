@@ -39,15 +39,15 @@ export interface TestBroker {
 const FREE_PORTS = ANY_PORTS.filter((argument) => argument !== '--set')
 
 export async function startBroker(options: BrokerOptions = {}): Promise<TestBroker> {
-  const folder = mkdtempSync('/tmp/flockmq-broker-')
-  const data = join(folder, 'data')
+  const directory = mkdtempSync('/tmp/flockmq-broker-')
+  const data = join(directory, 'data')
   const set = ['log.level=warn', ...(options.set ?? [])]
-  const company = await CompanionNodes.start(folder, set)
-  const settings = [`node.data=${data}`, ...FREE_PORTS, ...set, ...(company?.settings ?? [])]
+  const companions = await CompanionNodes.start(directory, set)
+  const settings = [`node.data=${data}`, ...FREE_PORTS, ...set, ...(companions?.settings ?? [])]
   const started = options.process
     ? await startProcess(settings)
     : await startInside(settings, options.log ?? silentLogger)
-  await company?.whole()
+  await companions?.whole()
   return {
     ...started,
     data,
@@ -56,8 +56,8 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
     api: started.listeners.find(({ name }) => name === 'api')!.address,
     stop: async () => {
       await started.stop()
-      await company?.stop()
-      rmSync(folder, { recursive: true, force: true })
+      await companions?.stop()
+      rmSync(directory, { recursive: true, force: true })
     },
   }
 }
@@ -72,21 +72,21 @@ async function startInside(settings: readonly string[], log: Logger): Promise<St
   // Report one core, so that it starts no TLS processes, which would need a build.
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
   const { config } = loadConfig({ file: null, settings, environment: {}, machine })
-  const folder = openDataDirectory(config.node.data)
+  const directory = openDataDirectory(config.node.data)
   const context = {
     log: { ...log, level: 'info' },
-    hostId: folder.hostId,
-    dataPath: folder.path,
+    hostId: directory.hostId,
+    dataPath: directory.path,
     version: 'test',
   }
   const node = await startNode(config, context)
-  folder.lock.publish(node.listeners.find(({ name }) => name === 'api')!.address)
+  directory.lock.publish(node.listeners.find(({ name }) => name === 'api')!.address)
   return {
     pid: process.pid,
     listeners: node.listeners,
     stop: async () => {
       await node.stop()
-      folder.lock.release()
+      directory.lock.release()
     },
   }
 }

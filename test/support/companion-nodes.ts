@@ -22,11 +22,11 @@ export class CompanionNodes {
   settings: readonly string[] = []
 
   /** Starts the other nodes. Returns null if tests run with a single broker. */
-  static async start(folder: string, settings: readonly string[]): Promise<CompanionNodes | null> {
+  static async start(directory: string, settings: readonly string[]): Promise<CompanionNodes | null> {
     if (NODES === 1) return null
-    const company = new CompanionNodes()
-    for (let i = 1; i < NODES; i++) await company.#add(`${folder}/n${i}`, [...settings, `node.name=n${i}`])
-    return company
+    const companions = new CompanionNodes()
+    for (let i = 1; i < NODES; i++) await companions.#add(`${directory}/n${i}`, [...settings, `node.name=n${i}`])
+    return companions
   }
 
   /** Resolves when every range has its replicas. */

@@ -1,13 +1,13 @@
 import type { UnderlayNotice } from '../underlay/contract.ts'
 import type { Input } from './core/index.ts'
 
-type HostInput = Extract<Input, { type: 'host-up' | 'host-down' }>
+type MembershipInput = Extract<Input, { type: 'host-up' | 'host-down' }>
 
 /**
  * Translates a SWIM membership event into an input for the overlay state machine, or returns null if it is irrelevant.
  * Suspect members count as up.
  */
-export function toMembershipInput(notice: UnderlayNotice): HostInput | null {
+export function toMembershipInput(notice: UnderlayNotice): MembershipInput | null {
   switch (notice.type) {
     case 'joined':
     case 'alive':

@@ -70,7 +70,7 @@ export function collectOverlay(core: OverlayCore, metadataMalformed: number, sin
     ['known_already', counters.staleDeltas],
     ['gap', counters.gaps],
     ['limit', counters.refusedDeltas],
-    ['too_many_hosts', counters.hostsRefused],
+    ['too_many_hosts', counters.membersRefused],
     ['hint_ahead', counters.hintsAhead],
     ['hint_over', counters.hintsLate],
   ]

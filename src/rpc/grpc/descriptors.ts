@@ -16,7 +16,9 @@ export interface ProtoFile {
   descriptor: Buffer
 }
 
-const definitions = FILES.map((file) => loadSync(file, { includeDirs: [protoFolder()], enums: String, longs: Number }))
+const definitions = FILES.map((file) =>
+  loadSync(file, { includeDirs: [protoDirectory()], enums: String, longs: Number }),
+)
 
 /**
  * The descriptors of all files. This module is imported on the first reflection request, because parsing them is slower
@@ -45,9 +47,9 @@ function descriptorOf(definitions: readonly AnyDefinition[]): Buffer {
 }
 
 /** Finds the proto/ directory at the package root, above build/ and src/. */
-function protoFolder(): string {
-  for (let folder = import.meta.dirname; ; folder = dirname(folder)) {
-    if (existsSync(join(folder, 'proto', FILES[0]!))) return join(folder, 'proto')
-    assert(dirname(folder) !== folder, "The package's proto/ directory is missing")
+function protoDirectory(): string {
+  for (let directory = import.meta.dirname; ; directory = dirname(directory)) {
+    if (existsSync(join(directory, 'proto', FILES[0]!))) return join(directory, 'proto')
+    assert(dirname(directory) !== directory, "The package's proto/ directory is missing")
   }
 }

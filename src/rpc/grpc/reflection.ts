@@ -58,12 +58,13 @@ function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readon
 function reflect(request: Buffer, files: readonly ProtoFile[]): Buffer {
   const answer = new FieldWriter().message(2, request)
   const reader = new FieldReader(request)
-  let [asked, name] = [0, '']
-  while (reader.next()) if (reader.field > 1) [asked, name] = [reader.field, reader.bytes.toString()]
-  if (asked === LIST_SERVICES) return answer.message(6, listOf(files.flatMap(({ services }) => services))).finish()
+  let [requestField, name] = [0, '']
+  while (reader.next()) if (reader.field > 1) [requestField, name] = [reader.field, reader.bytes.toString()]
+  if (requestField === LIST_SERVICES)
+    return answer.message(6, listOf(files.flatMap(({ services }) => services))).finish()
   const file = files.find((each) => {
-    if (asked === FILE_BY_FILENAME) return each.name === name
-    return asked === FILE_CONTAINING_SYMBOL && each.symbols.some((symbol) => `${name}.`.startsWith(`${symbol}.`))
+    if (requestField === FILE_BY_FILENAME) return each.name === name
+    return requestField === FILE_CONTAINING_SYMBOL && each.symbols.some((symbol) => `${name}.`.startsWith(`${symbol}.`))
   })
   if (file !== undefined) return answer.message(4, new FieldWriter().bytes(1, file.descriptor).finish()).finish()
   const problem = new FieldWriter().varint(1, status.NOT_FOUND).text(2, `Unknown file or symbol "${name}"`)

@@ -2,7 +2,7 @@ import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { PeerClocks, Peers } from '../contract.ts'
-import { CLOCKS_APART_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
+import { CLOCK_SKEW_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
 import { ClockSync } from './clock-sync.ts'
 
 /** Tracks the clock skew that links have measured to each peer, and logs each change once. */
@@ -43,12 +43,12 @@ export class ClockSkewMonitor implements PeerClocks {
   }
 
   compared(host: HostId, { agree, aheadMs, peer }: ClockVerdict): void {
-    const wasApart = this.apart.has(host)
+    const wasRefused = this.apart.has(host)
     if (agree) {
       this.#adopt(host, peer)
       this.apart.delete(host)
     } else this.apart.set(host, Math.round(aheadMs))
-    if (wasApart !== agree) return
+    if (wasRefused !== agree) return
     if (agree) this.#log.info({ host }, `The clock of node "${host}" is in sync with this node's again`)
     else this.#log.warn({ host }, describeRefusedClock(host, aheadMs))
     this.#notify()
@@ -69,7 +69,7 @@ export class ClockSkewMonitor implements PeerClocks {
 
   #noteSkew(host: HostId, aheadMs: number): void {
     const wasSkewed = this.skewed.has(host)
-    if (Math.abs(aheadMs) > CLOCKS_APART_MS_MAX) {
+    if (Math.abs(aheadMs) > CLOCK_SKEW_MS_MAX) {
       this.skewed.set(host, Math.round(aheadMs))
       if (!wasSkewed) this.#log.warn({ host, aheadMs: Math.round(aheadMs) }, describeClockSkew(host, aheadMs))
     } else if (this.skewed.delete(host)) {

@@ -57,9 +57,9 @@ export function writeHeader(target: Buffer, at: number, header: MessageHeader): 
   target[at + 1] = header.channel
   target.writeUInt32LE(length, at + 2)
   const size = HEADER_BYTES[type]!
-  const place = EXTRA_OFFSETS[type]!
-  if (size > 6 && place !== 6) target.writeUInt32LE(id, at + 6)
-  if (place !== 0) target.writeUInt32LE(extra, at + place)
+  const extraOffset = EXTRA_OFFSETS[type]!
+  if (size > 6 && extraOffset !== 6) target.writeUInt32LE(id, at + 6)
+  if (extraOffset !== 0) target.writeUInt32LE(extra, at + extraOffset)
   return at + size
 }
 
@@ -92,11 +92,11 @@ export class BodyReader {
     const length = readUInt32(body, at + 2)
     this.size = header + length
     if (at + this.size > body.length) return null
-    const place = EXTRA_OFFSETS[type]!
+    const extraOffset = EXTRA_OFFSETS[type]!
     this.type = type as MessageType
     this.channel = body[at + 1]!
-    this.id = header > 6 && place !== 6 ? readUInt32(body, at + 6) : 0
-    this.extra = place === 0 ? 0 : readUInt32(body, at + place)
+    this.id = header > 6 && extraOffset !== 6 ? readUInt32(body, at + 6) : 0
+    this.extra = extraOffset === 0 ? 0 : readUInt32(body, at + extraOffset)
     this.payload = body.subarray(at + header, at + this.size)
     this.#at = at + this.size
     return true

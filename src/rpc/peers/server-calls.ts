@@ -71,7 +71,7 @@ export class ServerCalls {
   /** Resumes paused streams if an acknowledgement has freed enough buffer space. */
   drained(): void {
     if (!this.#context.sender.hasCapacity) return
-    for (const sink of this.#sinks.values()) sink.poke()
+    for (const sink of this.#sinks.values()) sink.notifyIfReady()
   }
 
   /** Cancels all calls and streams, because the session was lost. */
@@ -288,10 +288,10 @@ class Sink implements StreamSink<unknown> {
 
   granted(bytes: number): void {
     this.#credit += bytes
-    this.poke()
+    this.notifyIfReady()
   }
 
-  poke(): void {
+  notifyIfReady(): void {
     if (!this.#waiting || !this.ready) return
     this.onReady?.()
   }

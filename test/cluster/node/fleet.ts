@@ -10,7 +10,7 @@ const POLL_MS = 50
 /** A set of real FlockMQ processes, each with its own data directory. */
 export class Fleet {
   readonly nodes: NodeProcess[] = []
-  readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-fleet-'))
+  readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-fleet-'))
   readonly #token: string | null
 
   /** @param token the nodes' api.token */
@@ -21,7 +21,7 @@ export class Fleet {
   /** @param prefix a command that wraps the process, such as `ip netns exec x` */
   add(args: readonly string[] = [], prefix: readonly string[] = []): NodeProcess {
     const name = `n${this.nodes.length + 1}`
-    const node = new NodeProcess(name, { data: join(this.#folder, name), args, prefix, token: this.#token })
+    const node = new NodeProcess(name, { data: join(this.#directory, name), args, prefix, token: this.#token })
     this.nodes.push(node)
     return node
   }
@@ -71,7 +71,7 @@ export class Fleet {
 
   async end(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.kill()))
-    rmSync(this.#folder, { recursive: true, force: true })
+    rmSync(this.#directory, { recursive: true, force: true })
   }
 }
 

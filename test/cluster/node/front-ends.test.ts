@@ -27,8 +27,11 @@ test('a node advertises its RPC address from its first announcement', async () =
     const [first] = await fleet.star(1)
     const second = fleet.add(['--seed', first!.address])
     const addresses = new Set<string | null | undefined>()
-    const heard = eventually(async () => addresses.add((await first!.sees(second))?.rpc).size > 1, 'news of it')
-    await Promise.all([heard, second.start()])
+    const addressChanged = eventually(
+      async () => addresses.add((await first!.sees(second))?.rpc).size > 1,
+      'the new address is gossiped',
+    )
+    await Promise.all([addressChanged, second.start()])
     expect([...addresses]).toEqual([undefined, second.listener('rpc')])
   })
 })

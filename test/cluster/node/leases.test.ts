@@ -66,7 +66,7 @@ test('the sessions and routes of a killed node are released, and its wills fire 
     // wait.
     const again = await connect(b, 'kept', KEPT)
     await again.mqtt.subscribeAsync('queue/2', { qos: 1 })
-    await eventually(async () => again.got.includes('queue/1 x'), 'the queue goes on')
+    await eventually(async () => again.got.includes('queue/1 x'), 'delivery from the queue continues')
     await eventually(async () => watcher.got.length >= 3, 'all wills')
     await eventually(async () => (await a.metric('flockmq_dist_routes')) === routes, 'the route is removed')
     expect(watcher.got.toSorted()).toEqual(['will/late dead', 'will/now dead', 'will/plain dead'])
@@ -75,7 +75,7 @@ test('the sessions and routes of a killed node are released, and its wills fire 
     await fleet.waitUntilFormed()
     const back = await connect(c, 'late', KEPT)
     await publisher.mqtt.publishAsync('will/after', '', { qos: 1 })
-    await eventually(async () => watcher.got.includes('will/after '), 'what comes after')
+    await eventually(async () => watcher.got.includes('will/after '), 'the later messages')
     expect(count(watcher.got, 'will/late dead')).toBe(1)
     for (const { mqtt } of [watcher, publisher, again, back]) mqtt.end(true)
   })
@@ -96,7 +96,7 @@ test('a paused node drops its lost sessions when it resumes, and its subscribers
     await eventually(async () => watcher.got.length > 0, 'the will fires while its node is paused')
     const again = await connect(b, 'kept', KEPT)
     await publisher.mqtt.publishAsync('queue/1', 'x', { qos: 1 })
-    await eventually(async () => again.got.includes('queue/1 x'), 'the session goes on elsewhere')
+    await eventually(async () => again.got.includes('queue/1 x'), 'the session resumes on another node')
     c.signal('SIGCONT')
 
     await eventually(async () => !kept.mqtt.connected, 'the old connection is closed')
@@ -109,7 +109,10 @@ test('a paused node drops its lost sessions when it resumes, and its subscribers
     expect(await c.metric('flockmq_node_held_for_gone_total')).toBeGreaterThan(0)
     await publisher.mqtt.publishAsync('queue/2', 'x', { qos: 1 })
     await publisher.mqtt.publishAsync('will/after', '', { qos: 1 })
-    await eventually(async () => again.got.includes('queue/2 x') && watcher.got.includes('will/after '), 'what follows')
+    await eventually(
+      async () => again.got.includes('queue/2 x') && watcher.got.includes('will/after '),
+      'the following messages',
+    )
     expect(kept.got).toEqual([])
     expect(watcher.got).toEqual(['will/kept dead', 'will/after '])
     for (const { mqtt } of [watcher, publisher, plain, again]) mqtt.end(true)

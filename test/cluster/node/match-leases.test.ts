@@ -89,7 +89,7 @@ test('a node without a quorum refuses QoS 1, delivers QoS 0 locally, and recover
     await eventually(async () => (await only.metric('flockmq_match_leases')) === 0, 'its lease ends')
     expect(await publish(publisher, 't', '1', 1)).toBe(0x83)
     await publisher.mqtt.publishAsync('t', '0', { qos: 0 })
-    await eventually(async () => subscriber.got.includes('t 0'), 'QoS 0 is matched on what there is')
+    await eventually(async () => subscriber.got.includes('t 0'), 'QoS 0 is matched against the local routes')
     expect(subscriber.got).not.toContain('t 1')
     for (const node of others) node.signal('SIGCONT')
     await eventually(async () => (await only.metric('flockmq_match_leases')) === 1, 'it has a lease again')

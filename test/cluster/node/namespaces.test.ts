@@ -35,9 +35,9 @@ test.skipIf(reason !== null)(
 
     // a cannot reach b, but c can, so indirect probes keep everyone alive.
     network.cut(0, 1)
-    const asked = () => a.metric('flockmq_cluster_probes_indirect_total')
-    const before = await asked()
-    await eventually(async () => (await asked()) >= before + 3, 'a probes b through c')
+    const indirectProbes = () => a.metric('flockmq_cluster_probes_indirect_total')
+    const before = await indirectProbes()
+    await eventually(async () => (await indirectProbes()) >= before + 3, 'a probes b through c')
     await fleet.waitUntilFormed()
     for (const node of fleet.nodes) {
       expect(await node.metric('flockmq_cluster_state_changes_total', 'state="dead"')).toBe(0)
@@ -47,7 +47,7 @@ test.skipIf(reason !== null)(
     // c can send but receives nothing.
     network.cut(0, 2)
     network.cut(1, 2)
-    const isDead = async (who: NodeProcess, to: NodeProcess) => (await to.sees(who))?.state === 'dead'
+    const isDead = async (target: NodeProcess, to: NodeProcess) => (await to.sees(target))?.state === 'dead'
     await eventually(
       async () => (await isDead(c, a)) && (await isDead(c, b)) && (await isDead(a, c)) && (await isDead(b, c)),
       'c is dead to a and b, and they to c',

@@ -62,9 +62,9 @@ export class Network {
   async enableDelays(): Promise<string | null> {
     const spaces = Array.from({ length: this.#count }, (_, i) => [this.#space(i), this.address(i)]).flat()
     const child = spawn('python3', [SLOW_WAYS, ...spaces], { stdio: ['pipe', 'pipe', 'pipe'] })
-    let said = ''
+    let output = ''
     child.stderr!.on('data', (chunk) => {
-      said += chunk
+      output += chunk
     })
     child.stdin!.on('error', () => {})
     const opened = once(child.stdout!, 'data').then(() => true)
@@ -72,7 +72,7 @@ export class Network {
       () => false,
       () => false,
     )
-    if (!(await Promise.race([opened, failed]))) return said.trim().split('\n').at(-1) || 'python3 does not run'
+    if (!(await Promise.race([opened, failed]))) return output.trim().split('\n').at(-1) || 'python3 does not run'
     this.#slowWays = child
     return null
   }

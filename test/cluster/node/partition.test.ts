@@ -50,33 +50,37 @@ async function client(
   clientId: string,
   fields: Parameters<TestClient['connect']>[1] = {},
 ): Promise<TestClient> {
-  const talker = new TestClient(
+  const rawClient = new TestClient(
     dialTcp(() => MQTT_PORT, network.address(node)),
     untilReal,
   )
-  const { reasonCode } = await talker.connect(clientId, fields)
+  const { reasonCode } = await rawClient.connect(clientId, fields)
   expect(reasonCode).toBe(0)
-  return talker
+  return rawClient
 }
 
 let packetId = 0
 
 /** Sends a packet, and returns the response's reason code and the latency in ms. */
-async function ask(
-  talker: TestClient,
+async function timedRequest(
+  rawClient: TestClient,
   packet: Packet,
   answer: 'puback' | 'suback' | 'disconnect',
 ): Promise<[number, number]> {
   const beganMs = performance.now()
-  talker.send(packet)
-  const got = (await talker.expect(answer)) as { reasonCode?: number; granted?: (number | object)[] }
+  rawClient.send(packet)
+  const got = (await rawClient.expect(answer)) as { reasonCode?: number; granted?: (number | object)[] }
   const code = got.granted === undefined ? (got.reasonCode ?? 0) : Number(got.granted[0])
   return [code, performance.now() - beganMs]
 }
 
-function publish(talker: TestClient, topic: string, payload = 'x'): Promise<[number, number]> {
+function publish(rawClient: TestClient, topic: string, payload = 'x'): Promise<[number, number]> {
   const messageId = (++packetId % 60_000) + 1
-  return ask(talker, { cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, messageId }, 'puback')
+  return timedRequest(
+    rawClient,
+    { cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, messageId },
+    'puback',
+  )
 }
 
 const whole = async () => {
@@ -106,7 +110,7 @@ test.skipIf(reason !== null)(
       network.cut(other, 2)
     }
     const cutMs = performance.now()
-    await eventually(async () => (await publish(majority, 'kept/first'))[0] === SUCCESS, 'the majority goes on')
+    await eventually(async () => (await publish(majority, 'kept/first'))[0] === SUCCESS, 'the majority keeps serving')
     const goesOnMs = performance.now() - cutMs
 
     // Local QoS 0 delivery needs no other node, so it still works.
@@ -115,7 +119,7 @@ test.skipIf(reason !== null)(
     const [publishCode, publishMs] = await publish(minority, 'kept/second')
     const subscriptions = [{ topic: 'new', qos: 1 as const }]
     const subscribe = { cmd: 'subscribe', messageId: 9, subscriptions } as const
-    const [subscribeCode, subscribeMs] = await ask(subscriber, subscribe, 'disconnect')
+    const [subscribeCode, subscribeMs] = await timedRequest(subscriber, subscribe, 'disconnect')
     const late = new TestClient(
       dialTcp(() => MQTT_PORT, network.address(2)),
       untilReal,
@@ -135,14 +139,14 @@ test.skipIf(reason !== null)(
     expect(await untilReal(() => wanderer.closed)).toBe(true)
     expect(again.closed).toBe(false)
     await eventually(async () => (await publish(minority, 'kept/third'))[0] === SUCCESS, 'it accepts again')
-    expect((await ask(minority, { ...subscribe, messageId: 10 }, 'suback'))[0]).toBe(1)
+    expect((await timedRequest(minority, { ...subscribe, messageId: 10 }, 'suback'))[0]).toBe(1)
     const topics = () => session.received.flatMap((packet) => (packet.cmd === 'publish' ? [packet.topic] : []))
     await untilReal(() => topics().includes('kept/third'))
     // Retried messages may be duplicated, but one that the minority refused never arrives.
     expect([...new Set(topics())]).toEqual(['kept/first', 'kept/third'])
     // Only print the timings, which vary on a busy machine. test/world/bounds.test.ts checks them in simulated time.
     const rows = { goesOnMs, publishMs, subscribeMs, connectMs, wholeMs }
-    const told = Object.entries(rows).map(([name, ms]) => `${name} ${Math.round(ms)}`)
-    process.stdout.write(`${told.join(', ')}\n`)
+    const summary = Object.entries(rows).map(([name, ms]) => `${name} ${Math.round(ms)}`)
+    process.stdout.write(`${summary.join(', ')}\n`)
   },
 )

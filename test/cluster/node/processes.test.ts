@@ -227,7 +227,7 @@ test('a node with the wrong secret cannot join, and its packets are counted', as
 })
 
 test('with mutual TLS, a node with a certificate from another CA cannot make calls', async () => {
-  const [own, foreign] = [new Authority(), new Authority('Somebody else')]
+  const [own, foreign] = [new Authority(), new Authority('Other CA')]
   try {
     await using(async (fleet) => {
       const tls = (authority: Authority, name: string) => {
@@ -241,12 +241,12 @@ test('with mutual TLS, a node with a certificate from another CA cannot make cal
       const outsider = fleet.add(['--seed', first.address, ...tls(foreign, 'n3')])
       await Promise.all([second.start(), outsider.start()])
       await fleet.waitUntilFormed()
-      const ask = async (asked: NodeProcess) => {
-        const { id } = (await first.sees(asked))!
+      const statusOf = async (target: NodeProcess) => {
+        const { id } = (await first.sees(target))!
         return (await first.get(`/api/v1/members/${id}`)) as { status?: object; code?: string }
       }
-      expect((await ask(second)).status).toMatchObject({ name: 'n2' })
-      expect(await ask(outsider)).toMatchObject({ code: expect.stringMatching(/TIMEOUT|UNAVAILABLE/) })
+      expect((await statusOf(second)).status).toMatchObject({ name: 'n2' })
+      expect(await statusOf(outsider)).toMatchObject({ code: expect.stringMatching(/TIMEOUT|UNAVAILABLE/) })
     })
   } finally {
     own.remove()

@@ -48,9 +48,9 @@ test('a node whose disk has lost writes discards its replicas and rebuilds them 
     await held.client.endAsync()
     await publish(second, ['1', '2'])
     await third.kill()
-    const folder = join(third.data, 'store', 'rocksdb')
-    const logs = readdirSync(folder).filter((name) => name.endsWith('.log'))
-    const largest = logs.map((name) => join(folder, name)).sort((a, b) => statSync(b).size - statSync(a).size)[0]!
+    const directory = join(third.data, 'store', 'rocksdb')
+    const logs = readdirSync(directory).filter((name) => name.endsWith('.log'))
+    const largest = logs.map((name) => join(directory, name)).sort((a, b) => statSync(b).size - statSync(a).size)[0]!
     truncateSync(largest, statSync(largest).size >> 1)
     await third.start()
     await fleet.waitUntilFormed()

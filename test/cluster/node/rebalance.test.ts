@@ -9,7 +9,7 @@ import { eventually, type NodeProcess, using } from './fleet.ts'
 interface Client {
   id: string
   mqtt: MqttClient
-  told: IDisconnectPacket | null
+  disconnect: IDisconnectPacket | null
   got: string[]
 }
 
@@ -18,10 +18,10 @@ async function connect(port: number, id: string, protocolVersion: 4 | 5): Promis
   const properties = protocolVersion === 5 ? { properties: { sessionExpiryInterval: 60 } } : {}
   const options = { clientId: id, protocolVersion, clean: false, reconnectPeriod: 0, ...properties }
   const mqtt = begin(`mqtt://127.0.0.1:${port}`, options)
-  const client: Client = { id, mqtt, told: null, got: [] }
+  const client: Client = { id, mqtt, disconnect: null, got: [] }
   mqtt.on('message', (_topic, payload) => client.got.push(String(payload)))
   mqtt.on('disconnect', (packet) => {
-    client.told = packet
+    client.disconnect = packet
   })
   await accepted(mqtt)
   return client
@@ -62,10 +62,10 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
     await n2.start()
     await ready(n2)
 
-    const look = await n2.run('rebalance', '--dry-run')
-    expect(look).toMatchObject({ code: 0, stderr: '' })
-    expect(look.stdout).toMatch(/^n1 +12 +6 +-$/m)
-    expect(look.stdout).toMatch(/^n2 +0 +- +-$/m)
+    const dryRun = await n2.run('rebalance', '--dry-run')
+    expect(dryRun).toMatchObject({ code: 0, stderr: '' })
+    expect(dryRun.stdout).toMatch(/^n1 +12 +6 +-$/m)
+    expect(dryRun.stdout).toMatch(/^n2 +0 +- +-$/m)
     expect(clients.every(({ mqtt }) => mqtt.connected)).toBe(true)
 
     // Send the command to a different node than the one that sheds clients.
@@ -73,17 +73,17 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
     expect(done).toMatchObject({ code: 0, stderr: '' })
     const moved = () => clients.filter(({ mqtt }) => !mqtt.connected)
     await eventually(async () => moved().length === 6, 'six are redirected')
-    for (const { told } of moved()) {
-      expect(told).toMatchObject({ reasonCode: 0x9c, properties: { serverReference: `127.0.0.1:${second}` } })
+    for (const { disconnect } of moved()) {
+      expect(disconnect).toMatchObject({ reasonCode: 0x9c, properties: { serverReference: `127.0.0.1:${second}` } })
     }
     expect(await n1.metric('flockmq_mqtt_moved_total')).toBe(6)
 
     // Messages published while the clients are moving must reach them too.
     const publisher = clients.find(({ mqtt }) => mqtt.connected)!
-    const away = moved()
-    for (const { id } of away) await publisher.mqtt.publishAsync(`to/${id}`, id, { qos: 1 })
-    for (const client of away) {
-      const port = Number(client.told!.properties!.serverReference!.split(':')[1])
+    const redirected = moved()
+    for (const { id } of redirected) await publisher.mqtt.publishAsync(`to/${id}`, id, { qos: 1 })
+    for (const client of redirected) {
+      const port = Number(client.disconnect!.properties!.serverReference!.split(':')[1])
       Object.assign(client, await connect(port, client.id, 5))
       await eventually(async () => client.got.includes(client.id), `what waits for ${client.id}`)
     }
@@ -155,7 +155,7 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     const left = ((await n1.get('/api/v1/rebalance')) as RebalanceInfo).nodes[0]!
     expect(left.moving.left).toBe(0)
     expect(left.moving.moved).toBeLessThan(10)
-    await eventually(async () => left.moving.moved === gone(), 'all that went are known')
+    await eventually(async () => left.moving.moved === gone(), 'all departures are known')
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync(true)))
   })
 })

@@ -10,7 +10,7 @@ beforeAll(async () => {
   await builtMain()
 }, 60_000)
 
-const FRONT = ['--set', 'node.roles=mqtt,api']
+const FRONT_END = ['--set', 'node.roles=mqtt,api']
 const STORES = ['--set', 'node.roles=dist,inbox,retain,api']
 
 interface Client {
@@ -54,13 +54,13 @@ async function ready(node: NodeProcess): Promise<boolean> {
 }
 
 /** Starts three storage nodes and two nodes that only serve clients. */
-async function workloads(fleet: Fleet): Promise<{ fronts: NodeProcess[]; stores: NodeProcess[] }> {
+async function workloads(fleet: Fleet): Promise<{ frontEnds: NodeProcess[]; stores: NodeProcess[] }> {
   const first = fleet.add(STORES)
   await first.start()
   const seed = ['--seed', first.address]
   const stores = [first, fleet.add([...STORES, ...seed]), fleet.add([...STORES, ...seed])]
-  const fronts = [fleet.add([...FRONT, ...seed]), fleet.add([...FRONT, ...seed])]
-  await Promise.all([...stores.slice(1), ...fronts].map((node) => node.start()))
+  const frontEnds = [fleet.add([...FRONT_END, ...seed]), fleet.add([...FRONT_END, ...seed])]
+  await Promise.all([...stores.slice(1), ...frontEnds].map((node) => node.start()))
   await fleet.waitUntilFormed()
   await eventually(async () => {
     const expected = ['cluster-1', 'dist-1', 'inbox-1', 'retain-1'].map((id) => `${id} n1,n2,n3`)
@@ -68,19 +68,19 @@ async function workloads(fleet: Fleet): Promise<{ fronts: NodeProcess[]; stores:
     return seen.every((each) => each.join('; ') === expected.join('; '))
   }, 'three voters of each range, on the nodes that are to have them')
   await eventually(async () => (await Promise.all(fleet.nodes.map(ready))).every((each) => each), 'all ready')
-  return { fronts, stores }
+  return { frontEnds, stores }
 }
 
 test('two MQTT nodes and three storage nodes behave as one broker', async () => {
   await using(async (fleet) => {
-    const { fronts, stores } = await workloads(fleet)
-    const [a, b] = fronts as [NodeProcess, NodeProcess]
+    const { frontEnds, stores } = await workloads(fleet)
+    const [a, b] = frontEnds as [NodeProcess, NodeProcess]
     for (const store of stores) expect(store.output).not.toMatch(/\(tcp\)/)
 
     // The MQTT nodes replicate routes but no queues.
-    for (const front of fronts) {
-      expect(await front.metric('flockmq_range_voters', '"dist-1"')).toBe(3)
-      expect(await front.metric('flockmq_range_voters', '"inbox-1"')).toBe(0)
+    for (const frontEnd of frontEnds) {
+      expect(await frontEnd.metric('flockmq_range_voters', '"dist-1"')).toBe(3)
+      expect(await frontEnd.metric('flockmq_range_voters', '"inbox-1"')).toBe(0)
     }
 
     // Clean and persistent subscribers on both nodes, at all three QoS levels.
@@ -96,30 +96,31 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
     live.got.length = held.got.length = 0
     for (let n = 0; n < 30; n++) await publisher.mqtt.publishAsync(`t/${n % 3}`, String(n), { qos: (n % 3) as 0 })
     const all = (qos: number) => Array.from({ length: 30 }, (_, n) => n).filter((n) => n % 3 === qos)
-    const came = (got: readonly string[], qos: number | 'away') => got.filter((each) => each.startsWith(`t/${qos} `))
-    await eventually(async () => [0, 1, 2].every((qos) => came(held.got, qos).length >= 10), 'what is persistent')
-    await eventually(async () => live.got.filter((each) => !each.includes('probe')).length >= 30, 'what is live')
-    for (const qos of [0, 1, 2]) expect(came(live.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
+    const receivedAt = (got: readonly string[], qos: number | 'away') =>
+      got.filter((each) => each.startsWith(`t/${qos} `))
+    await eventually(async () => [0, 1, 2].every((qos) => receivedAt(held.got, qos).length >= 10), 'the queued message')
+    await eventually(async () => live.got.filter((each) => !each.includes('probe')).length >= 30, 'the live message')
+    for (const qos of [0, 1, 2]) expect(receivedAt(live.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
     expect(await b.metric('flockmq_inbox_feeds_watching')).toBe(1)
-    for (const qos of [0, 1, 2]) expect(came(held.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
+    for (const qos of [0, 1, 2]) expect(receivedAt(held.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
 
     // The session resumes on the other node, and survives the loss of the node that leads its queue.
     await held.mqtt.endAsync()
     await publisher.mqtt.publishAsync('t/away', '1', { qos: 1 })
     const back = await connect(a, { clientId: 'held', clean: false })
-    await eventually(async () => came(back.got, 'away').length > 0, 'what was sent meanwhile')
+    await eventually(async () => receivedAt(back.got, 'away').length > 0, 'the message published while offline')
     const inboxes = (await ranges(a)).find(({ id }) => id === 'inbox-1')!
     const leader = stores.find(({ name }) => name === inboxes.leader?.node)!
     await leader.kill()
     for (const payload of ['2', '3']) await publisher.mqtt.publishAsync('t/away', payload, { qos: 1 })
-    await eventually(async () => came(back.got, 'away').length >= 3, 'what is sent from then on')
-    expect(came(back.got, 'away')).toEqual(['t/away 1', 't/away 2', 't/away 3'])
+    await eventually(async () => receivedAt(back.got, 'away').length >= 3, 'the messages published after the reconnect')
+    expect(receivedAt(back.got, 'away')).toEqual(['t/away 1', 't/away 2', 't/away 3'])
     await publisher.mqtt.publishAsync('kept/x', 'k', { qos: 1, retain: true })
     await leader.start()
     await fleet.waitUntilFormed()
     const late = await connect(b, { clientId: 'late' })
     await late.mqtt.subscribeAsync('kept/#', { qos: 1 })
-    await eventually(async () => late.got.includes('kept/x k'), 'what is retained')
+    await eventually(async () => late.got.includes('kept/x k'), 'the retained message')
     await Promise.all([live, back, publisher, late].map(({ mqtt }) => mqtt.endAsync()))
   })
 })

@@ -13,29 +13,29 @@ const NEXT = '99.0.0+made-up'
 /** Overrides the fleet's default engine, so that state survives a restart. */
 const ON_DISK = ['--set', 'store.engine=auto']
 
-const folder = mkdtempSync(join(tmpdir(), 'flockmq-upgrade-'))
+const directory = mkdtempSync(join(tmpdir(), 'flockmq-upgrade-'))
 let next = ''
 
 beforeAll(async () => {
   next = await buildOfNextVersion()
 }, 120_000)
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
 /** Builds a copy of this program with another version and one more feature. */
 async function buildOfNextVersion(): Promise<string> {
   const build = dirname(await builtMain())
-  cpSync(build, join(folder, 'build'), { recursive: true, filter: (path) => path !== join(build, 'dev') })
-  for (const shared of ['node_modules', 'proto']) symlinkSync(resolve(shared), join(folder, shared))
+  cpSync(build, join(directory, 'build'), { recursive: true, filter: (path) => path !== join(build, 'dev') })
+  for (const shared of ['node_modules', 'proto']) symlinkSync(resolve(shared), join(directory, shared))
   const about = JSON.parse(readFileSync('package.json', 'utf8'))
   const [version, id] = NEXT.split('+')
-  writeFileSync(join(folder, 'package.json'), JSON.stringify({ ...about, version }))
-  writeFileSync(join(folder, 'build/build-id'), id!)
-  const file = join(folder, 'build/node/node.js')
+  writeFileSync(join(directory, 'package.json'), JSON.stringify({ ...about, version }))
+  writeFileSync(join(directory, 'build/build-id'), id!)
+  const file = join(directory, 'build/node/node.js')
   const code = readFileSync(file, 'utf8')
   const changed = code.replace(/^const FEATURES = \[/m, `const FEATURES = ['${FEATURE}', `)
   expect(changed).not.toBe(code)
   writeFileSync(file, changed)
-  return join(folder, 'build/main.js')
+  return join(directory, 'build/main.js')
 }
 
 async function connect(node: NodeProcess, clientId: string, got: string[] = []): Promise<MqttClient> {

@@ -19,9 +19,9 @@ export interface OverlayChaosResult {
 /**
  * Runs nodes that write continuously under network faults and crashes, then heals the network and checks convergence.
  */
-export function runOverlayChaos(seed: number, hostsMax: number, chaosMs: number): OverlayChaosResult {
+export function runOverlayChaos(seed: number, membersMax: number, chaosMs: number): OverlayChaosResult {
   const draw = seededRandom(seed * 6_151)
-  const hosts = 2 + Math.floor(draw.float() ** 2 * (hostsMax - 1))
+  const hosts = 2 + Math.floor(draw.float() ** 2 * (membersMax - 1))
   const lossPercent = draw.below(4) * 10
   const overlay = new SimOverlay({
     seed,
@@ -30,7 +30,7 @@ export function runOverlayChaos(seed: number, hostsMax: number, chaosMs: number)
     // Small limits, so that tombstones are purged during outages and replies are truncated.
     overlay: {
       tombstoneKeepMs: [500, 5_000, 60_000][draw.below(3)]!,
-      answerBytesMax: [17_000, 60_000][draw.below(2)]!,
+      replyBytesMax: [17_000, 60_000][draw.below(2)]!,
     },
   })
   const { cluster } = overlay

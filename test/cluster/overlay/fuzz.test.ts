@@ -4,7 +4,7 @@ import type { HostId } from '../../../src/base/ids.ts'
 import type { Hint } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { LAN } from '../../../src/cluster/overlay/core/options.ts'
-import { markOf } from '../../../src/cluster/overlay/core/peer-state.ts'
+import { sourceIdOf } from '../../../src/cluster/overlay/core/peer-state.ts'
 import { encodePayload } from '../../../src/cluster/overlay/core/wire.ts'
 import { bytes } from './sim-overlay.ts'
 import { Wires } from './wires.ts'
@@ -34,7 +34,7 @@ test(`${PAYLOADS} payloads from a faulty member`, { timeout: 600_000 }, () => {
     if (i % 100 === 0) wires.run(20)
     victim!.events.length = other!.events.length = mad!.events.length = 0
   }
-  expect(bytesMax).toBeLessThanOrEqual(LAN.answerBytesMax + 1_200)
+  expect(bytesMax).toBeLessThanOrEqual(LAN.replyBytesMax + 1_200)
   const { counters } = victim!.core
   for (const name of ['malformed', 'unknownMessages', 'foreignDeltas', 'staleDeltas', 'refusedDeltas'] as const) {
     expect([name, counters[name]]).not.toEqual([name, 0])
@@ -57,7 +57,7 @@ function anything(random: Random): Message {
   const kind = random.below(5)
   if (kind === 0) {
     const positions = Array.from({ length: random.below(5) }, () => {
-      return { mark: markOf(host, 1), version: random.below(version), resetTo: [0, 0, 3][random.below(3)]! }
+      return { mark: sourceIdOf(host, 1), version: random.below(version), resetTo: [0, 0, 3][random.below(3)]! }
     })
     return { type: 'digest', asks: random.below(2) === 0, positions, hints: [random.below(9), 0] }
   }

@@ -29,7 +29,7 @@ export interface Cost {
 }
 
 export function measureCost(seed: number, hosts: number, lossPercent: number, changes = 20): Cost {
-  const overlay = quietOverlay({ seed, hosts, idLetters: 36, network: { lossPercent } })
+  const overlay = quietOverlay({ seed, hosts, idLength: 36, network: { lossPercent } })
   const { cluster } = overlay
   const sent = () => overlay.sum((host) => host.core.counters.payloadBytesSent)
   const payloads = () => overlay.sum((host) => host.core.counters.payloadsSent)

@@ -3,7 +3,7 @@ import type { HostId } from '../../../src/base/ids.ts'
 import { bucketOf as bucket } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Delta, Message } from '../../../src/cluster/overlay/core/message.ts'
 import { HINT_TTL_MS_MAX, LAN, VALUE_BYTES_MAX } from '../../../src/cluster/overlay/core/options.ts'
-import { markOf } from '../../../src/cluster/overlay/core/peer-state.ts'
+import { sourceIdOf } from '../../../src/cluster/overlay/core/peer-state.ts'
 import { encodePayload } from '../../../src/cluster/overlay/core/wire.ts'
 import { bytes, text } from './sim-overlay.ts'
 import { type WiredNode, Wires } from './wires.ts'
@@ -18,10 +18,10 @@ describe('members and keys', () => {
     const wires = new Wires(5)
     const [a, ...others] = wires.nodes
     a!.join('mqtt', '1')
-    expect(a!.told()).toEqual(['member-joined mqtt h0'])
+    expect(a!.takeEvents()).toEqual(['member-joined mqtt h0'])
     wires.run(500)
     for (const node of others) {
-      expect(node.told()).toEqual(['member-joined mqtt h0'])
+      expect(node.takeEvents()).toEqual(['member-joined mqtt h0'])
       expect(members(node, 'mqtt')).toEqual(['h0 1'])
       expect(members(node, 'dist')).toEqual([])
     }
@@ -29,12 +29,12 @@ describe('members and keys', () => {
     a!.join('mqtt', '2')
     wires.run(500)
     for (const node of others)
-      expect([node.told(), members(node, 'mqtt')]).toEqual([['member-changed mqtt h0'], ['h0 2']])
+      expect([node.takeEvents(), members(node, 'mqtt')]).toEqual([['member-changed mqtt h0'], ['h0 2']])
     a!.step({ type: 'leave', agent: 'mqtt' })
     a!.step({ type: 'leave', agent: 'mqtt' })
-    expect(a!.told()).toEqual(['member-changed mqtt h0', 'member-left mqtt h0'])
+    expect(a!.takeEvents()).toEqual(['member-changed mqtt h0', 'member-left mqtt h0'])
     wires.run(500)
-    for (const node of others) expect([node.told(), members(node, 'mqtt')]).toEqual([['member-left mqtt h0'], []])
+    for (const node of others) expect([node.takeEvents(), members(node, 'mqtt')]).toEqual([['member-left mqtt h0'], []])
   })
 
   test('each node has its own value for a key', () => {
@@ -49,7 +49,7 @@ describe('members and keys', () => {
     }
     wires.nodes[1]!.step({ type: 'delete', key: 'range/1' })
     wires.run(500)
-    expect(wires.nodes[0]!.told()).toContain('key-deleted range/1 h1')
+    expect(wires.nodes[0]!.takeEvents()).toContain('key-deleted range/1 h1')
     expect(keys(wires.nodes[0]!, 'range/')).toEqual(['range/1 h0 h0', 'range/1 h2 h2'])
   })
 
@@ -75,7 +75,7 @@ describe('members and keys', () => {
     wires.run(10_000)
     expect(keys(wires.nodes[1]!)).toEqual([])
     wires.passes = () => true
-    wires.run(LAN.syncIntervalMs * 1.1 + LAN.askTimeoutMs)
+    wires.run(LAN.syncIntervalMs * 1.1 + LAN.requestTimeoutMs)
     expect(keys(wires.nodes[1]!)).toEqual(['k h0 '])
   })
 
@@ -97,11 +97,11 @@ describe('members and keys', () => {
     const [a, b, c, d] = wires.nodes
     wires.sent.length = 0
     wires.passes = (from) => from === a!.id || from === c!.id
-    const positions = [{ mark: markOf(d!.id, 1), version: 1, resetTo: 0 }]
+    const positions = [{ mark: sourceIdOf(d!.id, 1), version: 1, resetTo: 0 }]
     const payload = encodePayload([{ type: 'digest', asks: true, positions, hints: null }])
     for (const { id: from } of [a!, c!, d!]) b!.step({ type: 'payload', from, payload })
     expect(wires.sent.map(({ to }) => to)).toEqual(['h0'])
-    wires.run(LAN.askTimeoutMs + LAN.gossipIntervalMs)
+    wires.run(LAN.requestTimeoutMs + LAN.gossipIntervalMs)
     expect(wires.sent.filter(({ from }) => from === 'h1').map(({ to }) => to)).toEqual(['h0', 'h0'])
   })
 
@@ -111,7 +111,7 @@ describe('members and keys', () => {
     for (let i = 0; i < 30; i++) wires.nodes[0]!.set(`k${i}`, 'x'.repeat(VALUE_BYTES_MAX))
     wires.run(50)
     expect(keys(wires.nodes[1]!)).toHaveLength(30)
-    for (const { bytes: payload } of wires.sent) expect(payload.length).toBeLessThanOrEqual(LAN.answerBytesMax + 64)
+    for (const { bytes: payload } of wires.sent) expect(payload.length).toBeLessThanOrEqual(LAN.replyBytesMax + 64)
     const entries = wires.sent.flatMap(({ messages }) => messages).filter((message) => message.type === 'delta')
     expect(entries.flatMap((delta) => delta.entries)).toHaveLength(30)
   })
@@ -124,16 +124,16 @@ describe('hosts', () => {
     b!.join('mqtt')
     b!.set('k')
     wires.run(500)
-    a!.told()
+    a!.takeEvents()
     a!.down(b!)
-    expect(a!.told()).toEqual(['member-left mqtt h1', 'key-deleted k h1'])
+    expect(a!.takeEvents()).toEqual(['member-left mqtt h1', 'key-deleted k h1'])
     expect([members(a!, 'mqtt'), keys(a!)]).toEqual([[], []])
     // The third node still sees it, but the entries that it forwards are ignored.
     wires.run(5_000)
     expect(keys(a!)).toEqual([])
     a!.up(b!)
     wires.run(50)
-    expect(a!.told()).toEqual(['member-joined mqtt h1', 'key-set k h1'])
+    expect(a!.takeEvents()).toEqual(['member-joined mqtt h1', 'key-set k h1'])
   })
 
   test("a restart replaces a node's entries, and forwarded entries of the old process are ignored", () => {
@@ -142,10 +142,10 @@ describe('hosts', () => {
     b!.join('mqtt', 'old')
     b!.set('k')
     wires.run(500)
-    a!.told()
+    a!.takeEvents()
     const again = { id: b!.id, life: 2 }
     a!.up(again)
-    expect(a!.told()).toEqual(['member-left mqtt h1', 'key-deleted k h1'])
+    expect(a!.takeEvents()).toEqual(['member-left mqtt h1', 'key-deleted k h1'])
     wires.run(5_000)
     expect(keys(c!)).toEqual(['k h1 '])
     const late: Delta = {
@@ -210,9 +210,9 @@ describe('hosts', () => {
     wires.run(LAN.tombstoneKeepMs + 5_000)
     expect([a!.core.sizes.entries, b!.core.sizes.entries, c!.core.sizes.entries]).toEqual([2, 2, 3])
     wires.passes = () => true
-    c!.told()
+    c!.takeEvents()
     wires.run(2_000)
-    expect(c!.told()).toEqual(['key-deleted y h0'])
+    expect(c!.takeEvents()).toEqual(['key-deleted y h0'])
     expect(c!.core.counters.resets).toBe(1)
   })
 })
@@ -249,7 +249,7 @@ describe('lies', () => {
     const { version } = { version: 2 ** 47 }
     for (const message of [
       lie({ from: 1, to: version, last: version }),
-      { type: 'digest', asks: true, positions: [{ mark: markOf(a!.id, 1), version, resetTo: 0 }], hints: null },
+      { type: 'digest', asks: true, positions: [{ mark: sourceIdOf(a!.id, 1), version, resetTo: 0 }], hints: null },
     ] satisfies Message[]) {
       a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([message]) })
     }
@@ -260,15 +260,25 @@ describe('lies', () => {
     const wires = new Wires(2)
     const [a] = wires.nodes
     const claim = (version: number): Message => {
-      return { type: 'digest', asks: true, positions: [{ mark: markOf(a!.id, 1), version, resetTo: 0 }], hints: null }
+      return {
+        type: 'digest',
+        asks: true,
+        positions: [{ mark: sourceIdOf(a!.id, 1), version, resetTo: 0 }],
+        hints: null,
+      }
     }
-    const hear = (message: Message) => {
+    const deliverMessage = (message: Message) => {
       a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([message]) })
       return a!.core.counters.refutations
     }
-    expect([hear(claim(50)), hear(claim(51)), hear(claim(52)), hear(claim(52))]).toEqual([1, 1, 2, 2])
+    expect([
+      deliverMessage(claim(50)),
+      deliverMessage(claim(51)),
+      deliverMessage(claim(52)),
+      deliverMessage(claim(52)),
+    ]).toEqual([1, 1, 2, 2])
     const to = 60
-    expect([hear(lie({ to, last: to })), hear(lie({ to, last: to }))]).toEqual([3, 3])
+    expect([deliverMessage(lie({ to, last: to })), deliverMessage(lie({ to, last: to }))]).toEqual([3, 3])
   })
 
   test('each payload gets one reply of bounded size', () => {
@@ -284,7 +294,7 @@ describe('lies', () => {
       type: 'digest',
       asks: true,
       hints: [1, 1],
-      positions: Array.from({ length: 500 }, () => ({ mark: markOf(a!.id, 1), version: 0, resetTo: 0 })),
+      positions: Array.from({ length: 500 }, () => ({ mark: sourceIdOf(a!.id, 1), version: 0, resetTo: 0 })),
     }
     const sums: Message = { type: 'hint-sums', sums: new Uint32Array(256) }
     const payload = encodePayload([digest, digest, sums, sums, digest])
@@ -293,7 +303,7 @@ describe('lies', () => {
       ({ to, messages }) => to === 'h1' && messages.some(({ type }) => type === 'delta'),
     )
     expect(answers).toHaveLength(1)
-    expect(answers[0]!.bytes.length).toBeLessThanOrEqual(LAN.answerBytesMax + 64)
+    expect(answers[0]!.bytes.length).toBeLessThanOrEqual(LAN.replyBytesMax + 64)
   })
 })
 
@@ -312,7 +322,7 @@ describe('hints', () => {
     wires.run(1_000)
     for (const node of wires.nodes) {
       expect([node.core.hint('leader'), node.core.hints('')]).toEqual([null, []])
-      expect(node.told().at(-1)).toBe('hint-deleted leader')
+      expect(node.takeEvents().at(-1)).toBe('hint-deleted leader')
     }
   })
 
@@ -326,7 +336,7 @@ describe('hints', () => {
     wires.run(3_000)
     for (const node of wires.nodes) {
       expect(node.core.sizes.hints).toBe(0)
-      expect(node.told()).toContain('hint-deleted x')
+      expect(node.takeEvents()).toContain('hint-deleted x')
     }
   })
 
@@ -342,7 +352,7 @@ describe('hints', () => {
     wires.passes = () => true
     wires.run(10_000)
     for (const node of wires.nodes) expect(node.core.sizes.hints).toBe(301)
-    for (const { bytes: payload } of wires.sent) expect(payload.length).toBeLessThanOrEqual(LAN.answerBytesMax + 64)
+    for (const { bytes: payload } of wires.sent) expect(payload.length).toBeLessThanOrEqual(LAN.replyBytesMax + 64)
   })
 
   test('hints repaired by a checksum comparison are not gossiped on', () => {
@@ -389,7 +399,7 @@ describe('hints', () => {
   })
 
   test('a bucket larger than one reply is synchronized', () => {
-    const wires = new Wires(2, { answerBytesMax: 20_000 })
+    const wires = new Wires(2, { replyBytesMax: 20_000 })
     const [a, b] = wires.nodes
     wires.passes = () => false
     // 40,000 bytes.

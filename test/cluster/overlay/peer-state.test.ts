@@ -9,7 +9,7 @@ import {
   VALUE_BYTES_MAX,
   VERSION_LEAP_MAX,
 } from '../../../src/cluster/overlay/core/options.ts'
-import { makeDelta, markOf, PeerState, type Source } from '../../../src/cluster/overlay/core/peer-state.ts'
+import { makeDelta, PeerState, type Source, sourceIdOf } from '../../../src/cluster/overlay/core/peer-state.ts'
 import type { Entry } from '../../../src/cluster/overlay/core/versioned-map.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes, text } from './sim-overlay.ts'
@@ -161,7 +161,7 @@ describe("the copy of another node's entries", () => {
     const changes = pull(replica, own)
     expect(Array.isArray(changes) && changes.map((change) => change.key).sort()).toEqual(['kb', 'kc'])
     expect(content(replica)).toEqual(['ka=1', 'kc=2'])
-    expect(replica.position).toEqual({ mark: markOf(OWNER, 7), version: 6, resetTo: 0 })
+    expect(replica.position).toEqual({ mark: sourceIdOf(OWNER, 7), version: 6, resetTo: 0 })
   })
 
   test('ignores a sender that also missed the deletion while resynchronizing', () => {

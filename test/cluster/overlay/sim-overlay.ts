@@ -47,7 +47,11 @@ export class SimOverlay {
       const problem =
         difference(`${id} beside the truth`, host.entryLines, truth) ??
         difference(`hints of ${id} beside ${first!.id}`, host.hintLines, first!.hintLines) ??
-        difference(`${id} told beside what it has`, host.mirrorLines, [...host.entryLines, ...host.hintLines].sort()) ??
+        difference(
+          `${id} events compared with its state:`,
+          host.mirrorLines,
+          [...host.entryLines, ...host.hintLines].sort(),
+        ) ??
         host.misfit
       if (problem !== null) return problem
     }
@@ -98,7 +102,7 @@ export class OverlayHost {
     const life = ++this.#life
     this.truth.clear()
     this.mirror.clear()
-    this.host.heard = () => {}
+    this.host.onEvent = () => {}
     this.host.start()
     this.core = new OverlayCore(
       {
@@ -112,9 +116,9 @@ export class OverlayHost {
     for (const { id, life: other, state } of this.host.underlay.members()) {
       if (state === 'alive' || state === 'suspect') this.step({ type: 'host-up', host: id, life: other })
     }
-    this.host.heard = (event) => {
+    this.host.onEvent = (event) => {
       world.defer(() => {
-        if (life === this.#life && this.up) this.#heard(event)
+        if (life === this.#life && this.up) this.#onEvent(event)
       })
     }
     this.#perform()
@@ -187,7 +191,7 @@ export class OverlayHost {
     return entries
   }
 
-  #heard(event: UnderlayEvent): void {
+  #onEvent(event: UnderlayEvent): void {
     if (event.type === 'payload') this.step({ type: 'payload', from: event.from, payload: event.payload })
     else {
       const input = toMembershipInput(event)

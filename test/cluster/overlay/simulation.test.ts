@@ -4,7 +4,7 @@ import { runOverlayChaos } from './chaos.ts'
 import { measureCost, quietOverlay } from './measure.ts'
 import { bytes } from './sim-overlay.ts'
 
-/** SEEDS=500 for the full set, with up to 32 hosts; SEED=42 replays one of it. */
+/** SEEDS=500 for the full set, with up to 32 nodes; SEED=42 replays one of it. */
 const FULL = process.env.SEEDS !== undefined || process.env.SEED !== undefined
 const report = (text: string) => process.stdout.write(`${text}\n`)
 

@@ -94,7 +94,7 @@ export class WiredNode {
   }
 
   /** Events since the last call, without values. */
-  told(): string[] {
+  takeEvents(): string[] {
     return this.events.splice(0).map((event) => {
       if ('agent' in event) return `${event.type} ${event.agent} ${event.host}`
       return `${event.type} ${event.key}${'host' in event ? ` ${event.host}` : ''}`

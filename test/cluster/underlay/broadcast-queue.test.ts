@@ -12,8 +12,8 @@ const suspect = (index: number, by: number, incarnation = 1) =>
   ({ type: 'suspect', id: host(index), incarnation, by: host(by) }) as const
 
 /** Takes updates from the queue and formats them like `dead h2@1`. */
-function taken(queue: BroadcastQueue, room = 10_000, limit = 3): string[] {
-  const packet = decodePacket(joinPacket(header, queue.take(room, limit)), 100_000)
+function taken(queue: BroadcastQueue, bytesMax = 10_000, limit = 3): string[] {
+  const packet = decodePacket(joinPacket(header, queue.take(bytesMax, limit)), 100_000)
   if (typeof packet === 'string') throw new Error(packet)
   return packet.messages.map((message) => {
     if (message.type === 'suspect') return `suspect ${message.id}@${message.incarnation} by ${message.by}`
@@ -56,19 +56,19 @@ test('an update replaces earlier ones about its node, except suspicions from oth
 test('the size limit is never exceeded, and no update starves', () => {
   const random = seededRandom(1)
   const queue = new BroadcastQueue()
-  const told = new Map<string, number>()
+  const transmissions = new Map<string, number>()
   for (let i = 0; i < 200; i++) queue.put(dead(100 + i, 10 ** random.below(9)))
   for (let i = 0; !queue.empty && i < 1_000; i++) {
-    const room = 20 + random.below(200)
-    const bytes = queue.take(room, 4)
-    expect(bytes.reduce((sum, { length }) => sum + length, 0)).toBeLessThanOrEqual(room)
-    for (const rumour of bytes) {
-      const key = Buffer.from(rumour).toString('hex')
-      told.set(key, (told.get(key) ?? 0) + 1)
+    const bytesMax = 20 + random.below(200)
+    const bytes = queue.take(bytesMax, 4)
+    expect(bytes.reduce((sum, { length }) => sum + length, 0)).toBeLessThanOrEqual(bytesMax)
+    for (const encoded of bytes) {
+      const key = Buffer.from(encoded).toString('hex')
+      transmissions.set(key, (transmissions.get(key) ?? 0) + 1)
     }
   }
   expect(queue.empty).toBe(true)
-  expect([...told.values()]).toEqual(Array.from({ length: 200 }, () => 4))
+  expect([...transmissions.values()]).toEqual(Array.from({ length: 200 }, () => 4))
 })
 
 test('lowering the limit drops updates that have already reached it', () => {

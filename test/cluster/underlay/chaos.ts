@@ -5,7 +5,7 @@ import { SimCluster, type SimHost } from './sim-cluster.ts'
 
 export interface ChaosOptions {
   seed: number
-  hostsMax: number
+  membersMax: number
   chaosMs: number
   swim?: Partial<SwimOptions>
 }
@@ -40,7 +40,7 @@ const CHECK_MS = 250
  */
 export function runChaos(options: ChaosOptions): ChaosResult {
   const draw = seededRandom(options.seed * 7_919)
-  const hosts = 3 + Math.floor(draw.float() ** 2 * (options.hostsMax - 2))
+  const hosts = 3 + Math.floor(draw.float() ** 2 * (options.membersMax - 2))
   const lossPercent = draw.below(4) * 10
   const cluster = new SimCluster({
     seed: options.seed,
@@ -61,18 +61,18 @@ export function runChaos(options: ChaosOptions): ChaosResult {
   const endMs = cluster.now + options.chaosMs
   while (cluster.now < endMs) {
     trouble.one()
-    cluster.run(500 + draw.below(8_000), () => watch.look(), CHECK_MS)
+    cluster.run(500 + draw.below(8_000), () => watch.poll(), CHECK_MS)
   }
   for (const host of cluster.hosts) if (!host.up) host.start()
   // Keep a partition for longer than the bound, so that the bound is tested on the nodes that stay connected.
   trouble.tear()
-  cluster.run(boundMs + 5_000, () => watch.look(), CHECK_MS)
+  cluster.run(boundMs + 5_000, () => watch.poll(), CHECK_MS)
   cluster.heal()
   const { problems } = watch
   const awaitEqual = (what: string, view: (host: SimHost) => string, maxMs: number) => {
     const ms = cluster.until(
       () => {
-        watch.look()
+        watch.poll()
         const views = new Set(cluster.hosts.map(view))
         return views.size === 1 && [...views][0]!.split('\n').length === hosts
       },
@@ -179,7 +179,7 @@ class Watch {
     this.#lostSinceMs = new Float64Array(cluster.hosts.length ** 2).fill(-1)
   }
 
-  look(): void {
+  poll(): void {
     const { hosts, now } = this.#cluster
     for (const a of hosts) {
       for (const b of hosts) {

@@ -22,7 +22,7 @@ interface Host {
  *   state as in `cluster=c1 formed=5 lonely data`.
  * - `found h1 h2` resolves a node's seeds, and `at 3000` advances time on all nodes.
  * - `meet h1 h2` delivers a packet of h1's cluster to h2.
- * - `cut h1 h2`, `heal`, `data h1`, `company h1`, `dissolved h1`, `kept h1`, `state`
+ * - `cut h1 h2`, `heal`, `data h1`, `member-joined h1`, `dissolved h1`, `kept h1`, `state`
  */
 function interpreter(): (command: string) => string[] {
   const hosts = new Map<string, Host>()
@@ -106,10 +106,10 @@ function interpreter(): (command: string) => string[] {
       cuts.add(`${first}>${words[0]}`)
       cuts.add(`${words[0]}>${first}`)
     } else if (name === 'heal') cuts.clear()
-    else if (name === 'meet') hosts.get(words[0]!)!.forming.step({ type: 'heard', from: placeOf(first) }, now)
+    else if (name === 'meet') hosts.get(words[0]!)!.forming.step({ type: 'other-cluster', from: placeOf(first) }, now)
     else if (name === 'found') forming!.step({ type: 'seeds', addresses: words.map(placeOf), complete: true }, now)
     else if (name === 'data') forming!.step({ type: 'user-data', present: true }, now)
-    else if (name === 'company') forming!.step({ type: 'company' }, now)
+    else if (name === 'member-joined') forming!.step({ type: 'member-joined' }, now)
     else if (name === 'dissolved') forming!.step({ type: 'dissolved', done: true }, now)
     else if (name === 'kept') forming!.step({ type: 'dissolved', done: false }, now)
     else if (name === 'state') {

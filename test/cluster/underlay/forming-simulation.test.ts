@@ -61,10 +61,10 @@ describe.each(seeds(4))('seed %i', (seed) => {
     const cluster = new SimCluster({ seed, network, hosts: 2, seeds: () => [0, 1], start: true })
     cluster.run(25_000)
     expect(founders(cluster)).toEqual([])
-    const said = cluster.hosts[0]!.events.map(({ event }) => event)
-    expect(said.filter((event) => event.type === 'waiting' && event.reason === 'seeds-silent').length).toBeGreaterThan(
-      2,
-    )
+    const events = cluster.hosts[0]!.events.map(({ event }) => event)
+    expect(
+      events.filter((event) => event.type === 'waiting' && event.reason === 'seeds-silent').length,
+    ).toBeGreaterThan(2)
   })
 
   test('a seed that restarts with its data rejoins its cluster', () => {

@@ -16,7 +16,7 @@ const OUTSIDER = '10.9.9.9:1' as Address
  */
 test(`${PACKETS} fuzzed packets`, { timeout: 600_000 }, () => {
   const random = seededRandom(7)
-  const cluster = new SimCluster({ seed: 7, hosts: 3, start: true, swim: { hostsMax: 64 } })
+  const cluster = new SimCluster({ seed: 7, hosts: 3, start: true, swim: { membersMax: 64 } })
   expect(cluster.until(() => cluster.whole, 10_000)).not.toBeNull()
   const victim = cluster.hosts[1]!
   const { underlay } = victim

@@ -53,7 +53,7 @@ export interface Scale {
 
 /** Measures the traffic and dissemination time of a large cluster, with UUID-sized ids and no metadata. */
 export function measureScale(seed: number, hosts: number): Scale {
-  const cluster = quietCluster({ seed, hosts, idLetters: 36 })
+  const cluster = quietCluster({ seed, hosts, idLength: 36 })
   cluster.run(10_000)
   const idleMs = 240_000
   const before = totals(cluster)

@@ -24,7 +24,7 @@ export interface SimClusterOptions {
   start?: boolean
   clusterName?: (index: number) => string
   /** Length of node ids, to get realistic packet sizes. Default: as short as possible. */
-  idLetters?: number
+  idLength?: number
 }
 
 /** Runs the real underlay state machines in the simulated world, with encoded datagrams and a model of TCP. */
@@ -136,7 +136,7 @@ export class SimHost {
   underlay!: Underlay
   events: { atMs: number; event: UnderlayEvent }[] = []
   /** Called for each event, as the layer above would be. */
-  heard: (event: UnderlayEvent) => void = () => {}
+  onEvent: (event: UnderlayEvent) => void = () => {}
   /** When the current process started. */
   upSinceMs = 0
   /** If false, the test must reply to `dissolve` events itself. */
@@ -152,8 +152,8 @@ export class SimHost {
   constructor(cluster: SimCluster, index: number) {
     this.cluster = cluster
     this.index = index
-    const { idLetters } = cluster.options
-    this.id = (idLetters === undefined ? `h${index}` : `h${index}-`.padEnd(idLetters, '0')) as HostId
+    const { idLength } = cluster.options
+    this.id = (idLength === undefined ? `h${index}` : `h${index}-`.padEnd(idLength, '0')) as HostId
     this.address = addressOf(index)
   }
 
@@ -298,7 +298,7 @@ export class SimHost {
     }
     for (const event of ready.events) {
       this.events.push({ atMs: this.cluster.now, event })
-      this.heard(event)
+      this.onEvent(event)
       if (event.type === 'dissolve' && this.answersDissolve) {
         const life = this.#life
         clock.after(10, () => {

@@ -4,7 +4,7 @@ import { runChaos } from './chaos.ts'
 import { detectMs, eventsSince, measureScale, quantile, quietCluster } from './measure.ts'
 import { SimCluster } from './sim-cluster.ts'
 
-/** SEEDS=500 for the full set, with up to 64 hosts; SEED=42 replays one of it. */
+/** SEEDS=500 for the full set, with up to 64 nodes; SEED=42 replays one of it. */
 const FULL = process.env.SEEDS !== undefined || process.env.SEED !== undefined
 const count = Number(process.env.SEEDS ?? 60)
 const report = (text: string) => process.stdout.write(`${text}\n`)
@@ -14,8 +14,8 @@ describe('chaos', () => {
     'no reachable node is lost for longer than the bound, and views converge, seed %i',
     (seed) => {
       // Even in the short run, every tenth seed uses a larger cluster.
-      const hostsMax = FULL ? 64 : seed % 10 === 0 ? 24 : 9
-      const result = runChaos({ seed, hostsMax, chaosMs: FULL ? 60_000 : 30_000 })
+      const membersMax = FULL ? 64 : seed % 10 === 0 ? 24 : 9
+      const result = runChaos({ seed, membersMax, chaosMs: FULL ? 60_000 : 30_000 })
       if (FULL) report(`seed ${seed} ${JSON.stringify(result)}`)
       expect(result.problems).toEqual([])
     },
@@ -30,7 +30,7 @@ describe('detection', () => {
     expect(quantile(times, 0.99)).toBeLessThanOrEqual(8_000)
   })
 
-  test.each(seeds(10))('with 10 percent loss nobody is declared dead in 5 minutes, seed %i', (seed) => {
+  test.each(seeds(10))('with 10 percent loss no node is declared dead in 5 minutes, seed %i', (seed) => {
     const cluster = quietCluster({ seed, hosts: 5, network: { lossPercent: 10, delayMsMax: 30 } })
     const start = cluster.now
     cluster.run(300_000)
@@ -106,14 +106,14 @@ describe('partitions', () => {
 
   test('a node that was down past the retention is no longer probed, but rejoins through its seed', () => {
     const cluster = quietCluster({ seed: 5, hosts: 3, swim: { deadKeepMs: 600_000 } })
-    const [, , away] = cluster.hosts
-    away!.crash()
+    const [, , crashed] = cluster.hosts
+    crashed!.crash()
     cluster.run(600_000)
-    expect(cluster.hosts[0]!.sees(away!)).toBe('dead')
+    expect(cluster.hosts[0]!.sees(crashed!)).toBe('dead')
     cluster.run(70_000)
-    expect(cluster.hosts[0]!.sees(away!)).toBe('unknown')
+    expect(cluster.hosts[0]!.sees(crashed!)).toBe('unknown')
     expect(cluster.hosts[0]!.events.at(-1)!.event.type).toBe('forgotten')
-    away!.start()
+    crashed!.start()
     expect(cluster.until(() => cluster.whole, 5_000)).not.toBeNull()
   })
 })

@@ -72,9 +72,9 @@ function interpreter(): (command: string) => string[] {
     return joinPacket(encodeHeader(header), parsed.map(encodeMessage))
   }
   const answersOf = (to: Address, bytes: Uint8Array): Input[] => {
-    const heard = decodePacket(bytes, FRAME_BYTES_MAX)
-    if (typeof heard === 'string') return []
-    return heard.messages.flatMap((message): Input[] => {
+    const decoded = decodePacket(bytes, FRAME_BYTES_MAX)
+    if (typeof decoded === 'string') return []
+    return decoded.messages.flatMap((message): Input[] => {
       if (message.type !== 'ping' && message.type !== 'ping-req') return []
       const at = place(to)
       const sender = message.type === 'ping' && message.target !== '' ? message.target : at
@@ -169,8 +169,8 @@ function interpreter(): (command: string) => string[] {
         return step({ type: 'seeds', addresses: words.map((word): Address => placeOf(word)), complete: true })
       case 'members':
         return underlay.members().map((host) => {
-          const said = host.incarnation === host.stateIncarnation ? '' : ` said ${host.incarnation}`
-          return `${host.state} ${showRecord({ ...host, incarnation: host.stateIncarnation })}${said}`
+          const recordIncarnation = host.incarnation === host.stateIncarnation ? '' : ` said ${host.incarnation}`
+          return `${host.state} ${showRecord({ ...host, incarnation: host.stateIncarnation })}${recordIncarnation}`
         })
       case 'health':
         return [`health ${underlay.healthScore}`]

@@ -67,8 +67,8 @@ export class Text {
         return 'push-pull'
       case 'state': {
         const { state, record, incarnation, ageSeconds } = message
-        const said = record.incarnation === incarnation ? '' : ` said ${record.incarnation}`
-        return `${state} ${showRecord({ ...record, incarnation })}${said}${ageSeconds === 0 ? '' : ` age ${ageSeconds}`}`
+        const recordIncarnation = record.incarnation === incarnation ? '' : ` said ${record.incarnation}`
+        return `${state} ${showRecord({ ...record, incarnation })}${recordIncarnation}${ageSeconds === 0 ? '' : ` age ${ageSeconds}`}`
       }
       case 'payload':
         return `payload ${message.bytes.length}`

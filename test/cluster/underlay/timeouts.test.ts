@@ -87,7 +87,7 @@ describe('formulas', () => {
 
   test('options that contradict each other are refused', () => {
     expect(() => checkSwimOptions(LAN)).not.toThrow()
-    const wrong = { probeTimeoutMs: 1_000, packetBytesMax: 500, hostsMax: 0, suspicionMultiplier: 0 }
+    const wrong = { probeTimeoutMs: 1_000, packetBytesMax: 500, membersMax: 0, suspicionMultiplier: 0 }
     for (const [key, value] of Object.entries(wrong)) {
       expect(() => checkSwimOptions({ ...LAN, [key]: value }), key).toThrow()
     }

@@ -23,9 +23,9 @@ test.each([
   ['Type', 'TYPE', TYPE],
 ] as const)('the numbers of %s match the code', (name, prefix, numbers) => {
   const expected = Object.entries(numbers).map(([key, number]) => [wireName(prefix, key), number])
-  const told = valuesOf(name).map((value) => [value.name, value.number])
-  expect(told[0]).toEqual([`${prefix}_UNSPECIFIED`, 0])
-  expect(told.slice(1)).toEqual(expected.sort(([, a], [, b]) => Number(a) - Number(b)))
+  const protoValues = valuesOf(name).map((value) => [value.name, value.number])
+  expect(protoValues[0]).toEqual([`${prefix}_UNSPECIFIED`, 0])
+  expect(protoValues.slice(1)).toEqual(expected.sort(([, a], [, b]) => Number(a) - Number(b)))
 })
 
 test("each channel's comment matches its declaration: call style, link kind and codec file", () => {
@@ -33,8 +33,8 @@ test("each channel's comment matches its declaration: call style, link kind and 
     .filter((file) => file.endsWith('.ts'))
     .map((file) => `src/${file}`)
   const declared = new Map(sources.flatMap((file) => declarationsIn(file)))
-  const told = valuesOf('Channel').slice(1)
-  for (const { name, comment } of told) {
+  const protoValues = valuesOf('Channel').slice(1)
+  for (const { name, comment } of protoValues) {
     const channel = declared.get(name)
     const is = /^(\w+), (\w+), (\w+): .* (src\/\S+\.ts)$/.exec(comment)
     if (channel === undefined) expect(comment).toMatch(/^Reserved for \w+ and unused\.$/)
@@ -45,7 +45,7 @@ test("each channel's comment matches its declaration: call style, link kind and 
       expect(existsSync(is![4]!)).toBe(true)
     }
   }
-  expect(told.filter(({ name }) => declared.has(name))).toHaveLength(declared.size)
+  expect(protoValues.filter(({ name }) => declared.has(name))).toHaveLength(declared.size)
 })
 
 test('gRPC reflection serves the enums', () => {

@@ -84,7 +84,7 @@ test.each([
   stream.write(bytes)
   await until(() => end.status !== '', 'the end')
   expect(end.status).toBe(status)
-  await until(() => ends.length === 1, 'the link hears of it')
+  await until(() => ends.length === 1, 'the link is notified')
   expect(packets.map(String)).toEqual(['fine'])
 })
 
@@ -116,7 +116,7 @@ test('a connection carries only one link', async () => {
   second.stream.write(framed(Buffer.from('two')))
   await until(() => second.end.status !== '', 'the end of the second')
   first.stream.write(framed(Buffer.from('three')))
-  await until(() => packets.length === 2, 'the first link goes on')
+  await until(() => packets.length === 2, 'the first link keeps working')
   expect(packets.map(String)).toEqual(['one', 'three'])
 })
 
@@ -136,19 +136,19 @@ test('a client that does not read its reflection responses is cut off', async ()
 test('concurrent reflection calls are limited, so that connections remain for nodes', async () => {
   const { server } = await listen()
   const path = '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'
-  const ask = async () => {
+  const openCall = async () => {
     const call = request(http2(server), path)
     call.stream.resume()
     call.stream.write(framed(Buffer.from([0x3a, 0])))
     await Promise.race([once(call.stream, 'data'), until(() => call.end.status !== '', 'a refusal')])
     return call
   }
-  const open = [await ask(), await ask(), await ask()]
-  expect((await ask()).end.status).toBe('8')
+  const open = [await openCall(), await openCall(), await openCall()]
+  expect((await openCall()).end.status).toBe('8')
   open[0]!.stream.close()
   await until(() => open[0]!.stream.closed, 'the end')
   let status = '8'
-  for (let i = 0; i < 50 && status === '8'; i++) status = (await ask()).end.status
+  for (let i = 0; i < 50 && status === '8'; i++) status = (await openCall()).end.status
   expect([status, ...open.map(({ end }) => end.status)]).toEqual(['', '', '', ''])
 })
 

@@ -82,7 +82,7 @@ test('another cluster, another node at the address and a stale incarnation are r
   const old = await startNode('d', { cluster: 'two', incarnation: 1, links: QUICK })
   introduce(young, b)
   young.peers.send(b.id, messages(), Buffer.from('x'))
-  await until(() => young.peers.bufferedBytes(b.id, 'deliveries') === 0, 'the younger one is in')
+  await until(() => young.peers.bufferedBytes(b.id, 'deliveries') === 0, 'the newer one is accepted')
   introduce(old, b)
   old.peers.send(b.id, messages(), Buffer.from('x'))
   await until(() => old.peers.linkState(b.id, 'deliveries') === 'refused', 'the older one is refused')
@@ -97,7 +97,7 @@ describe('mTLS', () => {
   }
   beforeAll(() => {
     authority = new Authority('Cluster')
-    outsider = new Authority('Stranger')
+    outsider = new Authority('Other CA')
   })
   afterAll(() => {
     authority.remove()
@@ -230,7 +230,7 @@ describe('unauthenticated peers', () => {
     b.peers.handleMessages(messages(), { received: (from) => void seen.push(from) })
     introduce(a, b, c)
     a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => seen.length === 1, 'one has proven itself')
+    await until(() => seen.length === 1, 'one connection has authenticated')
     let closed = 0
     const sockets = Array.from({ length: 300 }, () => {
       const socket = connect(b.port, '127.0.0.1')
@@ -240,7 +240,7 @@ describe('unauthenticated peers', () => {
     })
     await until(() => closed >= 300 - 64, 'the older ones are closed')
     for (const node of [c, a]) node.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => seen.length === 3, 'both are heard')
+    await until(() => seen.length === 3, 'both messages arrive')
     expect(metricSum(a.peers, 'flockmq_rpc_connections_broken_total')).toBe(0)
     for (const socket of sockets) socket.destroy()
   })
@@ -260,7 +260,7 @@ describe('unauthenticated peers', () => {
       stream.on('data', () => refused++)
       return session
     })
-    await until(() => refused === 2, 'two are refused at once')
+    await until(() => refused === 2, 'two are refused immediately')
     await until(() => closed === 5, 'the others later')
     for (const session of sessions) session.destroy()
   })

@@ -45,8 +45,8 @@ function acceptor(authenticator: Authenticator = honest, incarnation = 1): Accep
 const frame = () => ({ packet: Buffer.alloc(FRAME_HEADER_BYTES + 1), messages: 1, queuedMs: 0 })
 
 /** Exchanges packets until both sides are idle, and returns the initiator's packets and effects. */
-function talk(a: Initiator, b: Acceptor, connection = 1, [aMs, bMs] = [0, 0]) {
-  const said: Buffer[] = []
+function runHandshake(a: Initiator, b: Acceptor, connection = 1, [aMs, bMs] = [0, 0]) {
+  const sentPackets: Buffer[] = []
   const lost: string[] = []
   const clocks: number[] = []
   let bodies = 0
@@ -67,7 +67,7 @@ function talk(a: Initiator, b: Acceptor, connection = 1, [aMs, bMs] = [0, 0]) {
   while (out.length > 0) {
     const back: Buffer[] = []
     for (const bytes of out) {
-      said.push(bytes)
+      sentPackets.push(bytes)
       b.step({ type: 'packet', connection, bytes }, 0, bMs)
       const ready = b.ready()
       clocks.push(...ready.clocks.map(({ verdict }) => verdict.aheadMs))
@@ -79,19 +79,19 @@ function talk(a: Initiator, b: Acceptor, connection = 1, [aMs, bMs] = [0, 0]) {
     for (const bytes of back) a.step({ type: 'packet', connection: dialled, bytes }, 0, aMs)
     out = drain()
   }
-  return { said, bodies, lost, dialled, clocks }
+  return { sentPackets, bodies, lost, dialled, clocks }
 }
 
 describe('a handshake', () => {
   test('opens, and carries frames', () => {
     const a = initiator()
-    expect(talk(a, acceptor()).bodies).toBe(1)
+    expect(runHandshake(a, acceptor()).bodies).toBe(1)
     expect(a.state).toBe('open')
   })
 
   test('is followed by a ping after a hint that the peer has restarted', () => {
     const a = initiator()
-    talk(a, acceptor())
+    runHandshake(a, acceptor())
     a.step({ type: 'hint' }, 0)
     expect(a.ready().writes.map((bytes) => decodePacket(bytes))).toMatchObject([{ type: 'frame', ping: true }])
   })
@@ -104,7 +104,7 @@ describe('a handshake', () => {
       hangUps.push(...b.ready().hangUps)
     }
     expect(hangUps).toEqual([1, 2, 3, 4, 5])
-    expect(talk(initiator(), b, 16).bodies).toBe(1)
+    expect(runHandshake(initiator(), b, 16).bodies).toBe(1)
   })
 
   test.each([
@@ -116,17 +116,17 @@ describe('a handshake', () => {
     [0, 1_000_000, 'open', [0, 0]],
   ])('compares clocks: %i and %i', (aMs, bMs, state, clocks) => {
     const a = initiator()
-    expect(talk(a, acceptor(), 1, [aMs, bMs])).toMatchObject({ bodies: state === 'open' ? 1 : 0, clocks })
+    expect(runHandshake(a, acceptor(), 1, [aMs, bMs])).toMatchObject({ bodies: state === 'open' ? 1 : 0, clocks })
     expect(a.state).toBe(state)
   })
 
   test('cannot be replayed', () => {
     const b = acceptor()
-    const { said } = talk(initiator(), b)
+    const { sentPackets } = runHandshake(initiator(), b)
     b.step({ type: 'accepted', connection: 2 }, 0)
     b.ready()
     const answers: string[] = []
-    for (const bytes of said) {
+    for (const bytes of sentPackets) {
       b.step({ type: 'packet', connection: 2, bytes }, 0)
       const ready = b.ready()
       expect(ready.bodies).toEqual([])
@@ -141,14 +141,14 @@ describe('a handshake', () => {
   test('also authenticates the acceptor', () => {
     const liar = { nonce: honest.nonce, prove: () => Buffer.alloc(32), verify: () => true }
     const a = initiator()
-    expect(talk(a, acceptor(liar)).bodies).toBe(0)
+    expect(runHandshake(a, acceptor(liar)).bodies).toBe(0)
     expect(a.state).toBe('refused')
   })
 
   test('an unauthenticated claim of a new incarnation discards nothing', () => {
     const a = initiator()
     const next = (b: Acceptor) => {
-      const result = talk(a, b)
+      const result = runHandshake(a, b)
       a.step({ type: 'closed', connection: result.dialled }, 0)
       return { ...result, state: a.state }
     }

@@ -123,7 +123,7 @@ class Links {
     })
     for (let steps = 0; !over; steps++) {
       this.world.step()
-      if (steps > 100_000) throw new Error(`Time stands still at ${this.world.elapsedMs} ms`)
+      if (steps > 100_000) throw new Error(`Simulated time is stuck at ${this.world.elapsedMs} ms`)
     }
   }
 

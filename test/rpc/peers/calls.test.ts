@@ -14,7 +14,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     introduce(a, b)
     return { a, b }
   }
-  const ask = (a: TestNode, b: TestNode, deadlineMs: number) => {
+  const sendRequest = (a: TestNode, b: TestNode, deadlineMs: number) => {
     const outcome: { error: BrokerError | null; answer: Uint8Array | null; calls: number } = {
       error: null,
       answer: null,
@@ -36,7 +36,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       call.answer(request)
       call.fail(new BrokerError('CONFLICT', 'too late'))
     })
-    const { outcome } = ask(a, b, 5_000)
+    const { outcome } = sendRequest(a, b, 5_000)
     expect(outcome.calls).toBe(0)
     await until(() => outcome.calls > 0, 'the answer')
     expect(outcome).toMatchObject({ error: null, calls: 1 })
@@ -52,7 +52,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       call.fail(error)
     })
     for (thrown of [false, true]) {
-      const { outcome } = ask(a, b, 5_000)
+      const { outcome } = sendRequest(a, b, 5_000)
       await until(() => outcome.calls > 0, 'the failure')
       const { code, message, hint } = outcome.error!
       expect({ code, message, hint }).toEqual({
@@ -71,12 +71,12 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       call = incoming
       incoming.onCancel = () => cancelled++
     })
-    const { outcome } = ask(a, b, 50)
+    const { outcome } = sendRequest(a, b, 50)
     await until(() => outcome.calls > 0 && cancelled > 0, 'the deadline')
     expect(outcome.error).toMatchObject({ code: 'TIMEOUT' })
     expect(call!.cancelled).toBe(true)
     call!.answer(Buffer.from('late'))
-    const { outcome: second } = ask(a, b, 100)
+    const { outcome: second } = sendRequest(a, b, 100)
     await until(() => second.calls > 0, 'the second deadline')
     expect(outcome.calls).toBe(1)
   })
@@ -89,7 +89,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       started++
       incoming.onCancel = () => cancelled++
     })
-    const { outcome, call } = ask(a, b, 5_000)
+    const { outcome, call } = sendRequest(a, b, 5_000)
     await until(() => started > 0, 'the handler has it')
     call.cancel()
     expect(outcome.calls).toBe(0)
@@ -101,7 +101,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
 
   test('a channel without a handler returns NOT_FOUND', async () => {
     const { a, b } = await pair()
-    const { outcome } = ask(a, b, 5_000)
+    const { outcome } = sendRequest(a, b, 5_000)
     await until(() => outcome.calls > 0, 'the refusal')
     expect(outcome.error).toMatchObject({ code: 'NOT_FOUND' })
   })
@@ -110,7 +110,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     const { a, b } = await pair()
     b.peers.handleRequests(requests_, () => {})
     a.kill()
-    const { outcome } = ask(a, b, 5_000)
+    const { outcome } = sendRequest(a, b, 5_000)
     await until(() => outcome.calls > 0, 'the refusal')
     expect(outcome.error).toMatchObject({ code: 'CLOSED' })
   })
@@ -217,14 +217,14 @@ describe('a node', () => {
     const waiting: IncomingCall<Uint8Array>[] = []
     b.peers.handleRequests(channel, (_request, call) => void waiting.push(call))
     const outcomes: (string | null)[] = []
-    const ask = () =>
+    const sendRequest = () =>
       a.peers.request(b.id, channel, Buffer.from('x'), { deadlineMs: 5_000 }, (error) => {
         outcomes.push(error?.code ?? null)
       })
-    ask()
+    sendRequest()
     await until(() => waiting.length === 1, 'the call')
     expect(b.peers.drain()).toBe(false)
-    ask()
+    sendRequest()
     await until(() => outcomes.length === 1, 'the refusal')
     // The caller sees UNAVAILABLE, because CLOSED would mean that its own node is closing.
     expect(outcomes).toEqual(['UNAVAILABLE'])

@@ -40,9 +40,11 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
       sessionsMax: 10,
     })
     wires.listen(name, (wire) => peers.accept(wire))
-    const heard = new Map<string, number>()
-    peers.handleMessages(channel, { received: (from) => void heard.set(from, (heard.get(from) ?? 0) + 1) })
-    return { name, process, clock, peers, log, heard, sent: 0 }
+    const receivedFrom = new Map<string, number>()
+    peers.handleMessages(channel, {
+      received: (from) => void receivedFrom.set(from, (receivedFrom.get(from) ?? 0) + 1),
+    })
+    return { name, process, clock, peers, log, receivedFrom, sent: 0 }
   })
   for (const { peers } of all) for (const name of names) peers.join({ node: name as HostId, address: name })
   const send = () => {
@@ -72,9 +74,9 @@ test('only the node whose clock is days ahead loses its links, until its clock i
   expect(open()).toEqual(['n2', 'n1', ''])
   expect([...n1.peers.clocks.apart]).toEqual([['n3', expect.closeTo(DAYS_MS, -2)]])
   expect([...n3.peers.clocks.apart.keys()].sort()).toEqual(['n1', 'n2'])
-  expect([n1.heard.has('n3'), n2.heard.has('n3'), n3.heard.size]).toEqual([false, false, 0])
-  const told = n1.log.filter((line) => line.includes('clock'))
-  expect(told).toEqual([
+  expect([n1.receivedFrom.has('n3'), n2.receivedFrom.has('n3'), n3.receivedFrom.size]).toEqual([false, false, 0])
+  const clockLines = n1.log.filter((line) => line.includes('clock'))
+  expect(clockLines).toEqual([
     'The clock of node "n3" is 259200 s ahead of this node\'s: links between them are refused until the wrong clock is corrected. Check NTP on both',
   ])
   expect(n3.log.filter((line) => line.includes('259200 s behind'))).toHaveLength(2)
@@ -84,7 +86,7 @@ test('only the node whose clock is days ahead loses its links, until its clock i
   expect(open()).toEqual(['n2,n3', 'n1,n3', 'n1,n2'])
   expect(n1.peers.clocks.apart.size).toBe(0)
   expect(n1.log).toContain('The clock of node "n3" is in sync with this node\'s again')
-  expect(n3.heard.get('n1')).toBeGreaterThan(n1.sent - 3)
+  expect(n3.receivedFrom.get('n1')).toBeGreaterThan(n1.sent - 3)
 })
 
 test.each([-DAYS_MS, 90_000])('open links detect a clock step of %i ms', (jumpMs) => {

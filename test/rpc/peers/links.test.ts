@@ -51,30 +51,30 @@ describe('messages', () => {
     const [a, b] = [await startNode('a', { defer: (callback) => void turns.push(callback) }), await startNode('b')]
     introduce(a, b)
     const channel = messages()
-    let gathered = 0
+    let flushes = 0
     a.peers.beforeFrames(() => {
-      gathered++
+      flushes++
       expect(a.peers.send(b.id, channel, number(1))).toBe('accepted')
     })
     a.peers.send(b.id, channel, number(2))
-    expect([turns.length, gathered]).toEqual([1, 0])
+    expect([turns.length, flushes]).toEqual([1, 0])
     turns.shift()!()
-    expect([turns.length, gathered]).toEqual([0, 1])
+    expect([turns.length, flushes]).toEqual([0, 1])
     expect(a.peers.bufferedBytes(b.id, 'deliveries')).toBeGreaterThan(0)
     a.peers.send(b.id, channel, number(3))
-    expect([turns.length, gathered]).toEqual([1, 1])
-    a.peers.beforeFrames(() => gathered++)
+    expect([turns.length, flushes]).toEqual([1, 1])
+    a.peers.beforeFrames(() => flushes++)
     a.kill()
-    expect(gathered).toBe(2)
+    expect(flushes).toBe(2)
   })
 
   test('a callback registered during beforeFrames runs in the next turn, even if nothing else is sent', async () => {
     const turns: (() => void)[] = []
     const a = await startNode('a', { defer: (callback) => void turns.push(callback) })
-    let gathered = 0
-    a.peers.beforeFrames(() => a.peers.beforeFrames(() => gathered++))
+    let flushes = 0
+    a.peers.beforeFrames(() => a.peers.beforeFrames(() => flushes++))
     while (turns.length > 0) turns.shift()!()
-    expect(gathered).toBe(1)
+    expect(flushes).toBe(1)
   })
 
   test.each(['not an address', 'x:99999', '::1:7947', '', '127.0.0.1:1'])(
@@ -121,9 +121,9 @@ test('metrics report batches, queue times, bytes and links', async () => {
     () => a.peers.linkState(b.id, 'raft') === 'open' && a.peers.bufferedBytes(b.id, 'raft') === 0,
     'all arrived',
   )
-  const figures = new Map<string, number>()
+  const metricValues = new Map<string, number>()
   const add = (name: string, _help: string, value: number, labels: object = {}) => {
-    figures.set(`${name} ${Object.values(labels).join(' ')}`.trim(), value)
+    metricValues.set(`${name} ${Object.values(labels).join(' ')}`.trim(), value)
   }
   a.peers.collect({
     counter: add,
@@ -138,14 +138,14 @@ test('metrics report batches, queue times, bytes and links', async () => {
       add(`${name}_sum`, help, histogram.sum, labels)
     },
   })
-  expect(figures.get('flockmq_rpc_links raft open')).toBe(1)
-  expect(figures.get('flockmq_rpc_links bulk open')).toBe(0)
-  expect(figures.get('flockmq_rpc_messages_sent_total raft')).toBe(40)
-  expect(figures.get('flockmq_rpc_frames_sent_total raft')).toBe(1)
-  expect(figures.get('flockmq_rpc_batch_messages_sum raft')).toBe(40)
-  expect(figures.get('flockmq_rpc_queue_seconds_count raft')).toBe(1)
-  expect(figures.get('flockmq_rpc_bytes_sent_total raft')).toBe(34 + 40 * (6 + 8))
-  expect(figures.get('flockmq_rpc_connections_opened_total raft')).toBe(1)
+  expect(metricValues.get('flockmq_rpc_links raft open')).toBe(1)
+  expect(metricValues.get('flockmq_rpc_links bulk open')).toBe(0)
+  expect(metricValues.get('flockmq_rpc_messages_sent_total raft')).toBe(40)
+  expect(metricValues.get('flockmq_rpc_frames_sent_total raft')).toBe(1)
+  expect(metricValues.get('flockmq_rpc_batch_messages_sum raft')).toBe(40)
+  expect(metricValues.get('flockmq_rpc_queue_seconds_count raft')).toBe(1)
+  expect(metricValues.get('flockmq_rpc_bytes_sent_total raft')).toBe(34 + 40 * (6 + 8))
+  expect(metricValues.get('flockmq_rpc_connections_opened_total raft')).toBe(1)
 })
 
 describe('requests', () => {
@@ -191,14 +191,14 @@ describe('a connection that is cut', () => {
     const forwarder = await Forwarder.start(b.port)
     a.peers.join({ node: b.id, address: forwarder.address })
     const channel = messages()
-    const asking = requests()
+    const requestChannel = requests()
     const seen: number[] = []
     b.peers.handleMessages(channel, {
       received: (_from, message) => void seen.push(Buffer.from(message).readUInt32BE(0)),
     })
-    b.peers.handleRequests(asking, (request, call) => call.answer(request))
+    b.peers.handleRequests(requestChannel, (request, call) => call.answer(request))
     let sent = 0
-    let asked = 0
+    let requestsSent = 0
     const answers = new Map<number, number>()
     const cutsMax = 100
     while (forwarder.cuts < cutsMax) {
@@ -206,9 +206,9 @@ describe('a connection that is cut', () => {
         if (a.peers.send(b.id, channel, number(sent)) === 'accepted') sent++
       }
       // Limit the calls in flight, or a long outage on a fast machine would hit the RPC limit.
-      if (asked - answers.size < OPEN_CALLS_MAX) {
-        const id = asked++
-        a.peers.request(b.id, asking, number(id), { deadlineMs: 20_000 }, (error) => {
+      if (requestsSent - answers.size < OPEN_CALLS_MAX) {
+        const id = requestsSent++
+        a.peers.request(b.id, requestChannel, number(id), { deadlineMs: 20_000 }, (error) => {
           expect(error).toBeNull()
           answers.set(id, (answers.get(id) ?? 0) + 1)
         })
@@ -217,7 +217,7 @@ describe('a connection that is cut', () => {
         forwarder.budget = 1 + Math.floor(Math.random() * 3_000)
       await new Promise((resolve) => setImmediate(resolve))
     }
-    await until(() => seen.length >= sent && answers.size === asked, `${sent} messages arrived`)
+    await until(() => seen.length >= sent && answers.size === requestsSent, `${sent} messages arrived`)
     expect(seen.length).toBe(sent)
     expect(seen.every((value, i) => value === i)).toBe(true)
     expect([...answers.values()].every((count) => count === 1)).toBe(true)
@@ -227,27 +227,27 @@ describe('a connection that is cut', () => {
   test('a request on a channel with lapses is dropped when its connection breaks', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     a.peers.join({ node: b.id, address: '127.0.0.1:1' })
-    const asking = requests()
-    const lapsing = { ...asking, number: asking.number + 1, lapses: true }
+    const requestChannel = requests()
+    const lapsing = { ...requestChannel, number: requestChannel.number + 1, lapses: true }
     const handled: string[] = []
-    for (const channel of [asking, lapsing]) {
+    for (const channel of [requestChannel, lapsing]) {
       b.peers.handleRequests(channel, (request, call) => {
         handled.push(`${channel.lapses === true ? 'lapsing' : 'lasting'} ${Buffer.from(request).readUInt32BE(0)}`)
         call.answer(request)
       })
     }
-    const ask = (value: number) => {
-      for (const channel of [lapsing, asking])
+    const sendRequest = (value: number) => {
+      for (const channel of [lapsing, requestChannel])
         a.peers.request(b.id, channel, number(value), { deadlineMs: 9_000 }, () => {})
     }
     let breaks = 0
     a.peers.watchLinks((_node, _kind, state) => {
       if (state !== 'waiting' || ++breaks > 1) return
       a.peers.join({ node: b.id, address: `127.0.0.1:${b.port}` })
-      ask(2)
+      sendRequest(2)
     })
-    ask(1)
-    await until(() => handled.length >= 3, 'what is still wanted was handled')
+    sendRequest(1)
+    await until(() => handled.length >= 3, 'the requests that were not abandoned are handled')
     expect(handled).toEqual(['lasting 1', 'lapsing 2', 'lasting 2'])
   })
 
@@ -256,7 +256,7 @@ describe('a connection that is cut', () => {
     let b = await startNode('b', { links: QUICK })
     introduce(a, b)
     const channel = messages()
-    const asking = requests()
+    const requestChannel = requests()
     const lost: number[] = []
     const seen: number[] = []
     a.peers.observeDiscards(channel, {
@@ -277,7 +277,7 @@ describe('a connection that is cut', () => {
     await until(() => a.peers.linkState(b.id, 'deliveries') === 'waiting', 'the break was seen')
     a.peers.send(b.id, channel, number(2))
     let outcome: BrokerError | null = null
-    a.peers.request(b.id, asking, number(3), { deadlineMs: 5_000 }, (error) => {
+    a.peers.request(b.id, requestChannel, number(3), { deadlineMs: 5_000 }, (error) => {
       outcome = error
     })
     b = await startNode('b', { port, incarnation: 2, links: QUICK })

@@ -21,7 +21,7 @@ const FAST = {
 }
 
 /** One process of a node in the simulated world. */
-class Life {
+class NodeProcess {
   readonly peers: LinkedPeers
   readonly id: HostId
   readonly incarnation: number
@@ -97,22 +97,22 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
   const names = ['n1', 'n2', 'n3']
   const processes = new Map(names.map((name) => [name, world.process(name)]))
   const handled = new Map<string, number>()
-  const lives = new Map<string, Life>()
+  const lives = new Map<string, NodeProcess>()
   const begin = (name: string) => {
     const incarnation = (lives.get(name)?.incarnation ?? 0) + 1
-    const life = new Life(world, wires, processes.get(name)!, incarnation, handled)
+    const life = new NodeProcess(world, wires, processes.get(name)!, incarnation, handled)
     for (const other of names) life.peers.join({ node: other as HostId, address: other })
     lives.set(name, life)
   }
   for (const name of names) begin(name)
   const restarts = seed % 2 === 0
   /** The calls and streams in flight, with their caller and target. */
-  const open = new Map<object, { from: Life; to: string }>()
-  let asked = 0
+  const open = new Map<object, { from: NodeProcess; to: string }>()
+  let requestsSent = 0
   let failed = 0
   const problems: string[] = []
-  const ask = (from: Life, to: string) => {
-    const text = `${from.id} ${from.incarnation} ${asked++}`
+  const sendRequest = (from: NodeProcess, to: string) => {
+    const text = `${from.id} ${from.incarnation} ${requestsSent++}`
     const token = {}
     let calls = 0
     open.set(token, { from, to })
@@ -126,7 +126,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
       } else if (Buffer.from(answer!).toString() !== text) problems.push(`"${text}" got another answer`)
     })
   }
-  const stream = (from: Life, to: string) => {
+  const stream = (from: NodeProcess, to: string) => {
     const request = Buffer.alloc(4)
     const total = world.random.below(60)
     request.writeUInt32BE(total)
@@ -157,7 +157,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
     for (let i = world.random.below(10); i > 0; i--) {
       const name = names[world.random.below(3)]!
       const to = names[world.random.below(3)]!
-      const act = i % 3 === 0 ? stream : ask
+      const act = i % 3 === 0 ? stream : sendRequest
       act(lives.get(name)!, to)
     }
     if (world.random.below(3) === 0) wires.cutSome(50)
@@ -187,5 +187,5 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
   runUntil(world, () => open.size === 0, 60_000)
   expect(problems).toEqual([])
   expect([...handled.values()].every((times) => times === 1)).toBe(true)
-  expect(asked).toBeGreaterThan(failed)
+  expect(requestsSent).toBeGreaterThan(failed)
 })

@@ -3,7 +3,7 @@ import type { Context, Reply } from './context.ts'
 import type { EntryEvent } from './effects.ts'
 import { LocalState } from './local-state.ts'
 import type { Delta, Digest, Position } from './message.ts'
-import { gossipRounds, HOSTS_MAX } from './options.ts'
+import { gossipRounds, NODES_MAX } from './options.ts'
 import { type Change, makeDelta, PeerState, type Source } from './peer-state.ts'
 import { entryBytes, parseKey } from './versioned-map.ts'
 import { positionBytes } from './wire.ts'
@@ -29,16 +29,16 @@ export class AntiEntropy {
   readonly own: LocalState
   readonly #context: Context
   readonly #replicas = new Map<HostId, PeerState>()
-  readonly #byMark = new Map<number, Source>()
+  readonly #bySourceId = new Map<number, Source>()
   /** The per-node states whose recent changes are still being gossiped. */
   readonly #recentlyChanged = new Set<Source>()
   /** Pending requests for missing entries, with the peer to ask and the attempts left. */
-  readonly #requests = new Map<PeerState, { whom: HostId; tries: number }>()
+  readonly #requests = new Map<PeerState, { peerId: HostId; attemptsLeft: number }>()
 
   constructor(host: HostId, life: number, context: Context) {
     this.#context = context
     this.own = new LocalState(host, life, context.options.tombstoneKeepMs)
-    this.#byMark.set(this.own.mark, this.own)
+    this.#bySourceId.set(this.own.mark, this.own)
   }
 
   get hosts(): IterableIterator<HostId> {
@@ -68,23 +68,23 @@ export class AntiEntropy {
     const known = this.#replicas.get(host)
     if (known?.life === life) return
     if (known !== undefined) this.down(host)
-    if (this.#replicas.size >= HOSTS_MAX) {
-      this.#context.counters.hostsRefused++
+    if (this.#replicas.size >= NODES_MAX) {
+      this.#context.counters.membersRefused++
       return
     }
     const replica = new PeerState(host, life)
     this.#replicas.set(host, replica)
-    this.#byMark.set(replica.mark, replica)
+    this.#bySourceId.set(replica.mark, replica)
     // Request a newly joined node's entries only from that node itself, so that several peers do not send the same
     // entries.
-    this.#requests.set(replica, { whom: host, tries: REQUEST_ATTEMPTS })
+    this.#requests.set(replica, { peerId: host, attemptsLeft: REQUEST_ATTEMPTS })
   }
 
   down(host: HostId): void {
     const replica = this.#replicas.get(host)
     if (replica === undefined) return
     this.#replicas.delete(host)
-    this.#byMark.delete(replica.mark)
+    this.#bySourceId.delete(replica.mark)
     this.#recentlyChanged.delete(replica)
     this.#requests.delete(replica)
     for (const entry of replica.entries.values())
@@ -123,7 +123,7 @@ export class AntiEntropy {
    * Returns the versions of the nodes whose entries changed recently, up to `bytes`, for this gossip round. Those that
    * do not fit go first in the next round.
    */
-  rumours(bytes: number): Position[] {
+  nextGossip(bytes: number): Position[] {
     const chosen: Position[] = []
     let freeBytes = bytes - DIGEST_HEAD_BYTES
     for (const source of [...this.#recentlyChanged]) {
@@ -140,18 +140,18 @@ export class AntiEntropy {
   /** Sends the pending requests for missing entries, and repeats those that have timed out. */
   sendRequests(nowMs: number): void {
     const { options, outbox } = this.#context
-    let left = options.asksMax
-    for (const [replica, ask] of this.#requests) {
+    let left = options.requestsMax
+    for (const [replica, pending] of this.#requests) {
       if (hasPendingRequest(replica, nowMs)) continue
       const { position } = replica
-      if (ask.tries === 0 || position.version >= replica.askedVersion) {
+      if (pending.attemptsLeft === 0 || position.version >= replica.requestedVersion) {
         this.#requests.delete(replica)
         continue
       }
       if (left-- === 0) return
-      ask.tries--
-      replica.askedUntilMs = nowMs + options.askTimeoutMs
-      outbox.send(ask.whom, [{ type: 'digest', asks: false, positions: [position], hints: null }])
+      pending.attemptsLeft--
+      replica.requestedUntilMs = nowMs + options.requestTimeoutMs
+      outbox.send(pending.peerId, [{ type: 'digest', asks: false, positions: [position], hints: null }])
     }
   }
 
@@ -160,7 +160,7 @@ export class AntiEntropy {
     const start = positions.length === 0 ? 0 : this.#context.random.below(positions.length)
     for (let at = 0; at < positions.length; at++) {
       const position = positions[(start + at) % positions.length]!
-      const source = this.#byMark.get(position.mark)
+      const source = this.#bySourceId.get(position.mark)
       if (source === undefined) continue
       if (digest.asks && position.version > source.position.version && position.resetTo === 0) {
         if (!(source instanceof PeerState)) this.#refute(position.version)
@@ -190,18 +190,18 @@ export class AntiEntropy {
     counters.entriesApplied += changes.length
     for (const change of changes) this.#changed(delta.host, change)
     if (replica.entries.version > version) this.#startGossip(replica)
-    replica.askedUntilMs = 0
+    replica.requestedUntilMs = 0
     // The delta was truncated, so request the rest from the same peer.
     if (replica.position.version < delta.last && this.#want(replica, delta.last, from, nowMs))
       reply.want(replica.position)
   }
 
   /** Records a request for entries up to `version`. Returns false if such a request is already in flight. */
-  #want(replica: PeerState, version: number, whom: HostId, nowMs: number): boolean {
-    if (hasPendingRequest(replica, nowMs) && replica.askedVersion >= version) return false
-    replica.askedVersion = version
-    replica.askedUntilMs = nowMs + this.#context.options.askTimeoutMs
-    this.#requests.set(replica, { whom, tries: REQUEST_ATTEMPTS - 1 })
+  #want(replica: PeerState, version: number, peerId: HostId, nowMs: number): boolean {
+    if (hasPendingRequest(replica, nowMs) && replica.requestedVersion >= version) return false
+    replica.requestedVersion = version
+    replica.requestedUntilMs = nowMs + this.#context.options.requestTimeoutMs
+    this.#requests.set(replica, { peerId, attemptsLeft: REQUEST_ATTEMPTS - 1 })
     return true
   }
 
@@ -223,7 +223,7 @@ export class AntiEntropy {
 }
 
 function hasPendingRequest(source: Source, nowMs: number): boolean {
-  return source instanceof PeerState && nowMs < source.askedUntilMs
+  return source instanceof PeerState && nowMs < source.requestedUntilMs
 }
 
 function deltaBytes(delta: Delta): number {

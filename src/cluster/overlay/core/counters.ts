@@ -31,7 +31,7 @@ export class OverlayCounters {
   refusedDeltas = 0
   /** Times that a peer claimed a version of our entries that we never wrote, which forces a full resynchronization. */
   refutations = 0
-  hostsRefused = 0
+  membersRefused = 0
   /** Writes to the shared last-writer-wins map that were ignored because their timestamp is too far in the future. */
   hintsAhead = 0
   /** Writes to the shared last-writer-wins map that were ignored because they had already expired. */

@@ -2,8 +2,8 @@ import { assert } from '../../../base/assert.ts'
 import { Fifo } from '../../../base/fifo.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { Position } from './message.ts'
-import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
-import { markOf, type Source } from './peer-state.ts'
+import { HOST_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
+import { type Source, sourceIdOf } from './peer-state.ts'
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /** The entries that this node owns. Only this node assigns versions to them. */
@@ -19,7 +19,7 @@ export class LocalState implements Source {
   constructor(host: HostId, life: number, keepMs: number) {
     this.host = host
     this.life = life
-    this.mark = markOf(host, life)
+    this.mark = sourceIdOf(host, life)
     this.#keepMs = keepMs
   }
 
@@ -33,7 +33,7 @@ export class LocalState implements Source {
     const previous = entries.get(key)
     const bytes = entries.bytes - (previous === undefined ? 0 : entryBytes(previous))
     if (bytes + entryBytes({ key, value, version: 0 }) > HOST_BYTES_MAX) return true
-    return previous === undefined && entries.size >= HOST_ENTRIES_MAX
+    return previous === undefined && entries.size >= NODE_ENTRIES_MAX
   }
 
   /**

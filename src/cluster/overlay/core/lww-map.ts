@@ -15,7 +15,7 @@ export interface Hint {
   readonly ttlMs: number
 }
 
-interface Kept extends Hint {
+interface StoredHint extends Hint {
   readonly bucket: number
   readonly sum: readonly [number, number]
 }
@@ -37,7 +37,7 @@ export type Merged = 'older' | 'ahead' | 'late' | { previous: Hint | undefined; 
  * full map evicts the oldest timestamps, which gives the same result on every node.
  */
 export class LwwMap {
-  readonly #hints = new Map<string, Kept>()
+  readonly #hints = new Map<string, StoredHint>()
   readonly #clock = new HybridClock()
   readonly #driftMsMax: number
   /**
@@ -50,7 +50,7 @@ export class LwwMap {
    * A cached batch of the map's oldest entries, which are evicted first, with the oldest last. Some may have been
    * removed from the map since.
    */
-  #evictionCandidates: Kept[] = []
+  #evictionCandidates: StoredHint[] = []
 
   constructor(driftMsMax: number) {
     this.#driftMsMax = driftMsMax
@@ -137,11 +137,11 @@ export class LwwMap {
     const head = hashText(`${hint.key} ${hint.timestamp} ${hint.by} ${hint.ttlMs} ${hint.value === null}`)
     const tail = hint.value === null ? head : hashBytes(hint.value)
     const sum = [head[0] ^ tail[1], head[1] ^ Math.imul(tail[0], 31)] as const
-    const kept: Kept = { ...hint, bucket: bucketOf(hint.key), sum }
+    const kept: StoredHint = { ...hint, bucket: bucketOf(hint.key), sum }
     this.#hints.set(hint.key, kept)
     this.#toggle(kept)
-    const [newestOut] = this.#evictionCandidates
-    if (newestOut !== undefined && isNewer(newestOut, hint)) this.#evictionCandidates = []
+    const [newestCandidate] = this.#evictionCandidates
+    if (newestCandidate !== undefined && isNewer(newestCandidate, hint)) this.#evictionCandidates = []
   }
 
   #remove(key: string): void {
@@ -150,7 +150,7 @@ export class LwwMap {
     this.#toggle(kept)
   }
 
-  #toggle(kept: Kept): void {
+  #toggle(kept: StoredHint): void {
     this.sums[kept.bucket]! ^= kept.sum[0]
     this.#sum = [(this.#sum[0] ^ kept.sum[0]) >>> 0, (this.#sum[1] ^ kept.sum[1]) >>> 0]
   }

@@ -58,19 +58,19 @@ export class LwwSync {
   }
 
   /** Returns up to `bytes` of recent writes for this gossip round. Those that do not fit go first in the next round. */
-  rumours(bytes: number): HintPush | null {
+  nextGossip(bytes: number): HintPush | null {
     const hints: Hint[] = []
-    let room = bytes - PUSH_HEAD_BYTES
+    let remainingBytes = bytes - PUSH_HEAD_BYTES
     for (const [key, rounds] of [...this.#recentlyChanged]) {
       const hint = this.map.get(key)
       const size = hint === undefined ? 0 : hintBytes(hint)
-      if (size > room && hints.length > 0) break
+      if (size > remainingBytes && hints.length > 0) break
       this.#recentlyChanged.delete(key)
       if (hint === undefined) continue
-      room -= size
+      remainingBytes -= size
       hints.push(hint)
       if (rounds > 1) this.#recentlyChanged.set(key, rounds - 1)
-      if (room <= 0) break
+      if (remainingBytes <= 0) break
     }
     return hints.length === 0 ? null : { type: 'hints', news: true, more: false, buckets: [], hints }
   }
@@ -154,12 +154,12 @@ export class LwwSync {
    * Appends as many map entries to `to` as fit into the byte limit, starting at a random one. Returns their size in
    * bytes.
    */
-  #addFitting(hints: readonly Hint[], room: number, to: Hint[]): number {
+  #addFitting(hints: readonly Hint[], remainingBytes: number, to: Hint[]): number {
     const start = this.#context.random.below(hints.length)
     let bytes = 0
     for (let at = 0; at < hints.length; at++) {
       const hint = hints[(start + at) % hints.length]!
-      if (bytes + hintBytes(hint) > room) break
+      if (bytes + hintBytes(hint) > remainingBytes) break
       bytes += hintBytes(hint)
       to.push(hint)
     }

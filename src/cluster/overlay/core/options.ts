@@ -4,23 +4,23 @@ import { assert } from '../../../base/assert.ts'
 export interface OverlayOptions {
   /** Interval at which a full digest is sent to one random node. */
   syncIntervalMs: number
-  /** Interval at which recent changes are gossiped to `gossipHosts` nodes. */
+  /** Interval at which recent changes are gossiped to `gossipNodes` nodes. */
   gossipIntervalMs: number
-  gossipHosts: number
+  gossipNodes: number
   /** Scales the number of rounds for which a change is gossiped. See {@link gossipRounds}. */
   retransmitMultiplier: number
   /** Delay before gossiping a change, so that changes made together are sent together. */
   batchMs: number
   /** Timeout of a request for missing entries. Until it expires, they are not requested from another node. */
-  askTimeoutMs: number
+  requestTimeoutMs: number
   /** Maximum requests for missing entries per gossip interval, including retries. */
-  asksMax: number
+  requestsMax: number
   /** How long tombstones are kept. A peer that misses one must resynchronize all entries of its owner. */
   tombstoneKeepMs: number
   /** Maximum size of a digest or gossip payload, so that it fits into a datagram with the underlay's header. */
   packetBytesMax: number
   /** Maximum size of a reply. Replies that do not fit into a datagram are sent over TCP. */
-  answerBytesMax: number
+  replyBytesMax: number
   /** Interval between scans for expired entries in the shared last-writer-wins map. */
   hintSweepMs: number
   /**
@@ -33,14 +33,14 @@ export interface OverlayOptions {
 export const LAN: Readonly<OverlayOptions> = {
   syncIntervalMs: 1_000,
   gossipIntervalMs: 200,
-  gossipHosts: 3,
+  gossipNodes: 3,
   retransmitMultiplier: 4,
   batchMs: 10,
-  askTimeoutMs: 200,
-  asksMax: 16,
+  requestTimeoutMs: 200,
+  requestsMax: 16,
   tombstoneKeepMs: 60_000,
   packetBytesMax: 1_150,
-  answerBytesMax: 60_000,
+  replyBytesMax: 60_000,
   hintSweepMs: 1_000,
   clockDriftMsMax: 300_000,
 }
@@ -50,12 +50,12 @@ export const KEY_BYTES_MAX = 256
 /** Maximum size of an entry's value or of a member's metadata. */
 export const VALUE_BYTES_MAX = 16_384
 /** Limits on the entries of one node, including tombstones. */
-export const HOST_ENTRIES_MAX = 8_192
+export const NODE_ENTRIES_MAX = 8_192
 export const HOST_BYTES_MAX = 1_048_576
 /** Maximum tombstones per node. Above it, the oldest is purged early. */
 export const TOMBSTONES_MAX = 1_024
 /** Maximum number of other nodes whose entries are replicated. Further nodes are ignored and counted. */
-export const HOSTS_MAX = 1_024
+export const NODES_MAX = 1_024
 /**
  * Maximum number of entries in the shared last-writer-wins map, including tombstones. Above it, the oldest are evicted.
  */
@@ -73,20 +73,20 @@ export const VERSION_LEAP_MAX = 2 ** 40
 
 export function checkOverlayOptions(options: OverlayOptions): void {
   assert(options.gossipIntervalMs <= options.syncIntervalMs, 'gossipIntervalMs must not exceed syncIntervalMs')
-  assert(options.gossipHosts >= 1, 'gossipHosts must be at least 1')
+  assert(options.gossipNodes >= 1, 'gossipNodes must be at least 1')
   // A packet must hold the 256 bucket checksums of the shared map, which take 1,024 bytes.
   assert(options.packetBytesMax >= 1_100, 'packetBytesMax must be at least 1,100 to hold the hint checksums')
   const largest = KEY_BYTES_MAX + VALUE_BYTES_MAX + 256
   assert(
-    options.answerBytesMax >= largest && options.answerBytesMax <= 65_000,
-    'answerBytesMax must hold the largest entry and be at most 65,000',
+    options.replyBytesMax >= largest && options.replyBytesMax <= 65_000,
+    'replyBytesMax must hold the largest entry and be at most 65,000',
   )
 }
 
 /**
  * Returns the number of rounds for which a change is gossiped. The total number of transmissions matches SWIM's
- * retransmit limit, `multiplier * ceil(log10(hosts + 1))`, with `gossipHosts` of them per round.
+ * retransmit limit, `multiplier * ceil(log10(hosts + 1))`, with `gossipNodes` of them per round.
  */
 export function gossipRounds(hosts: number, options: OverlayOptions): number {
-  return Math.ceil((options.retransmitMultiplier * Math.ceil(Math.log10(hosts + 1))) / options.gossipHosts)
+  return Math.ceil((options.retransmitMultiplier * Math.ceil(Math.log10(hosts + 1))) / options.gossipNodes)
 }

@@ -213,7 +213,7 @@ export class OverlayCore {
       return
     }
     counters.unknownMessages += payload.unknown
-    const reply = new Reply(options.answerBytesMax)
+    const reply = new Reply(options.replyBytesMax)
     for (const message of payload.messages) this.#handle(from, message, reply, now)
     outbox.send(from, reply.messages)
   }
@@ -261,14 +261,14 @@ export class OverlayCore {
     this.#gossipedMs = nowMs
     this.#gossipAtMs = Number.POSITIVE_INFINITY
     this.#entries.sendRequests(nowMs)
-    const positions = this.#entries.rumours(options.packetBytesMax / 2)
-    const hints = this.#hints.rumours(options.packetBytesMax / 2)
+    const positions = this.#entries.nextGossip(options.packetBytesMax / 2)
+    const hints = this.#hints.nextGossip(options.packetBytesMax / 2)
     const messages: Message[] = []
     if (positions.length > 0) messages.push({ type: 'digest', asks: true, positions, hints: null })
     if (hints !== null) messages.push(hints)
     if (messages.length === 0) return
     const bytes = encodePayload(messages)
-    for (const to of this.#pick(options.gossipHosts)) outbox.sendEncoded(to, bytes, messages)
+    for (const to of this.#pick(options.gossipNodes)) outbox.sendEncoded(to, bytes, messages)
   }
 
   /** Picks up to `count` distinct random nodes. */

@@ -1,14 +1,14 @@
 import type { HostId } from '../../../base/ids.ts'
 import { hashText } from './hash.ts'
 import type { Delta, Position } from './message.ts'
-import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
+import { HOST_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /**
  * Returns the 48-bit hash that identifies one process of a node in anti-entropy digests. A hash collision loses no
  * data, and only delays updates from the two colliding nodes.
  */
-export function markOf(host: HostId, life: number): number {
+export function sourceIdOf(host: HostId, life: number): number {
   const [a, b] = hashText(`${host} ${life}`)
   return a * 2 ** 16 + (b & 0xffff)
 }
@@ -52,16 +52,16 @@ export class PeerState implements Source {
   rounds = 0
   /**
    * The highest version of this node's entries that has been requested from a peer. It starts at 1, so that a new
-   * node's entries are requested. The request is not repeated to another peer before `askedUntilMs`.
+   * node's entries are requested. The request is not repeated to another peer before `requestedUntilMs`.
    */
-  askedVersion = 1
-  askedUntilMs = 0
+  requestedVersion = 1
+  requestedUntilMs = 0
   #resync: { entries: VersionedMap; target: number } | null = null
 
   constructor(host: HostId, life: number) {
     this.host = host
     this.life = life
-    this.mark = markOf(host, life)
+    this.mark = sourceIdOf(host, life)
   }
 
   get position(): Position {
@@ -156,7 +156,7 @@ function extend(entries: VersionedMap, delta: Delta): Change[] | Rejection {
     bytes += entryBytes(entry) - (previous === undefined ? 0 : entryBytes(previous))
     if (previous === undefined) size++
   }
-  if (bytes > HOST_BYTES_MAX || size > HOST_ENTRIES_MAX) return 'refused'
+  if (bytes > HOST_BYTES_MAX || size > NODE_ENTRIES_MAX) return 'refused'
   const changes = newEntries.map((entry) => ({ key: entry.key, previous: entries.put(entry), entry }))
   entries.advance(delta.to)
   return changes

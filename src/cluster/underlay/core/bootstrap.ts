@@ -41,7 +41,7 @@ export type BootstrapInput =
    * A packet other than a discovery message arrived from a node that has the same cluster name but a different cluster
    * id.
    */
-  | { type: 'heard'; from: Address }
+  | { type: 'other-cluster'; from: Address }
   /** One of our own packets arrived from this address, so a seed address points to this node. */
   | { type: 'self'; from: Address }
   /** The resolved seed addresses. `complete` is true if every name resolved. */
@@ -50,7 +50,7 @@ export type BootstrapInput =
   /** The founder has initialized the cluster and persisted the result. */
   | { type: 'founded' }
   /** Another member has been seen in our cluster. */
-  | { type: 'company' }
+  | { type: 'member-joined' }
   /**
    * The driver's response to a request to wipe the local single-node cluster (`dissolve`). `done` is false if it could
    * not be wiped.
@@ -59,17 +59,17 @@ export type BootstrapInput =
   | { type: 'moved'; address: Address }
 
 /** A node that has no cluster yet and has recently sent this node a discovery message (hello). */
-interface Sighting {
+interface DiscoveredNode {
   address: Address
   life: number
   hello: Hello
-  heardMs: number
+  lastSeenMs: number
 }
 
 /** Interval at which a node without a cluster sends discovery messages (hellos) to every address that it knows. */
 export const HELLO_MS = 500
 /** A discovered node is forgotten if no discovery message (hello) arrives from it for this long. */
-export const SIGHT_MS = 5_000
+export const DISCOVERY_TTL_MS = 5_000
 /**
  * A peer's reply only counts as support for founding a cluster if it echoes a hello that was sent within this time.
  * Older replies may have waited in a socket buffer during a pause.
@@ -80,9 +80,9 @@ export const LISTEN_MS = 3_000
 const DUPLICATE_CONFIRM_MS = 1_000
 const WAITING_EVENT_MS = 10_000
 const REFUSED_EVENT_MS = 60_000
-const SIGHTINGS_MAX = 256
-const ANSWERED_MAX = 256
-const ANSWER_MS = 500
+const DISCOVERED_NODES_MAX = 256
+const REPLY_HISTORY_MAX = 256
+const REPLY_INTERVAL_MS = 500
 
 /**
  * The state machine for cluster formation. It decides which node founds a cluster, and what happens when two clusters
@@ -112,12 +112,12 @@ export class ClusterBootstrap {
   #seeds: readonly Address[] = []
   #seedsComplete = false
   #userData: boolean
-  readonly #sightings = new Map<HostId, Sighting>()
+  readonly #discoveredNodes = new Map<HostId, DiscoveredNode>()
   /**
    * The send times of recent discovery messages by sequence number, used to compute the age of a reply that echoes one.
    */
   readonly #sentMs: { seq: number; atMs: number }[] = []
-  readonly #answeredMs = new Map<Address, number>()
+  readonly #repliedAtMs = new Map<Address, number>()
   readonly #refusedMs = new Map<ClusterId, number>()
   #duplicate: { life: number; sinceMs: number } | null = null
   #seq = 0
@@ -164,7 +164,7 @@ export class ClusterBootstrap {
       case 'hello':
         this.#onHello(input.from, input.header, input.hello, now)
         break
-      case 'heard':
+      case 'other-cluster':
         this.#sendHello(input.from, true, now)
         break
       case 'self':
@@ -180,7 +180,7 @@ export class ClusterBootstrap {
       case 'founded':
         if (this.#cluster?.founding) this.#cluster = { ...this.#cluster, founding: false }
         break
-      case 'company':
+      case 'member-joined':
         if (this.#cluster?.lonely) this.#cluster = { ...this.#cluster, lonely: false }
         break
       case 'dissolved':
@@ -200,7 +200,8 @@ export class ClusterBootstrap {
    * and sends discovery messages.
    */
   #discover(now: number): void {
-    for (const [id, sighting] of this.#sightings) if (now - sighting.heardMs > SIGHT_MS) this.#sightings.delete(id)
+    for (const [id, discovered] of this.#discoveredNodes)
+      if (now - discovered.lastSeenMs > DISCOVERY_TTL_MS) this.#discoveredNodes.delete(id)
     if (this.#mayFormAlone(now) || this.#mayFormTogether(now)) return this.#found(now)
     if (now < this.#helloAtMs) return
     this.#helloAtMs = now + HELLO_MS
@@ -208,9 +209,9 @@ export class ClusterBootstrap {
     this.#sentMs.push({ seq: this.#seq, atMs: now })
     if (this.#sentMs.length > 32) this.#sentMs.shift()
     const to = new Set(this.#seeds)
-    for (const { address, hello } of this.#sightings.values()) {
+    for (const { address, hello } of this.#discoveredNodes.values()) {
       to.add(address)
-      for (const known of hello.known) if (to.size < SIGHTINGS_MAX) to.add(known)
+      for (const known of hello.known) if (to.size < DISCOVERED_NODES_MAX) to.add(known)
     }
     // The seeds may include this node's own address. That is detected when its own discovery message comes back, and
     // the address is skipped from then on.
@@ -242,11 +243,12 @@ export class ClusterBootstrap {
     const { self, expect } = this.#options
     if (expect === 0) return false
     let needed = expect
-    for (const { hello } of this.#sightings.values()) needed = Math.max(needed, hello.expect)
-    if (this.#sightings.size + 1 < needed || this.#candidate() !== self) return false
+    for (const { hello } of this.#discoveredNodes.values()) needed = Math.max(needed, hello.expect)
+    if (this.#discoveredNodes.size + 1 < needed || this.#candidate() !== self) return false
     const digest = this.#digest()
-    for (const { hello } of this.#sightings.values()) {
-      if (hello.supports !== self || hello.digest !== digest || hello.sees !== this.#sightings.size + 1) return false
+    for (const { hello } of this.#discoveredNodes.values()) {
+      if (hello.supports !== self || hello.digest !== digest || hello.sees !== this.#discoveredNodes.size + 1)
+        return false
       const echoed = this.#sentMs.find((sent) => sent.seq === hello.echo)
       if (echoed === undefined || now - echoed.atMs > ECHO_MS) return false
     }
@@ -258,15 +260,15 @@ export class ClusterBootstrap {
     const formedAtMs = Math.floor(this.#options.startedMs + now - this.#startMs)
     this.#cluster = { id, formedAtMs, lonely: true, founding: true }
     this.events.push({ type: 'formed', clusterId: id, formedAtMs })
-    for (const { address } of this.#sightings.values())
+    for (const { address } of this.#discoveredNodes.values())
       this.hellos.push({ to: address, hello: this.#hello(address, false) })
-    this.#sightings.clear()
+    this.#discoveredNodes.clear()
     this.#helloAtMs = now
   }
 
   #adopt(cluster: ClusterIdentity, contact: Address): void {
     this.#cluster = cluster
-    this.#sightings.clear()
+    this.#discoveredNodes.clear()
     this.events.push({ type: 'adopted', clusterId: cluster.id, contact })
   }
 
@@ -277,17 +279,17 @@ export class ClusterBootstrap {
         : { id: header.clusterId, formedAtMs: hello.formedAtMs, lonely: false, founding: false }
     if (this.#cluster === null) {
       if (cluster !== null) return this.#adopt(cluster, hello.address)
-      this.#recordSighting(from, header, hello, now)
+      this.#recordDiscovery(from, header, hello, now)
     } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#onOtherCluster(cluster, hello, now)
     // Only a node that has a cluster replies to a discovery message. A node without one sends its own periodically
     // anyway.
     if (hello.asks && this.#cluster !== null) this.#sendHello(from, false, now)
   }
 
-  #recordSighting(from: Address, header: Header, hello: Hello, now: number): void {
+  #recordDiscovery(from: Address, header: Header, hello: Hello, now: number): void {
     if (header.sender === this.#options.self) return this.#onDuplicateId(from, header, now)
-    const known = this.#sightings.get(header.sender)
-    if (known === undefined && this.#sightings.size >= SIGHTINGS_MAX) return
+    const known = this.#discoveredNodes.get(header.sender)
+    if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.life === header.life) {
       // Ignore a discovery message that arrived out of order. Also keep the highest sequence number that the peer has
@@ -295,11 +297,11 @@ export class ClusterBootstrap {
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }
-    this.#sightings.set(header.sender, {
+    this.#discoveredNodes.set(header.sender, {
       address: hello.address,
       life: header.life,
       hello: { ...hello, echo },
-      heardMs: now,
+      lastSeenMs: now,
     })
   }
 
@@ -348,32 +350,33 @@ export class ClusterBootstrap {
    * tight loop.
    */
   #sendHello(to: Address, asks: boolean, now: number): void {
-    if (this.#dissolving !== null || now - (this.#answeredMs.get(to) ?? Number.NEGATIVE_INFINITY) < ANSWER_MS) return
-    remember(this.#answeredMs, to, now)
+    if (this.#dissolving !== null || now - (this.#repliedAtMs.get(to) ?? Number.NEGATIVE_INFINITY) < REPLY_INTERVAL_MS)
+      return
+    remember(this.#repliedAtMs, to, now)
     this.hellos.push({ to, hello: this.#hello(to, asks) })
   }
 
   #hello(to: Address, asks: boolean): Hello {
     let echo = 0
     const known: Address[] = []
-    for (const { address, hello } of this.#sightings.values()) {
+    for (const { address, hello } of this.#discoveredNodes.values()) {
       if (address === to) echo = hello.seq
       else if (known.length < KNOWN_MAX) known.push(address)
     }
-    const unformed = this.#cluster === null
+    const hasNoCluster = this.#cluster === null
     return {
       type: 'hello',
       address: this.#address,
       seq: this.#seq,
       echo,
-      supports: unformed ? this.#candidate() : '',
-      expect: unformed ? this.#options.expect : 0,
-      sees: unformed ? this.#sightings.size + 1 : 0,
-      digest: unformed ? this.#digest() : 0,
+      supports: hasNoCluster ? this.#candidate() : '',
+      expect: hasNoCluster ? this.#options.expect : 0,
+      sees: hasNoCluster ? this.#discoveredNodes.size + 1 : 0,
+      digest: hasNoCluster ? this.#digest() : 0,
       formedAtMs: this.#cluster?.formedAtMs ?? 0,
       fresh: this.#fresh(),
       asks,
-      known: unformed ? known : [],
+      known: hasNoCluster ? known : [],
     }
   }
 
@@ -384,12 +387,13 @@ export class ClusterBootstrap {
   /** Returns the lowest id among the nodes that may found a cluster, or an empty string if there is none. */
   #candidate(): HostId | '' {
     let lowest: HostId | '' = this.#options.expect > 0 ? this.#options.self : ''
-    for (const [id, { hello }] of this.#sightings) if (hello.expect > 0 && (lowest === '' || id < lowest)) lowest = id
+    for (const [id, { hello }] of this.#discoveredNodes)
+      if (hello.expect > 0 && (lowest === '' || id < lowest)) lowest = id
     return lowest
   }
 
   #digest(): number {
-    return digestOf([this.#options.self, ...this.#sightings.keys()])
+    return digestOf([this.#options.self, ...this.#discoveredNodes.keys()])
   }
 
   #isSelf(address: Address): boolean {
@@ -398,7 +402,7 @@ export class ClusterBootstrap {
 
   #reportWaiting(now: number): void {
     const { expect } = this.#options
-    const sees = this.#sightings.size + 1
+    const sees = this.#discoveredNodes.size + 1
     const reason = expect > 1 ? 'expecting' : this.#onlySeedIsSelf() ? 'listening' : 'seeds-silent'
     const last = this.#lastWaitingEvent
     if (last !== null && last.reason === reason && last.sees === sees && now - last.atMs < WAITING_EVENT_MS) return
@@ -422,5 +426,5 @@ export function digestOf(ids: readonly HostId[]): number {
 function remember<K>(map: Map<K, number>, key: K, value: number): void {
   map.delete(key)
   map.set(key, value)
-  if (map.size > ANSWERED_MAX) map.delete(map.keys().next().value!)
+  if (map.size > REPLY_HISTORY_MAX) map.delete(map.keys().next().value!)
 }

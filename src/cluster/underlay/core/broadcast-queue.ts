@@ -37,14 +37,14 @@ export class BroadcastQueue {
     return this.#bySubject.size === 0
   }
 
-  put(rumour: MemberUpdate): void {
-    const subject = rumour.type === 'alive' ? rumour.record.id : rumour.id
-    const accuser = rumour.type === 'suspect' ? rumour.by : ''
-    const entry: Entry = { subject, accuser, bytes: encodeMessage(rumour), transmits: 0, gone: false }
+  put(memberUpdate: MemberUpdate): void {
+    const subject = memberUpdate.type === 'alive' ? memberUpdate.record.id : memberUpdate.id
+    const accuser = memberUpdate.type === 'suspect' ? memberUpdate.by : ''
+    const entry: Entry = { subject, accuser, bytes: encodeMessage(memberUpdate), transmits: 0, gone: false }
     const kept: Entry[] = []
     for (const other of this.#bySubject.get(subject) ?? []) {
-      const beside = accuser !== '' && other.accuser !== '' && other.accuser !== accuser
-      if (beside) kept.push(other)
+      const isOtherAccuser = accuser !== '' && other.accuser !== '' && other.accuser !== accuser
+      if (isOtherAccuser) kept.push(other)
       else other.gone = true
     }
     kept.push(entry)
@@ -59,13 +59,13 @@ export class BroadcastQueue {
   }
 
   /**
-   * Returns the updates that fit into `roomBytes`, and counts one transmission for each.
+   * Returns the updates that fit into `bytesMax`, and counts one transmission for each.
    * @param limit transmissions after which an update is dropped; see retransmitLimit()
    */
-  take(roomBytes: number, limit: number): Uint8Array[] {
+  take(bytesMax: number, limit: number): Uint8Array[] {
     const taken: Entry[] = []
     if (this.empty) this.#levels.length = 0
-    let freeBytes = roomBytes
+    let freeBytes = bytesMax
     for (let level = 0; level < this.#levels.length && freeBytes > 0; level++) {
       const entries = this.#levels[level]!
       const kept: Entry[] = []

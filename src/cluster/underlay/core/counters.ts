@@ -22,7 +22,7 @@ export class UnderlayCounters {
   foreignCluster = 0
   unknownMessages = 0
   /** New members rejected because the member table was full. */
-  hostsRefused = 0
+  membersRefused = 0
   /** Gossip exchanges over TCP that were refused at a limit. */
   exchangesRefused = 0
   /** Requests for an indirect probe that were refused because too many were in flight. */

@@ -49,7 +49,7 @@ export interface ExchangeResponse {
   bytes: Uint8Array | null
 }
 
-export type HostEvent =
+export type MembershipEvent =
   /** The member was seen for the first time. */
   | { type: 'joined'; host: HostView }
   /** The member is alive again after being suspect, dead or left. */
@@ -73,7 +73,7 @@ export interface DuplicateId {
 }
 
 export type SwimEvent =
-  | HostEvent
+  | MembershipEvent
   | DuplicateId
   | { type: 'payload'; from: HostId; payload: Uint8Array }
   /** This node was reported suspect or dead, and refuted that with this new incarnation. */

@@ -27,7 +27,7 @@ export interface Member {
    * When the member was last told directly what this node believes about it (a suspicion, a death or its record). Used
    * to limit such messages to one a second.
    */
-  nudgedAtMs: number
+  notifiedAtMs: number
 }
 
 /**
@@ -111,17 +111,17 @@ export class MemberTable {
   suspect(id: HostId, incarnation: number, by: HostId, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined) return false
-    const rumour = { type: 'suspect', id, incarnation, by } as const
+    const memberUpdate = { type: 'suspect', id, incarnation, by } as const
     if (member.state === 'suspect' && member.incarnation === incarnation) {
       if (!member.suspicion!.confirm(by)) return false
-      this.#context.gossip.put(rumour)
+      this.#context.gossip.put(memberUpdate)
       return true
     }
     if (!overrides({ incarnation, state: 'suspect' }, member)) return false
     const wasSuspect = member.state === 'suspect'
     this.#enter(member, 'suspect', incarnation, now)
     member.suspicion = new Suspicion(suspicionRange(this.hosts, this.#context.options), by, now)
-    this.#context.gossip.put(rumour)
+    this.#context.gossip.put(memberUpdate)
     if (wasSuspect) return true
     this.#context.counters.suspected++
     this.#context.outbox.events.push({ type: 'suspect', host: viewOf(member), by })
@@ -199,8 +199,8 @@ export class MemberTable {
   }
 
   #add(record: HostRecord, now: number): Member | null {
-    if (this.#members.size + 1 >= this.#context.options.hostsMax && !this.#evict()) {
-      this.#context.counters.hostsRefused++
+    if (this.#members.size + 1 >= this.#context.options.membersMax && !this.#evict()) {
+      this.#context.counters.membersRefused++
       return null
     }
     const member: Member = {
@@ -212,7 +212,7 @@ export class MemberTable {
       sinceMs: now,
       suspicion: null,
       reprobeAtMs: Number.POSITIVE_INFINITY,
-      nudgedAtMs: Number.NEGATIVE_INFINITY,
+      notifiedAtMs: Number.NEGATIVE_INFINITY,
     }
     this.#members.set(record.id, member)
     this.version++

@@ -20,7 +20,7 @@ export interface SwimOptions {
   healthMultiplierMax: number
   gossipIntervalMs: number
   /** Number of members that receive gossip in each interval (the fan-out). */
-  gossipHosts: number
+  gossipNodes: number
   /** Scales how often an update is retransmitted. See retransmitLimit() in timeouts.ts. */
   retransmitMultiplier: number
   /** How long dead members keep receiving gossip, so that they can learn of their state and refute it. */
@@ -44,7 +44,7 @@ export interface SwimOptions {
   /** Maximum datagram size before encryption. The driver sets it to 1,400 minus the encryption overhead. */
   packetBytesMax: number
   /** Maximum number of members, including dead ones. Further members are refused and counted. */
-  hostsMax: number
+  membersMax: number
 }
 
 export const LAN: Readonly<SwimOptions> = {
@@ -55,7 +55,7 @@ export const LAN: Readonly<SwimOptions> = {
   suspicionMaxMultiplier: 6,
   healthMultiplierMax: 8,
   gossipIntervalMs: 200,
-  gossipHosts: 3,
+  gossipNodes: 3,
   retransmitMultiplier: 4,
   gossipToDeadMs: 30_000,
   pushPullIntervalMs: 30_000,
@@ -67,7 +67,7 @@ export const LAN: Readonly<SwimOptions> = {
   stallToleranceMs: 100,
   lagPerHealthMs: 500,
   packetBytesMax: 1_400,
-  hostsMax: 1_024,
+  membersMax: 1_024,
 }
 
 export function checkSwimOptions(options: SwimOptions): void {
@@ -76,5 +76,5 @@ export function checkSwimOptions(options: SwimOptions): void {
   assert(options.suspicionMaxMultiplier >= 1, 'The longest suspicion must not be below the shortest')
   assert(options.healthMultiplierMax >= 1, 'The health multiplier must be at least 1')
   assert(options.packetBytesMax >= 1_200, 'A datagram must be at least 1,200 bytes to hold the largest record')
-  assert(options.hostsMax >= 1, 'hostsMax must be at least 1')
+  assert(options.membersMax >= 1, 'membersMax must be at least 1')
 }

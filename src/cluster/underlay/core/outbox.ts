@@ -44,9 +44,9 @@ export class Outbox {
       packed.push(bytes)
       freeBytes -= bytes.length
     }
-    for (const rumour of this.#gossip.take(freeBytes, this.retransmits)) {
+    for (const memberUpdate of this.#gossip.take(freeBytes, this.retransmits)) {
       // Do not piggyback a gossip update that is identical to a message already in this datagram.
-      if (!packed.some((message) => equalBytes(message, rumour))) packed.push(rumour)
+      if (!packed.some((message) => equalBytes(message, memberUpdate))) packed.push(memberUpdate)
     }
     if (packed.length > 0) this.#push(to, packed)
   }

@@ -27,8 +27,8 @@ export interface SwimSetup {
 const EXCHANGES_MAX = 16
 const CONTACTS_MAX = 64
 /** Minimum interval between direct notifications to one member, and between on-demand push/pulls with one address. */
-const NUDGE_MS = 1_000
-const HEAL_MS = 2_000
+const NOTIFY_INTERVAL_MS = 1_000
+const REJOIN_SYNC_MS = 2_000
 /**
  * A pending state exchange (push/pull) blocks another one with the same address for this long. After that a new one is
  * allowed, because the first may have started during a partition and be stuck.
@@ -61,7 +61,7 @@ export class Swim {
   #gossipAtMs: number
   #pushPullAtMs: number
   #contactAtMs: number
-  #healAtMs = 0
+  #rejoinSyncAtMs = 0
   #forgetAtMs: number
   #departAtMs = Number.POSITIVE_INFINITY
   #leaving: 'no' | 'pausing' | 'leaving' = 'no'
@@ -208,7 +208,7 @@ export class Swim {
       this.#forgetAtMs = now + 60_000
       this.#table.forget(now)
     }
-    if (this.#table.returned.size > 0 && now >= this.#healAtMs) this.#syncWithReturned(now)
+    if (this.#table.returned.size > 0 && now >= this.#rejoinSyncAtMs) this.#syncWithReturned(now)
     if (now >= this.#gossipAtMs) this.#gossip(now)
   }
 
@@ -218,7 +218,7 @@ export class Swim {
     if (gossip.empty) return
     const receivesGossip = (member: Member) =>
       isAliveOrSuspect(member) || (member.state === 'dead' && now - member.sinceMs < options.gossipToDeadMs)
-    for (const member of this.#table.pick(options.gossipHosts, receivesGossip)) {
+    for (const member of this.#table.pick(options.gossipNodes, receivesGossip)) {
       if (!this.outbox.sendGossip(member.record.address)) return
     }
   }
@@ -238,8 +238,8 @@ export class Swim {
    * incarnation.
    */
   #sendAccusation(member: Member, address: Address, accusation: Accusation | null, now: number): void {
-    if (accusation === null || now - member.nudgedAtMs < NUDGE_MS) return
-    member.nudgedAtMs = now
+    if (accusation === null || now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
+    member.notifiedAtMs = now
     this.outbox.send(address, { type: 'ping', seq: 0, target: member.id }, accusation)
   }
 
@@ -260,14 +260,14 @@ export class Swim {
    * lost.
    */
   #syncWithReturned(now: number): void {
-    this.#healAtMs = now + HEAL_MS
+    this.#rejoinSyncAtMs = now + REJOIN_SYNC_MS
     const [member] = choose([...this.#table.returned], 1, this.#context.random)
     this.#table.returned.clear()
     this.#pushPullThrottled(member!.record.address, now)
   }
 
   #pushPullThrottled(address: Address, now: number): void {
-    if (now - (this.#pushPulledAtMs.get(address) ?? Number.NEGATIVE_INFINITY) < NUDGE_MS) return
+    if (now - (this.#pushPulledAtMs.get(address) ?? Number.NEGATIVE_INFINITY) < NOTIFY_INTERVAL_MS) return
     this.#pushPulledAtMs.delete(address)
     this.#pushPulledAtMs.set(address, now)
     if (this.#pushPulledAtMs.size > PUSH_PULL_HISTORY_MAX)
@@ -345,8 +345,8 @@ export class Swim {
    * other.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
-    if (now - member.nudgedAtMs < NUDGE_MS) return
-    member.nudgedAtMs = now
+    if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
+    member.notifiedAtMs = now
     this.outbox.send(address, { type: 'alive', record: member.record })
   }
 
@@ -364,8 +364,8 @@ export class Swim {
   #handle(message: Message, sender: HostId, from: Address | null, now: number): Message | null {
     switch (message.type) {
       case 'ping': {
-        const mine = message.target === '' || message.target === this.own.id
-        return mine ? { type: 'ack', seq: message.seq, id: this.own.id } : null
+        const isTarget = message.target === '' || message.target === this.own.id
+        return isTarget ? { type: 'ack', seq: message.seq, id: this.own.id } : null
       }
       case 'ping-req':
         if (from !== null) this.#prober.relay(message, from, now)

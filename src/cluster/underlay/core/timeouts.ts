@@ -64,12 +64,12 @@ export function lagPenalty(lagMs: number, options: SwimOptions): number {
 
 /**
  * Returns the time in which an update reaches all nodes, except with probability 10^-6. While few nodes have it, each
- * interval multiplies their number by `1 + gossipHosts * (1 - loss)`. Once most have it, each interval misses at most
- * `e^-gossipHosts` of the rest.
+ * interval multiplies their number by `1 + gossipNodes * (1 - loss)`. Once most have it, each interval misses at most
+ * `e^-gossipNodes` of the rest.
  * Source: Demers et al., "Epidemic algorithms", 1987, 1.3 (push).
  */
 export function spreadMs(hosts: number, lossPercent: number, options: SwimOptions): number {
-  const reached = options.gossipHosts * (1 - lossPercent / 100)
+  const reached = options.gossipNodes * (1 - lossPercent / 100)
   const growing = Math.log(hosts) / Math.log(1 + reached)
   const closing = (Math.log(hosts) + Math.log(1_000_000)) / reached
   return Math.ceil(growing + closing) * options.gossipIntervalMs
@@ -87,6 +87,6 @@ export function reunionBoundMs(hosts: number, lossPercent: number, options: Swim
   const answered = (1 - lossPercent / 100) ** 2
   const bothFail = (1 - answered) ** 2
   const rounds = bothFail === 0 ? 1 : Math.ceil(Math.log(1e-6) / Math.log(bothFail))
-  const askedMs = options.deadProbeIntervalMs * rounds
-  return askedMs + spreadMs(hosts, lossPercent, options) + pushPullIntervalMs(hosts, options)
+  const reprobeMs = options.deadProbeIntervalMs * rounds
+  return reprobeMs + spreadMs(hosts, lossPercent, options) + pushPullIntervalMs(hosts, options)
 }

@@ -282,7 +282,7 @@ export class Underlay {
     }
     if (ours || greeted) return
     this.counters.foreignCluster++
-    if (packet.clusterId !== '') this.#form({ type: 'heard', from }, now)
+    if (packet.clusterId !== '') this.#form({ type: 'other-cluster', from }, now)
   }
 
   #request(request: number, bytes: Uint8Array, now: number): void {
@@ -376,7 +376,7 @@ export class Underlay {
     if (outbox !== undefined && outbox.events.length > 0) {
       for (const event of outbox.events) {
         this.#events.push(event)
-        if (event.type === 'joined') this.#forming.step({ type: 'company' }, now)
+        if (event.type === 'joined') this.#forming.step({ type: 'member-joined' }, now)
         if (PEER_CHANGE_EVENTS.includes(event.type)) this.#peersChanged = true
       }
       outbox.events = []
@@ -417,9 +417,9 @@ export class Underlay {
         .filter((member) => accept(member.state))
         .map((member) => member.address)
     const left = new Set(addresses((state) => state === 'left'))
-    const here = addresses((state) => state === 'alive' || state === 'suspect')
+    const liveAddresses = addresses((state) => state === 'alive' || state === 'suspect')
     const others = [...addresses((state) => state === 'dead'), ...this.#peers].filter((address) => !left.has(address))
-    return [...new Set([...here, ...others])].slice(0, PEERS_MAX).sort()
+    return [...new Set([...liveAddresses, ...others])].slice(0, PEERS_MAX).sort()
   }
 }
 

@@ -41,8 +41,8 @@ export class AddressResolver {
 
   async lookup(): Promise<Lookup> {
     const { addresses: seeds, missing } = await lookupSeeds(this.#seeds, this.#sockets.ip, this.#resolve)
-    const moves = this.#options.advertise === null && isWildcard(this.#sockets.ip)
-    return { seeds, missing, own: moves ? await this.#own(null, async () => seeds) : null }
+    const isAutoDetected = this.#options.advertise === null && isWildcard(this.#sockets.ip)
+    return { seeds, missing, own: isAutoDetected ? await this.#own(null, async () => seeds) : null }
   }
 
   #own(advertise: Endpoint | null, seeds: () => Promise<readonly Address[]>): Promise<Address> {

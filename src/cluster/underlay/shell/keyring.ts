@@ -68,7 +68,7 @@ export class Keyring {
     return this.#keys.length > 0
   }
 
-  seal(bytes: Uint8Array, way: PacketKind): Uint8Array {
+  seal(bytes: Uint8Array, kind: PacketKind): Uint8Array {
     const key = this.#keys[0]
     if (key === undefined) return bytes
     const sealed = Buffer.allocUnsafe(bytes.length + SEAL_BYTES)
@@ -76,29 +76,29 @@ export class Keyring {
     const nonce = nextNonce()
     nonce.copy(sealed, 1)
     const cipher = createCipheriv('aes-256-gcm', key, nonce)
-    cipher.setAAD(AAD[way])
+    cipher.setAAD(AAD[kind])
     cipher.update(bytes).copy(sealed, 1 + NONCE_BYTES)
     cipher.final()
     cipher.getAuthTag().copy(sealed, sealed.length - TAG_BYTES)
     return sealed
   }
 
-  open(bytes: Uint8Array, way: PacketKind): Uint8Array | DecryptFault {
+  open(bytes: Uint8Array, kind: PacketKind): Uint8Array | DecryptFault {
     if (this.#keys.length === 0) return bytes[0] === SEALED ? 'encrypted' : bytes
     if (bytes[0] !== SEALED) return 'plain'
     if (bytes.length < SEAL_BYTES) return 'undecryptable'
     const nonce = bytes.subarray(1, 1 + NONCE_BYTES)
     for (const key of this.#keys) {
-      const opened = openWith(key, nonce, bytes, way)
+      const opened = openWith(key, nonce, bytes, kind)
       if (opened !== null) return this.#seen.add(nonce) ? opened : 'replayed'
     }
     return 'undecryptable'
   }
 }
 
-function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, way: PacketKind): Uint8Array | null {
+function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, kind: PacketKind): Uint8Array | null {
   const decipher = createDecipheriv('aes-256-gcm', key, nonce, { authTagLength: TAG_BYTES })
-  decipher.setAAD(AAD[way])
+  decipher.setAAD(AAD[kind])
   decipher.setAuthTag(bytes.subarray(bytes.length - TAG_BYTES))
   const opened = decipher.update(bytes.subarray(1 + NONCE_BYTES, bytes.length - TAG_BYTES))
   try {
@@ -145,18 +145,18 @@ const SEEN_MAX = 16_384
  * harmless because incarnations only increase.
  */
 class SeenNonces {
-  #young = new Set<number>()
-  #old = new Set<number>()
+  #current = new Set<number>()
+  #previous = new Set<number>()
 
   /** Records a nonce. Returns false if it was seen before. */
   add(nonce: Uint8Array): boolean {
     // Only 48 of the 96 bits are kept. With 32,768 stored nonces, the false positive rate is 2^-33.
-    const mark = Buffer.from(nonce.buffer, nonce.byteOffset, 6).readUIntBE(0, 6)
-    if (this.#young.has(mark) || this.#old.has(mark)) return false
-    this.#young.add(mark)
-    if (this.#young.size >= SEEN_MAX) {
-      this.#old = this.#young
-      this.#young = new Set()
+    const prefix = Buffer.from(nonce.buffer, nonce.byteOffset, 6).readUIntBE(0, 6)
+    if (this.#current.has(prefix) || this.#previous.has(prefix)) return false
+    this.#current.add(prefix)
+    if (this.#current.size >= SEEN_MAX) {
+      this.#previous = this.#current
+      this.#current = new Set()
     }
     return true
   }

@@ -139,7 +139,7 @@ function collectRefusals(core: Underlay, shell: ShellCounters, sink: MetricSink)
     )
   }
   for (const [what, value] of [
-    ['host', counters.hostsRefused],
+    ['host', counters.membersRefused],
     ['relay', counters.relaysRefused],
     ['exchange', counters.exchangesRefused + shell.exchangesRefused],
     ['payload', counters.payloadsDropped],

@@ -116,8 +116,8 @@ export class Transport {
     else this.#handlers.request(request, opened, from)
   }
 
-  #open(bytes: Buffer, way: PacketKind, from: string): Uint8Array | null {
-    const opened = this.envelope.open(bytes, way)
+  #open(bytes: Buffer, kind: PacketKind, from: string): Uint8Array | null {
+    const opened = this.envelope.open(bytes, kind)
     if (typeof opened !== 'string') return opened
     this.#counters[opened]++
     this.#handlers.refused(opened, from)

@@ -3,7 +3,7 @@ import { unreachable } from '../../../base/assert.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind } from '../../contract.ts'
-import { type ClockVerdict, judgeClocks } from './clock-skew.ts'
+import { type ClockVerdict, checkClockSkew } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMetrics } from './metrics.ts'
@@ -254,7 +254,7 @@ export class Acceptor {
       this.#violation(connection, hello.kind)
       return
     }
-    const clock = judgeClocks({ wallMs: this.#wallMs, time: this.#time }, offer, nowMs - handshake.challengedMs)
+    const clock = checkClockSkew({ wallMs: this.#wallMs, time: this.#time }, offer, nowMs - handshake.challengedMs)
     this.#ready.clocks.push({ peer: hello.node as HostId, verdict: clock })
     if (!clock.agree) {
       this.#refuse(connection, 'clock')

@@ -4,7 +4,7 @@ import type { ClockSample } from '../../../base/cluster-clock.ts'
  * Maximum difference between the wall clocks of two nodes that do not share cluster time, in ms. Such nodes time sessions
  * and messages by their wall clocks. NTP keeps clocks within milliseconds, so a minute means that one is set wrong.
  */
-export const CLOCKS_APART_MS_MAX = 60_000
+export const CLOCK_SKEW_MS_MAX = 60_000
 
 /** The result of comparing a peer's wall clock with ours. */
 export interface WallComparison {
@@ -36,7 +36,7 @@ export function compareClocks(peerMs: number, wallMs: number, roundTripMs: numbe
     const earliestMs = wallMs - roundTripMs
     aheadMs = peerMs < earliestMs ? peerMs - earliestMs : Math.max(0, peerMs - wallMs)
   }
-  return { agree: Math.abs(aheadMs) <= CLOCKS_APART_MS_MAX, aheadMs }
+  return { agree: Math.abs(aheadMs) <= CLOCK_SKEW_MS_MAX, aheadMs }
 }
 
 /**
@@ -48,7 +48,7 @@ export function sharesTime(own: ClockSample | undefined, peer: ClockSample | und
 }
 
 /** Decides whether a link may open. The wall clocks matter only between nodes that do not share cluster time. */
-export function judgeClocks(own: ClockReading, { wallMs, time }: ClockReading, roundTripMs: number): ClockVerdict {
+export function checkClockSkew(own: ClockReading, { wallMs, time }: ClockReading, roundTripMs: number): ClockVerdict {
   const { agree, aheadMs } = compareClocks(wallMs, own.wallMs, roundTripMs)
   return { agree: agree || sharesTime(own.time, time), aheadMs, peer: { wallMs, time } }
 }

@@ -1,5 +1,5 @@
 export { type AcceptedSession, Acceptor, type AcceptorInput, type AcceptorReady } from './acceptor.ts'
-export { CLOCKS_APART_MS_MAX, type ClockVerdict, compareClocks } from './clock-skew.ts'
+export { CLOCK_SKEW_MS_MAX, type ClockVerdict, compareClocks } from './clock-skew.ts'
 export type { OutFrame } from './flow.ts'
 export { FrameWriter } from './frame-writer.ts'
 export type { Authenticator } from './handshake.ts'

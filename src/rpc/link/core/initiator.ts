@@ -4,7 +4,7 @@ import type { Random } from '../../../base/clock.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../../contract.ts'
-import { CLOCKS_APART_MS_MAX, type ClockVerdict, judgeClocks, sharesTime } from './clock-skew.ts'
+import { CLOCK_SKEW_MS_MAX, type ClockVerdict, checkClockSkew, sharesTime } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMetrics } from './metrics.ts'
@@ -268,7 +268,7 @@ export class Initiator {
     }
     this.#challenge = Buffer.from(bytes)
     const own = { wallMs: this.#wallMs, time: this.#time }
-    this.#clock = judgeClocks(own, challenge, nowMs - this.#helloSentMs)
+    this.#clock = checkClockSkew(own, challenge, nowMs - this.#helloSentMs)
     this.#offeredIncarnation = challenge.incarnation
     this.#offer = known === null || challenge.incarnation === known ? this.#session : this.#newSession()
     const { id, flow, established } = this.#offer
@@ -330,7 +330,7 @@ export class Initiator {
    */
   #hasClockJumped(peerMs: number): boolean {
     if (peerMs === 0 || this.#wallMs === 0 || sharesTime(this.#time, this.#clock.peer.time)) return false
-    return Math.abs(peerMs - this.#wallMs) > CLOCKS_APART_MS_MAX + this.#options.silenceMsMax
+    return Math.abs(peerMs - this.#wallMs) > CLOCK_SKEW_MS_MAX + this.#options.silenceMsMax
   }
 
   #refused(nowMs: number): void {

@@ -22,7 +22,7 @@ function pair(): { world: World; nodes: { underlay: FakeUnderlay; overlay: Overl
   return { world, nodes }
 }
 
-function figures(overlay: Overlay): Map<string, number> {
+function metricValues(overlay: Overlay): Map<string, number> {
   const found = new Map<string, number>()
   const take = (name: string, _: string, value: number, labels: object = {}) => {
     found.set([name, ...Object.values(labels)].join(' '), value)
@@ -177,7 +177,7 @@ test('undecodable metadata is treated as empty and counted', () => {
   underlay.receive('h1' as HostId, encodePayload([{ ...delta, entries: [entry] }]))
   expect(overlay.agent('mqtt').members()).toEqual([{ host: 'h1', metadata: new Map() }])
   underlay.receive('h1' as HostId, bytes('noise'))
-  const found = figures(overlay)
+  const found = metricValues(overlay)
   expect(found.get('flockmq_overlay_refused_total malformed_metadata')).toBe(1)
   expect(found.get('flockmq_overlay_refused_total malformed')).toBe(1)
   expect(found.get('flockmq_overlay_hosts')).toBe(1)

@@ -10,12 +10,12 @@ import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
 import { at, freePorts, until } from '../../underlay/shell/real-cluster.ts'
 import { bytes, text } from '../sim-overlay.ts'
 
-const folder = mkdtempSync(join(tmpdir(), 'flockmq-overlay-'))
+const directory = mkdtempSync(join(tmpdir(), 'flockmq-overlay-'))
 const running = new Set<Node>()
 
 afterEach(async () => {
   await Promise.all([...running].map((node) => node.stop()))
-  rmSync(folder, { recursive: true, force: true })
+  rmSync(directory, { recursive: true, force: true })
 })
 
 /** One node on real loopback sockets. */
@@ -37,7 +37,7 @@ class Node {
       insecure: false,
       mutualTls: false,
       hostId: this.id,
-      statePath: join(folder, `${index}.json`),
+      statePath: join(directory, `${index}.json`),
       metadata: new Map(),
       userData: false,
       dissolve: async () => true,

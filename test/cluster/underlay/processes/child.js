@@ -40,8 +40,8 @@ function fail(error) {
   process.stderr.write(`${error.stack}\n`)
   process.exit(1)
 }
-host.on((heard) => {
-  notice = [heard.type, heard.host?.id, heard.by === undefined ? '' : `by ${heard.by}`].filter(Boolean).join(' ')
+host.on((event) => {
+  notice = [event.type, event.host?.id, event.by === undefined ? '' : `by ${event.by}`].filter(Boolean).join(' ')
   show()
 })
 process.on('SIGTERM', async () => {

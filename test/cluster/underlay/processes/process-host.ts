@@ -20,7 +20,7 @@ export type ProcessOptions = { [option: string]: unknown }
 /** Runs underlays in separate processes, optionally under a command prefix. */
 export class ProcessCluster {
   readonly hosts: ProcessHost[] = []
-  readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-processes-'))
+  readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-processes-'))
   readonly #build: string
 
   private constructor(build: string) {
@@ -33,7 +33,7 @@ export class ProcessCluster {
 
   add(options: ProcessOptions, prefix: readonly string[] = []): ProcessHost {
     const id = `h${this.hosts.length}`
-    const all = { hostId: id, statePath: join(this.#folder, `${id}.json`), ...options }
+    const all = { hostId: id, statePath: join(this.#directory, `${id}.json`), ...options }
     const host = new ProcessHost(id, [...prefix, process.execPath, CHILD, this.#build, JSON.stringify(all)])
     this.hosts.push(host)
     return host
@@ -47,7 +47,7 @@ export class ProcessCluster {
 
   async end(): Promise<void> {
     await Promise.all(this.hosts.map((host) => host.kill()))
-    rmSync(this.#folder, { recursive: true, force: true })
+    rmSync(this.#directory, { recursive: true, force: true })
   }
 }
 

@@ -45,8 +45,8 @@ test('nine processes form a cluster, and handle a kill, a stall and a clean rest
     await until(() => others().every((host) => host === paused || host.sees(paused) === 'dead'), 'it pauses')
     // Wait for the notice, which can lag behind the view. Some nodes may have declared it dead before its announcement
     // arrived.
-    const heard = (host: ProcessHost) => host.notices.includes(`dead ${paused.id} by ${paused.id}`)
-    await until(() => others().some(heard), 'its own announcement has arrived')
+    const sawCleanStop = (host: ProcessHost) => host.notices.includes(`dead ${paused.id} by ${paused.id}`)
+    await until(() => others().some(sawCleanStop), 'its own announcement has arrived')
     await paused.kill()
     paused.start()
     await until(() => cluster.whole, 'it is back')

@@ -95,9 +95,9 @@ describe('names', () => {
   })
 
   test('unresolved names are reported', async () => {
-    expect(await lookupSeeds(seeds('nobody', 'six', 'self'), '10.0.0.5', resolve)).toEqual({
+    expect(await lookupSeeds(seeds('unknown', 'six', 'self'), '10.0.0.5', resolve)).toEqual({
       addresses: ['127.0.0.1:7'],
-      missing: ['nobody', 'six'],
+      missing: ['unknown', 'six'],
     })
   })
 
@@ -114,7 +114,7 @@ describe('names', () => {
     expect(await advertisedAddress(options, resolve)).toBe(address)
   })
 
-  test.each(['nobody', 'six', 'any'])('%s cannot be advertised by an IPv4 listener', async (host) => {
+  test.each(['unknown', 'six', 'any'])('%s cannot be advertised by an IPv4 listener', async (host) => {
     const options = { advertise: { host, port: 9 }, ip: '0.0.0.0', port: 7, seeds: async () => [] }
     await expect(advertisedAddress(options, resolve)).rejects.toThrow(`Cannot advertise "${host}"`)
   })
@@ -122,6 +122,6 @@ describe('names', () => {
   test('a listen name prefers its IPv4 address', async () => {
     names.localhost = ['::1', '127.0.0.1']
     expect(await listenIp('localhost', resolve)).toBe('127.0.0.1')
-    await expect(listenIp('nobody', resolve)).rejects.toThrow('Cannot listen on cluster.host "nobody": no such name')
+    await expect(listenIp('unknown', resolve)).rejects.toThrow('Cannot listen on cluster.host "unknown": no such name')
   })
 })

@@ -12,8 +12,8 @@ test('a node that declines to dissolve keeps its cluster, and others can join it
     await kept!.stop()
     kept!.options = { ...kept!.options, seeds: [older!.node.self.address] }
     await kept!.start()
-    await until(() => older!.sees(kept!) === 'alive' && kept!.sees(older!) === 'alive', 'the other one comes to it')
-    expect(kept!.heard('dissolve')).toHaveLength(1)
+    await until(() => older!.sees(kept!) === 'alive' && kept!.sees(older!) === 'alive', 'the other node joins it')
+    expect(kept!.noticesOf('dissolve')).toHaveLength(1)
     expect(kept!.node.cluster!.id).toBe(id)
     expect(older!.node.cluster!.id).toBe(id)
   })

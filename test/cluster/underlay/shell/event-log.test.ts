@@ -19,11 +19,11 @@ const view = (change: Partial<HostView> = {}): HostView => ({
   ...change,
 })
 
-function narrator(clock: Clock = new World({ seed: 1 }).clock): { lines: string[]; narrator: MembershipLog } {
+function recordingLog(clock: Clock = new World({ seed: 1 }).clock): { lines: string[]; membershipLog: MembershipLog } {
   const lines: string[] = []
   const at = (level: string) => (_fields: object, line: string) => lines.push(`${level}: ${line}`)
   const log: Logger = { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') }
-  return { lines, narrator: new MembershipLog(log, clock, 'farm', ['10.0.0.1:7946', 'flock:7946']) }
+  return { lines, membershipLog: new MembershipLog(log, clock, 'farm', ['10.0.0.1:7946', 'flock:7946']) }
 }
 
 const contact = '10.0.0.9:7946' as Address
@@ -81,27 +81,27 @@ test.each<[UnderlayNotice, string]>([
   [{ type: 'stalled', lateMs: 250 }, 'debug: Process stalled for 250 ms'],
   [{ type: 'departed' }, 'info: Announced the shutdown'],
 ])('%j is logged as: %s', (notice, line) => {
-  const told = narrator()
-  told.narrator.logNotice(notice)
-  expect(told.lines).toHaveLength(1)
-  expect(told.lines[0]).toMatch(new RegExp(`^${line}`))
+  const recorded = recordingLog()
+  recorded.membershipLog.logNotice(notice)
+  expect(recorded.lines).toHaveLength(1)
+  expect(recorded.lines[0]).toMatch(new RegExp(`^${line}`))
 })
 
 test('rejected packets are logged once a minute per reason', async () => {
   const world = new World({ seed: 1 })
-  const told = narrator(world.clock)
-  for (let i = 0; i < 100; i++) told.narrator.refused('plain', 'a')
-  told.narrator.refused('undecryptable', 'b')
-  expect(told.lines).toEqual([
+  const recorded = recordingLog(world.clock)
+  for (let i = 0; i < 100; i++) recorded.membershipLog.refused('plain', 'a')
+  recorded.membershipLog.refused('undecryptable', 'b')
+  expect(recorded.lines).toEqual([
     'warn: Rejecting gossip packets: they are not encrypted, but this node has a cluster.secret',
     'warn: Rejecting gossip packets: they are encrypted with another cluster.secret, or damaged',
   ])
   await world.run(59_000)
-  told.narrator.refused('plain', 'a')
-  expect(told.lines).toHaveLength(2)
+  recorded.membershipLog.refused('plain', 'a')
+  expect(recorded.lines).toHaveLength(2)
   await world.run(2_000)
-  told.narrator.refused('plain', 'a')
-  expect(told.lines).toHaveLength(3)
+  recorded.membershipLog.refused('plain', 'a')
+  expect(recorded.lines).toHaveLength(3)
 })
 
 test('the lag meter reports how late its timer fires', () => {

@@ -52,9 +52,9 @@ function client(frameBytesMax = 100_000): ExchangeClient {
   return made
 }
 
-function ask(port: number, bytes: Uint8Array, with_ = client()): Promise<Buffer | null | 'oversized'> {
+function sendRequest(port: number, bytes: Uint8Array, sender = client()): Promise<Buffer | null | 'oversized'> {
   return new Promise((resolve) => {
-    with_.begin({ to: { host: '127.0.0.1', port }, bytes, answered: true, timeoutMs: 2_000 }, resolve)
+    sender.begin({ to: { host: '127.0.0.1', port }, bytes, answered: true, timeoutMs: 2_000 }, resolve)
   })
 }
 
@@ -71,16 +71,16 @@ function dial(port: number, from = '127.0.0.1'): Promise<Socket> {
 test.each([0, 1, 1_000, 100_000])('a round trip of %i bytes', async (size) => {
   const { port, counters } = await serve((bytes) => Buffer.from(bytes).reverse())
   const bytes = Buffer.from(Array.from({ length: size }, (_, i) => i % 251))
-  expect(await ask(port, bytes)).toEqual(Buffer.from(bytes).reverse())
+  expect(await sendRequest(port, bytes)).toEqual(Buffer.from(bytes).reverse())
   expect(counters).toMatchObject({ connections: 1, connectionsRefused: 0, connectionsBroken: 0, oversized: 0 })
 })
 
 test('a missing response, a closed port and an oversized response', async () => {
   const silent = await serve(() => null)
-  expect(await ask(silent.port, Buffer.from('x'))).toBeNull()
-  expect(await ask(1, Buffer.from('x'))).toBeNull()
+  expect(await sendRequest(silent.port, Buffer.from('x'))).toBeNull()
+  expect(await sendRequest(1, Buffer.from('x'))).toBeNull()
   const long = await serve(() => new Uint8Array(1_000))
-  expect(await ask(long.port, Buffer.from('x'), client(999))).toBe('oversized')
+  expect(await sendRequest(long.port, Buffer.from('x'), client(999))).toBe('oversized')
 })
 
 test('a frame that arrives byte by byte, with trailing data', () => {
@@ -121,7 +121,10 @@ test.runIf(process.platform === 'linux')('connections are limited per address an
   await until(() => counters.connectionsRefused === 3, 'the excess connections are refused')
   expect(server.connections).toBe(CONNECTIONS_PER_ADDRESS_MAX)
   for (let i = 0; i < CONNECTIONS_MAX + 4; i++) await dial(port, `127.0.0.${2 + (i % 10)}`)
-  await until(() => counters.connections === CONNECTIONS_PER_ADDRESS_MAX + 3 + CONNECTIONS_MAX + 4, 'all came')
+  await until(
+    () => counters.connections === CONNECTIONS_PER_ADDRESS_MAX + 3 + CONNECTIONS_MAX + 4,
+    'all packets arrive',
+  )
   expect(server.connections).toBe(CONNECTIONS_MAX)
   server.close()
   await until(() => server.connections === 0, 'all gone')
@@ -136,7 +139,7 @@ test('incomplete frames hold at most 16 MiB in total, which is released afterwar
   expect(server.connections).toBeGreaterThanOrEqual(6)
   for (const socket of sockets) socket.destroy()
   await until(() => server.connections === 0, 'all gone')
-  expect(await ask(port, new Uint8Array(2 * 1_048_576))).toHaveLength(1)
+  expect(await sendRequest(port, new Uint8Array(2 * 1_048_576))).toHaveLength(1)
 })
 
 test('slow connections are closed', async () => {
@@ -151,8 +154,8 @@ test('slow connections are closed', async () => {
 
 test('the client limits its concurrent exchanges', async () => {
   const { port } = await serve(() => 'later')
-  const asking = client()
+  const busyClient = client()
   const exchange = { to: { host: '127.0.0.1', port }, bytes: new Uint8Array(1), answered: true, timeoutMs: 5_000 }
-  for (let i = 0; i < EXCHANGES_MAX; i++) expect(asking.begin(exchange, () => {})).toBe(true)
-  expect(asking.begin(exchange, () => expect.fail('It was not begun'))).toBe(false)
+  for (let i = 0; i < EXCHANGES_MAX; i++) expect(busyClient.begin(exchange, () => {})).toBe(true)
+  expect(busyClient.begin(exchange, () => expect.fail('It was not begun'))).toBe(false)
 })

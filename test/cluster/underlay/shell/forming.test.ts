@@ -36,7 +36,7 @@ describe.concurrent('forming', () => {
         }
         await until(() => cluster.whole, 'one cluster')
         expect(cluster.founders).toEqual([cluster.hosts[0]])
-        const [line] = cluster.hosts[1]!.lines.filter((said) => said.startsWith('Waiting'))
+        const [line] = cluster.hosts[1]!.lines.filter((logged) => logged.startsWith('Waiting'))
         expect(line).toContain('never founds a cluster itself')
       },
     )
@@ -64,7 +64,7 @@ describe.concurrent('forming', () => {
     await using(RealCluster.of(3, options), async (cluster) => {
       const [first, second, third] = cluster.hosts
       await Promise.all([first!.start(), second!.start()])
-      await until(() => first!.lines.some((line) => line.includes('this node sees 2')), 'it says so')
+      await until(() => first!.lines.some((line) => line.includes('this node sees 2')), 'the node reports it')
       await pause(1_500)
       expect(cluster.founders).toEqual([])
       await third!.start()
@@ -81,12 +81,12 @@ describe.concurrent('forming', () => {
         const [seed, other] = cluster.hosts
         const { id } = other!.node.cluster!
         await seed!.stop()
-        await until(() => other!.sees(seed!) === 'dead', 'it is known to pause')
+        await until(() => other!.sees(seed!) === 'dead', 'the clean stop is known')
         await seed!.start()
         await until(() => cluster.whole, 'one cluster again')
         expect(seed!.node.cluster!.id).toBe(id)
-        expect(seed!.heard('formed')).toHaveLength(1)
-        expect(other!.heard('restarted')).toHaveLength(1)
+        expect(seed!.noticesOf('formed')).toHaveLength(1)
+        expect(other!.noticesOf('restarted')).toHaveLength(1)
       },
     )
   })
@@ -131,10 +131,10 @@ describe.concurrent('forming', () => {
         a!.options = { ...a!.options, seeds: c!.options.port === undefined ? [] : [at(c!.options.port)] }
         await a!.start()
         await until(
-          () => a!.heard('refused-cluster').length > 0 && c!.heard('refused-cluster').length > 0,
-          'it is said',
+          () => a!.noticesOf('refused-cluster').length > 0 && c!.noticesOf('refused-cluster').length > 0,
+          'both clusters report the refusal',
         )
-        await until(() => a!.sees(b!) === 'alive', 'the restarted host has found its own cluster')
+        await until(() => a!.sees(b!) === 'alive', 'the restarted node has found its own cluster')
         expect(c!.lines.join('\n')).toContain('Another cluster named "test" is at 127.0.0.1')
         expect([a!.sees(b!), c!.sees(d!), a!.sees(c!), c!.sees(a!)]).toEqual(['alive', 'alive', 'unknown', 'unknown'])
       },

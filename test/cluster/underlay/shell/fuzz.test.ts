@@ -26,7 +26,7 @@ test.each([
     const { port } = victim!.options
     await Promise.all(Array.from({ length: 200 }, () => pour(port!, packet())))
     expect(victim!.fatal).toEqual([])
-    expect(victim!.node.members().length).toBeLessThanOrEqual(LAN.hostsMax)
+    expect(victim!.node.members().length).toBeLessThanOrEqual(LAN.membersMax)
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(64 * 1_048_576)
     const refused = (reason: string) => victim!.metric('flockmq_cluster_packets_refused_total', { reason })!
     expect(refused('oversized')).toBeGreaterThan(0)
@@ -35,7 +35,7 @@ test.each([
       expect(refused('plain') + refused('undecryptable')).toBeGreaterThan(PACKETS / 4)
       expect(refused('malformed')).toBe(0)
       expect(victim!.node.members()).toHaveLength(2)
-      expect(victim!.heard('refuted')).toEqual([])
+      expect(victim!.noticesOf('refuted')).toEqual([])
       expect(cluster.whole).toBe(true)
     } else {
       expect(refused('malformed')).toBeGreaterThan(0)

@@ -12,7 +12,7 @@ import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
 /** Underlays on real loopback sockets, each with its own directory. */
 export class RealCluster {
   readonly hosts: RealHost[] = []
-  readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-underlay-'))
+  readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-underlay-'))
 
   /** Chooses the ports in advance, so that nodes can be each other's seeds before they start. */
   static async of(count: number, options: (ports: number[], i: number) => Partial<UnderlayDriverOptions> = () => ({})) {
@@ -23,7 +23,7 @@ export class RealCluster {
   }
 
   add(index: number, options: Partial<UnderlayDriverOptions>): RealHost {
-    const host = new RealHost(index, join(this.#folder, `${index}.json`), options)
+    const host = new RealHost(index, join(this.#directory, `${index}.json`), options)
     this.hosts.push(host)
     return host
   }
@@ -40,12 +40,12 @@ export class RealCluster {
   }
 
   get founders(): RealHost[] {
-    return this.hosts.filter((host) => host.heard('formed').length > 0)
+    return this.hosts.filter((host) => host.noticesOf('formed').length > 0)
   }
 
   async end(): Promise<void> {
     await Promise.all(this.hosts.map((host) => host.stop()))
-    rmSync(this.#folder, { recursive: true, force: true })
+    rmSync(this.#directory, { recursive: true, force: true })
   }
 }
 
@@ -114,7 +114,7 @@ export class RealHost {
     return this.node.member(other.id)?.state ?? 'unknown'
   }
 
-  heard(type: UnderlayNotice['type']): UnderlayNotice[] {
+  noticesOf(type: UnderlayNotice['type']): UnderlayNotice[] {
     return this.notices.filter((notice) => notice.type === type)
   }
 

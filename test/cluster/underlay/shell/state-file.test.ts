@@ -5,13 +5,13 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Address, ClusterId } from '../../../../src/cluster/underlay/core/index.ts'
 import { type SavedState, StateFile } from '../../../../src/cluster/underlay/shell/state-file.ts'
 
-let folder = ''
+let directory = ''
 let path = ''
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'flockmq-state-'))
-  path = join(folder, 'cluster.json')
+  directory = mkdtempSync(join(tmpdir(), 'flockmq-state-'))
+  path = join(directory, 'cluster.json')
 })
-afterEach(() => rmSync(folder, { recursive: true, force: true }))
+afterEach(() => rmSync(directory, { recursive: true, force: true }))
 
 const state = (incarnation: number): SavedState => ({
   clusterName: 'test',
@@ -60,7 +60,7 @@ test('a crash during a write leaves the old state', () => {
 })
 
 test('a missing directory makes writeNow throw and writeSoon report an error', async () => {
-  const file = new StateFile(join(folder, 'gone', 'cluster.json'))
+  const file = new StateFile(join(directory, 'gone', 'cluster.json'))
   expect(() => file.writeNow(state(1))).toThrow('Cannot write')
   let error: Error | null = null
   file.writeSoon(state(1), (cause) => {

@@ -20,14 +20,14 @@ interface Side {
   sockets: Sockets
   counters: ShellCounters
   address: Address
-  heard: string[]
+  received: string[]
 }
 
 /** Starts a transport that responds to each request with its bytes reversed. */
-async function side(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
+async function startTransport(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
   const sockets = await bindSockets(ip, 0)
   const counters = new ShellCounters()
-  const heard: string[] = []
+  const received: string[] = []
   const text = (bytes: Uint8Array | null) => (bytes === null ? 'nothing' : Buffer.from(bytes).toString())
   const transport: Transport = new Transport({
     clock: systemClock,
@@ -35,74 +35,81 @@ async function side(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
     sockets,
     envelope: await Keyring.derive(secrets),
     handlers: {
-      datagram: (from, bytes) => heard.push(`datagram ${text(bytes)} from ${from}`),
+      datagram: (from, bytes) => received.push(`datagram ${text(bytes)} from ${from}`),
       request: (request, bytes, from) => {
-        heard.push(`request ${text(bytes)} from ${from}`)
+        received.push(`request ${text(bytes)} from ${from}`)
         transport.answer({ request, bytes: Buffer.from(bytes).reverse() })
       },
-      exchanged: (exchange, bytes) => heard.push(`exchanged ${exchange} ${text(bytes)}`),
-      refused: (fault, from) => heard.push(`refused ${fault} from ${from}`),
+      exchanged: (exchange, bytes) => received.push(`exchanged ${exchange} ${text(bytes)}`),
+      refused: (fault, from) => received.push(`refused ${fault} from ${from}`),
     },
   })
   open.push(transport)
-  return { transport, sockets, counters, heard, address: addressOf(ip, sockets.port) }
+  return { transport, sockets, counters, received, address: addressOf(ip, sockets.port) }
 }
 
 const bytes = Buffer.from('abc')
 
 test('datagrams and exchanges are sent from the listen address', async () => {
   const ip = process.platform === 'linux' ? '127.0.0.9' : '127.0.0.1'
-  const [a, b] = [await side(ip), await side()]
+  const [a, b] = [await startTransport(ip), await startTransport()]
   a.transport.send({ to: b.address, bytes })
   a.transport.exchange({ exchange: 7, to: b.address, bytes, answered: true, timeoutMs: 1_000 })
   a.transport.exchange({ exchange: 8, to: b.address, bytes, answered: false, timeoutMs: 1_000 })
-  await until(() => b.heard.length === 3 && a.heard.length === 1, 'all came')
-  expect(b.heard.toSorted()).toEqual([
+  await until(() => b.received.length === 3 && a.received.length === 1, 'all packets arrive')
+  expect(b.received.toSorted()).toEqual([
     `datagram abc from ${a.address}`,
     `request abc from ${ip}`,
     `request abc from ${ip}`,
   ])
-  expect(a.heard).toEqual(['exchanged 7 cba'])
+  expect(a.received).toEqual(['exchanged 7 cba'])
 })
 
 test('an invalid IP address is never resolved as a name', async () => {
-  const { transport, counters, heard } = await side()
+  const { transport, counters, received } = await startTransport()
   for (const to of ['[:::::]:5', '01.2.3.4:5'] as Address[]) {
     transport.send({ to, bytes })
     transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 1_000 })
   }
-  expect(heard).toEqual([])
-  await until(() => heard.length === 2, 'both exchanges end')
-  expect(heard).toEqual(['exchanged 7 nothing', 'exchanged 7 nothing'])
+  expect(received).toEqual([])
+  await until(() => received.length === 2, 'both exchanges end')
+  expect(received).toEqual(['exchanged 7 nothing', 'exchanged 7 nothing'])
   expect(counters).toMatchObject({ sendFailures: 2, exchangesRefused: 2 })
 })
 
 test('a datagram from port 0 and an oversized one are dropped', async () => {
-  const { sockets, heard, counters } = await side()
+  const { sockets, received, counters } = await startTransport()
   const from = { address: '127.0.0.1', family: 'IPv4', size: 3 }
   sockets.udp.emit('message', bytes, { ...from, port: 0 })
   sockets.udp.emit('message', Buffer.alloc(1_401), { ...from, port: 5 })
   sockets.udp.emit('message', Buffer.from('x'.repeat(1_400)), { ...from, port: 5 })
-  expect(heard).toHaveLength(1)
+  expect(received).toHaveLength(1)
   expect(counters.oversized).toBe(1)
 })
 
 test('requests and responses with the wrong encryption are refused', async () => {
-  const [plain, sealed, other] = [await side(), await side('127.0.0.1', ['s']), await side('127.0.0.1', ['t'])]
+  const [plain, sealed, other] = [
+    await startTransport(),
+    await startTransport('127.0.0.1', ['s']),
+    await startTransport('127.0.0.1', ['t']),
+  ]
   plain.transport.send({ to: sealed.address, bytes })
   other.transport.exchange({ exchange: 7, to: sealed.address, bytes, answered: true, timeoutMs: 1_000 })
   sealed.transport.send({ to: plain.address, bytes })
-  await until(() => sealed.heard.length === 2 && plain.heard.length === 1 && other.heard.length === 1, 'all refused')
-  expect(sealed.heard.toSorted()).toEqual([
+  await until(
+    () => sealed.received.length === 2 && plain.received.length === 1 && other.received.length === 1,
+    'all refused',
+  )
+  expect(sealed.received.toSorted()).toEqual([
     `refused plain from ${plain.address}`,
     'refused undecryptable from 127.0.0.1',
   ])
-  expect(plain.heard).toEqual([`refused encrypted from ${sealed.address}`])
-  expect(other.heard).toEqual(['exchanged 7 nothing'])
+  expect(plain.received).toEqual([`refused encrypted from ${sealed.address}`])
+  expect(other.received).toEqual(['exchanged 7 nothing'])
 })
 
 test('no handler is called after close', async () => {
-  const [a, b] = [await side(), await side()]
+  const [a, b] = [await startTransport(), await startTransport()]
   const idle = connect(b.sockets.port, '127.0.0.1')
   idle.on('error', () => {})
   await once(idle, 'connect')
@@ -110,5 +117,5 @@ test('no handler is called after close', async () => {
   await Promise.all([a.transport.close(), b.transport.close()])
   open.splice(0)
   await until(() => idle.destroyed, 'connections are ended')
-  expect(a.heard).toEqual([])
+  expect(a.received).toEqual([])
 })

@@ -16,24 +16,24 @@ describe.concurrent('secrets', () => {
     await using(RealCluster.of(3, options), async (cluster) => {
       await cluster.start()
       await until(() => cluster.whole, 'one cluster')
-      const newsArrive = async () => {
+      const waitForGossip = async () => {
         for (const host of cluster.hosts) host.node.setMetadata(new Map([['at', `${performance.now()}`]]))
-        const told = cluster.hosts.map(({ id, node }) => ({ id, incarnation: node.self.incarnation }))
+        const expected = cluster.hosts.map(({ id, node }) => ({ id, incarnation: node.self.incarnation }))
         const all = () =>
           cluster.hosts.every(({ id: own, node }) =>
-            told.every(({ id, incarnation }) => id === own || node.member(id)!.incarnation === incarnation),
+            expected.every(({ id, incarnation }) => id === own || node.member(id)!.incarnation === incarnation),
           )
-        await until(all, 'news arrive')
+        await until(all, 'every node has the latest incarnations')
       }
       for (const secrets of [['old', 'new'], ['new', 'old'], ['new']]) {
         await cluster.hosts[0]!.node.setSecrets(secrets)
-        await newsArrive()
+        await waitForGossip()
         await Promise.all(cluster.hosts.slice(1).map((host) => host.node.setSecrets(secrets)))
-        await newsArrive()
+        await waitForGossip()
       }
       expect(cluster.whole).toBe(true)
       for (const host of cluster.hosts) {
-        expect(host.heard('dead')).toEqual([])
+        expect(host.noticesOf('dead')).toEqual([])
         expect(host.metric('flockmq_cluster_packets_refused_total', { reason: 'undecryptable' })).toBe(0)
       }
     })
@@ -51,7 +51,7 @@ describe.concurrent('secrets', () => {
       await until(() => refused() > 2, 'packets are refused')
       expect(outsider!.node.cluster).toBeNull()
       expect(member!.node.members()).toEqual([])
-      expect(member!.lines.filter((said) => said.includes(line))).toHaveLength(1)
+      expect(member!.lines.filter((logged) => logged.includes(line))).toHaveLength(1)
     })
   })
 
@@ -245,7 +245,7 @@ describe.concurrent('life', () => {
       expect(first!.lines.at(-1)).toContain('stopped cleanly and is expected to restart')
       const pausedMs = first!.node.stateAgeMs(second!.id)!
       expect(pausedMs).toBeLessThan(first!.node.stateAgeMs(third!.id)!)
-      expect(first!.node.stateAgeMs('nobody' as HostId)).toBeNull()
+      expect(first!.node.stateAgeMs('unknown' as HostId)).toBeNull()
       await third!.stop('leave')
       expect(first!.node.stateAgeMs(second!.id)).toBeGreaterThan(pausedMs)
       await until(() => first!.sees(third!) === 'left', 'it is known')
@@ -284,19 +284,19 @@ describe.concurrent('life', () => {
   test('listeners are notified of changes and may call the underlay', async () => {
     await using(RealCluster.of(2, star), async (cluster) => {
       const [first] = cluster.hosts
-      const heard: string[] = []
+      const received: string[] = []
       let end = () => {}
       first!.before = (node) => {
         end = node.on((notice) => {
           // Ignore stalls, which a busy machine can cause.
-          if (notice.type !== 'stalled') heard.push(notice.type)
+          if (notice.type !== 'stalled') received.push(notice.type)
           if (notice.type === 'joined') node.sendPayload(notice.host.id, new Uint8Array([7]))
         })
       }
       await cluster.start()
       await until(() => cluster.hosts[1]!.payloads.length > 0, 'the answer to the notice')
       end()
-      expect(heard).toEqual(['formed', 'joined'])
+      expect(received).toEqual(['formed', 'joined'])
       expect(first!.metric('flockmq_cluster_hosts', { state: 'alive' })).toBe(2)
       expect(
         first!.metric('flockmq_cluster_gossip_bytes_total', { transport: 'udp', direction: 'sent' }),
@@ -362,8 +362,8 @@ describe.concurrent('disk', () => {
         founder!.up = false
         expect(founder!.fatal[0]!.message).toContain('Cannot write')
         await outsider.settled()
-        expect(outsider.heard.length).toBeGreaterThan(0)
-        expect(outsider.heard.map(({ clusterId }) => clusterId)).toEqual(outsider.heard.map(() => ''))
+        expect(outsider.received.length).toBeGreaterThan(0)
+        expect(outsider.received.map(({ clusterId }) => clusterId)).toEqual(outsider.received.map(() => ''))
       },
     )
     outsider.socket.close()
@@ -386,12 +386,12 @@ describe.concurrent('disk', () => {
 /** Opens a UDP socket that records the packets it receives. */
 async function listen() {
   const socket = createSocket('udp4')
-  const heard: Packet[] = []
+  const received: Packet[] = []
   let echoed = false
   socket.on('message', (bytes) => {
     const packet = decodePacket(bytes, 1_400)
     if (typeof packet === 'string') echoed = true
-    else heard.push(packet)
+    else received.push(packet)
   })
   await new Promise<void>((resolve) => socket.bind(0, '127.0.0.1', resolve))
   const { port } = socket.address()
@@ -400,12 +400,12 @@ async function listen() {
     socket.send('not a packet', port, '127.0.0.1')
     return until(() => echoed, 'its own packet')
   }
-  return { socket, address: at(port) as Address, heard, settled }
+  return { socket, address: at(port) as Address, received, settled }
 }
 
 /** Returns the hello of a node without a cluster. */
 function helloOf(address: Address): Uint8Array {
-  const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'stranger' as HostId, life: 5 })
+  const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'outsider' as HostId, life: 5 })
   const hello: Hello = {
     type: 'hello',
     address,
