@@ -2,7 +2,7 @@
  * Runs the same specs against several brokers in alternation, so that a slow period of the machine affects all of them.
  */
 import { type BrokerOptions, unsupported } from './brokers/index.ts'
-import { count, describeSpec, figure, table } from './report.ts'
+import { count, describeSpec, formatNumber, table } from './report.ts'
 import { runOnce } from './run.ts'
 import type { BrokerName, Result, Spec } from './spec.ts'
 
@@ -90,7 +90,7 @@ function row(cell: Cell, first: Cell): string[] {
     broker,
     count(result.receivedPerSecond),
     base && base !== result ? ratio(base.receivedPerSecond, result.receivedPerSecond) : '',
-    result.cpuMicrosPerMessage === null ? '' : figure(result.cpuMicrosPerMessage),
+    result.cpuMicrosPerMessage === null ? '' : formatNumber(result.cpuMicrosPerMessage),
     base && base !== result ? ratio(result.cpuMicrosPerMessage, base.cpuMicrosPerMessage) : '',
     latency ? String(latency.p50) : '',
     latency ? String(latency.p99) : '',
@@ -98,7 +98,7 @@ function row(cell: Cell, first: Cell): string[] {
     result.generatorCpuPercent.toFixed(0),
     rssMib ? rssMib.peak.toFixed(0) : '',
     Object.entries(result.extra)
-      .map(([key, value]) => `${key} ${figure(value)}`)
+      .map(([key, value]) => `${key} ${formatNumber(value)}`)
       .join(', '),
   ]
 }

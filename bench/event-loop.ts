@@ -8,7 +8,7 @@ export interface EventLoopWatch {
   /** Call for each progress line. It scrapes the metrics when the load starts, and again shortly before it ends. */
   onLine(line: Progress): void
   /** Returns `eventLoopP99Ms`, or an empty object if the broker does not expose the metric. */
-  figures(): Promise<Record<string, number>>
+  metrics(): Promise<Record<string, number>>
 }
 
 /**
@@ -26,7 +26,7 @@ export function watchEventLoop(broker: Broker, spec: Spec): EventLoopWatch {
       if (first === null) first = readP99Seconds(url)
       else if (at >= secondAt) second ??= readP99Seconds(url)
     },
-    async figures() {
+    async metrics() {
       const seconds = await (second ?? first)
       return seconds === null ? {} : { eventLoopP99Ms: seconds * 1000 }
     },

@@ -1,7 +1,7 @@
 /** The performance goals, as tables of checks. They are reported, and never fail a build. */
 import type { BrokerOptions } from './brokers/index.ts'
 import { type Cell, compareSpec } from './compare.ts'
-import { count, figure, table } from './report.ts'
+import { count, formatNumber, table } from './report.ts'
 import { type BrokerName, completeSpec, type Result, type ScenarioName, type Spec } from './spec.ts'
 
 export interface Goal {
@@ -51,7 +51,10 @@ function timesCheaper(factor: number, name: BrokerName): Check {
       const [mine, theirs] = [own.cpuMicrosPerMessage, peer(name)?.cpuMicrosPerMessage ?? null]
       if (mine === null || theirs === null) return null
       const rates = `${count(own.receivedPerSecond)}/s against ${count(peer(name)?.receivedPerSecond ?? 0)}/s`
-      return { text: `${figure(mine)} us against ${figure(theirs)} us (${rates})`, met: theirs / mine >= factor }
+      return {
+        text: `${formatNumber(mine)} us against ${formatNumber(theirs)} us (${rates})`,
+        met: theirs / mine >= factor,
+      }
     },
   }
 }
@@ -61,7 +64,9 @@ function atMost(goal: string, unit: string, bound: number, read: (own: Result) =
     goal,
     measure(own) {
       const value = read(own)
-      return value === null || value === undefined ? null : { text: `${figure(value)} ${unit}`, met: value <= bound }
+      return value === null || value === undefined
+        ? null
+        : { text: `${formatNumber(value)} ${unit}`, met: value <= bound }
     },
   }
 }
@@ -94,7 +99,7 @@ const hostAsFast: Check = {
     const micros = peer('mosquitto')?.cpuMicrosPerMessage ?? null
     if (micros === null) return null
     const factor = (micros / REFERENCE_MICROS).toFixed(1)
-    return { text: `${figure(micros)} us: ${factor}x as long`, met: micros <= REFERENCE_MICROS * 1.2 }
+    return { text: `${formatNumber(micros)} us: ${factor}x as long`, met: micros <= REFERENCE_MICROS * 1.2 }
   },
 }
 

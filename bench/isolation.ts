@@ -8,7 +8,7 @@ import { type Broker, startBroker } from './brokers/index.ts'
 import { tlsListener, yieldTlsProcesses } from './brokers/tls.ts'
 import type { StormOrder, StormResult } from './generator/storm.ts'
 import { latencyOf, Probe, type Second } from './probe.ts'
-import { count, figure, table } from './report.ts'
+import { count, formatNumber, table } from './report.ts'
 import { generate } from './run.ts'
 import { completeSpec, type Latency } from './spec.ts'
 
@@ -118,7 +118,7 @@ async function measure(name: Name, load: Load): Promise<Windows> {
       if (secure !== null && !load.oneCore) yieldTlsProcesses(target.pid)
       const beside = await probe.measure(load.seconds)
       windows.got = await end()
-      const p99s = `p99 ${figure(latencyOf(beside)!.p99 / 1000)} ms, alone ${figure(latencyOf(alone)!.p99 / 1000)}`
+      const p99s = `p99 ${formatNumber(latencyOf(beside)!.p99 / 1000)} ms, alone ${formatNumber(latencyOf(alone)!.p99 / 1000)}`
       process.stderr.write(`${name}, ${round < 0 ? 'warm-up' : `round ${round + 1}`}: ${p99s}\n`)
       if (round < 0) continue
       windows.alone.push(...alone)
@@ -140,9 +140,10 @@ function rates(tenant: string, { messages, connects }: Load, times: number): str
 
 function rowOf(name: Name, { alone, beside, got }: Windows): string[] {
   const { latencies, ratio, ratioOfAll, counted, verdict } = compare({ alone, beside })
-  const ms = (key: 'p50' | 'p99') => latencies.map((latency) => (latency === null ? '' : figure(latency[key] / 1000)))
+  const ms = (key: 'p50' | 'p99') =>
+    latencies.map((latency) => (latency === null ? '' : formatNumber(latency[key] / 1000)))
   const seconds = `${counted} of ${alone.length + beside.length}`
-  return [name, ...ms('p50'), ...ms('p99'), figure(ratio), verdict, seconds, figure(ratioOfAll), got]
+  return [name, ...ms('p50'), ...ms('p99'), formatNumber(ratio), verdict, seconds, formatNumber(ratioOfAll), got]
 }
 
 /** Compares the p99 with noise to the p99 without. Seconds with CPU steal time are excluded, whatever their latency. */
@@ -194,14 +195,14 @@ async function crowd({ target }: Broker, _tenant: string, { connections }: Load)
 async function connect(order: StormOrder): Promise<() => Promise<StormResult>> {
   const child = startPinned(generatorCore, process.execPath, [stormProgram], { ipc: true, yields: true })
   const ended = once(child.process, 'exit').then(() => null)
-  const ask = async (question: StormOrder | 'end') => {
+  const request = async (question: StormOrder | 'end') => {
     const answered = once(child.process, 'message')
     child.process.send(question, () => {})
     const answer = await Promise.race([answered, ended])
     if (answer === null) throw new Error(`The noisy clients stopped: ${child.output()}`)
     return answer[0] as StormResult
   }
-  await ask(order)
+  await request(order)
   await delay(leadSeconds * 1000)
-  return () => ask('end').finally(() => child.stop())
+  return () => request('end').finally(() => child.stop())
 }

@@ -3,7 +3,7 @@
  */
 import type { Command } from 'commander'
 import { type Broker, startBroker } from './brokers/index.ts'
-import { count, figure, table } from './report.ts'
+import { count, formatNumber, table } from './report.ts'
 import { generate } from './run.ts'
 import { completeSpec, type Measured } from './spec.ts'
 
@@ -45,11 +45,11 @@ async function measure(load: Load): Promise<string> {
   const row = (name: string, runs: readonly Measured[]) => [
     name,
     count(median(runs.map(({ receivedPerSecond }) => receivedPerSecond))),
-    figure(median(runs.map(({ cpuMicrosPerMessage }) => cpuMicrosPerMessage ?? 0))),
+    formatNumber(median(runs.map(({ cpuMicrosPerMessage }) => cpuMicrosPerMessage ?? 0))),
   ]
   const pairs = plain.map(({ receivedPerSecond }, i) => 1 - watched[i]!.receivedPerSecond / receivedPerSecond)
   const cost = median(pairs)
-  const verdict = `throughput is ${figure(cost * 100)} % lower (median of ${load.rounds}); goal at most ${goalShare * 100} %`
+  const verdict = `throughput is ${formatNumber(cost * 100)} % lower (median of ${load.rounds}); goal at most ${goalShare * 100} %`
   const rows = [row('without', plain), row('with all', watched)]
   return `${table(['', 'msg/s', 'CPU us'], rows)}\n${verdict}: ${cost <= goalShare ? 'met' : 'missed'}`
 }

@@ -6,7 +6,7 @@ export function progressLine(line: Line): string {
   const { at, receivedPerSecond, sentPerSecond, brokerCpuPercent, rssMib, more = {} } = line
   const cpu = brokerCpuPercent === null ? '' : `  broker ${brokerCpuPercent.toFixed(0)} % CPU`
   const rss = rssMib === null ? '' : `  ${rssMib.toFixed(0)} MiB`
-  const rest = Object.entries(more).map(([name, value]) => `  ${name} ${figure(value)}`)
+  const rest = Object.entries(more).map(([name, value]) => `  ${name} ${formatNumber(value)}`)
   const rates = `received ${count(receivedPerSecond)}/s  sent ${count(sentPerSecond)}/s`
   return `${at.toFixed(0).padStart(4)} s  ${rates}${cpu}${rss}${rest.join('')}`
 }
@@ -34,14 +34,14 @@ export function resultText(result: Result): string {
   rows.push(['accounting', accounting(result)])
   if (result.cpuMicrosPerMessage !== null) {
     const core = `${result.brokerCpuPercent?.toFixed(0)} % of a core`
-    rows.push(['broker CPU', `${figure(result.cpuMicrosPerMessage)} us per received message (${core})`])
+    rows.push(['broker CPU', `${formatNumber(result.cpuMicrosPerMessage)} us per received message (${core})`])
   }
   rows.push(['generator', `${result.generatorCpuPercent.toFixed(0)} % of a core`])
   if (rssMib) {
     const { before, after, peak } = rssMib
     rows.push(['broker RSS', `${before.toFixed(0)} MiB before, ${after.toFixed(0)} after, ${peak.toFixed(0)} peak`])
   }
-  for (const [name, value] of Object.entries(extra)) rows.push([name, figure(value)])
+  for (const [name, value] of Object.entries(extra)) rows.push([name, formatNumber(value)])
   const lines = rows.map(([name, value]) => `  ${name.padEnd(12)} ${value}`)
   return [...lines, ...(result.series ? [seriesText(result.series)] : [])].join('\n')
 }
@@ -49,7 +49,7 @@ export function resultText(result: Result): string {
 function seriesText(series: readonly Record<string, number>[]): string {
   return table(
     Object.keys(series[0] ?? {}),
-    series.map((row) => Object.values(row).map(figure)),
+    series.map((row) => Object.values(row).map(formatNumber)),
   )
 }
 
@@ -74,7 +74,7 @@ export function count(value: number): string {
 }
 
 /** Three significant digits, never an exponent. */
-export function figure(value: number): string {
+export function formatNumber(value: number): string {
   if (value === 0) return '0'
   return Math.abs(value) >= 100 ? String(Math.round(value)) : String(Number(value.toPrecision(3)))
 }

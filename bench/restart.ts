@@ -2,7 +2,7 @@
  * The `restart` scenario. It fills a data directory with persistent sessions and retained messages, then measures the
  * time from process start until a session is resumed, and until it receives its first message.
  */
-import { type BrokerOptions, launch, type RunningBroker, removeFolder, temporaryFolder } from './brokers/index.ts'
+import { type BrokerOptions, launch, type RunningBroker, removeDirectory, temporaryDirectory } from './brokers/index.ts'
 import { disconnectPacket, encodePublish, PUBACK, PublishRing } from './generator/codec.ts'
 import { noMessages } from './generator/context.ts'
 import { metricOf, readMetrics } from './generator/disk-cost.ts'
@@ -28,15 +28,15 @@ export async function measureRestart(
   log: (text: string) => void,
 ): Promise<Measured> {
   if (options.name === 'external') throw new Error('Cannot run "restart": an external broker cannot be restarted')
-  const folder = temporaryFolder(options.name)
+  const directory = temporaryDirectory(options.name)
   try {
-    await fill(options, spec, folder, log)
+    await fill(options, spec, directory, log)
     const extra: Record<string, number> = {}
     for (const round of [1, 2, 3]) {
-      const figures = await startOnce(options, spec, folder)
-      log(`round ${round}: ${JSON.stringify(figures)}`)
+      const metrics = await startOnce(options, spec, directory)
+      log(`round ${round}: ${JSON.stringify(metrics)}`)
       // Keep the best round, because other load on the machine can only make it slower.
-      for (const [name, value] of Object.entries(figures)) extra[name] = Math.min(extra[name] ?? value, value)
+      for (const [name, value] of Object.entries(metrics)) extra[name] = Math.min(extra[name] ?? value, value)
     }
     const ms = extra.firstSessionMs!
     return {
@@ -51,12 +51,12 @@ export async function measureRestart(
       extra,
     }
   } finally {
-    removeFolder(folder)
+    removeDirectory(directory)
   }
 }
 
-async function fill(options: BrokerOptions, spec: Spec, folder: string, log: (text: string) => void): Promise<void> {
-  const broker = await launch(options, folder)
+async function fill(options: BrokerOptions, spec: Spec, directory: string, log: (text: string) => void): Promise<void> {
+  const broker = await launch(options, directory)
   try {
     await (await connected(broker, performance.now(), 'probe')).close(disconnectPacket)
     await storeSessions(broker, spec, log)
@@ -114,9 +114,9 @@ async function storeRetained(broker: RunningBroker, spec: Spec, log: (text: stri
   await Promise.all(Array.from({ length: connections }, (_, publisher) => worker(publisher)))
 }
 
-async function startOnce(options: BrokerOptions, spec: Spec, folder: string): Promise<Record<string, number>> {
+async function startOnce(options: BrokerOptions, spec: Spec, directory: string): Promise<Record<string, number>> {
   const began = performance.now()
-  const broker = await launch(options, folder)
+  const broker = await launch(options, directory)
   try {
     const i = Math.floor(spec.sessions / 2)
     const session = await connected(broker, began, `s${i}`)

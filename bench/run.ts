@@ -40,8 +40,8 @@ export async function runOnce(options: BrokerOptions, spec: Spec, onLine: (line:
       loop?.onLine(line)
       onLine(line)
     }).finally(() => clearInterval(memory.timer))
-    const extra = { ...measured.extra, ...(await loop?.figures()) }
-    return { broker: options.name, spec, ...measured, extra, rssMib: memory.figures() }
+    const extra = { ...measured.extra, ...(await loop?.metrics()) }
+    return { broker: options.name, spec, ...measured, extra, rssMib: memory.metrics() }
   } finally {
     await broker.stop()
   }
@@ -88,15 +88,15 @@ function usageReader(pid: number): () => Pick<Line, 'brokerCpuPercent' | 'rssMib
 }
 
 /** Samples the resident memory, to report it before the run, after it, and at its peak. */
-function watchMemory(pid: number): { timer: NodeJS.Timeout; figures(): Result['rssMib'] } {
+function watchMemory(pid: number): { timer: NodeJS.Timeout; metrics(): Result['rssMib'] } {
   const before = pid === 0 ? null : rssMib(pid)
   let peak = before ?? 0
   const timer = setInterval(() => {
     peak = Math.max(peak, rssMib(pid) ?? 0)
   }, rssEveryMs)
-  const figures = () => {
+  const metrics = () => {
     const after = pid === 0 ? null : rssMib(pid)
     return before === null || after === null ? null : { before, after, peak: Math.max(peak, after) }
   }
-  return { timer, figures }
+  return { timer, metrics }
 }

@@ -102,7 +102,7 @@ export interface Target {
   /** HTTP port of a FlockMQ, for its /metrics; 0 without. */
   apiPort: number
   /** Where the broker keeps its data; null when unknown. */
-  folder: string | null
+  directory: string | null
   /** True if `port` uses TLS. Default false. */
   tls?: boolean
   /** The other nodes of its cluster. */

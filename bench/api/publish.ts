@@ -5,7 +5,7 @@ import { startBroker } from '../brokers/index.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { Link } from '../generator/link.ts'
 import { cpuMicros } from '../proc.ts'
-import { count, figure } from '../report.ts'
+import { count, formatNumber } from '../report.ts'
 import type { Target } from '../spec.ts'
 
 interface Load {
@@ -83,9 +83,9 @@ async function publishFor({ apiPort, pid }: Target, load: Load): Promise<string>
   for (const caller of callers) caller.close()
   const { p50, p99 } = latency.summary()!
   return [
-    `${count(messages / seconds)} messages/s, ${figure(cpu / messages)} us CPU a message`,
-    `broker ${figure(cpu / seconds / 1e4)} % of a core, generator ${figure((own.user + own.system) / seconds / 1e4)} %`,
-    `response p50 ${figure(p50 / 1000)} ms, p99 ${figure(p99 / 1000)} ms`,
+    `${count(messages / seconds)} messages/s, ${formatNumber(cpu / messages)} us CPU a message`,
+    `broker ${formatNumber(cpu / seconds / 1e4)} % of a core, generator ${formatNumber((own.user + own.system) / seconds / 1e4)} %`,
+    `response p50 ${formatNumber(p50 / 1000)} ms, p99 ${formatNumber(p99 / 1000)} ms`,
   ].join('\n')
 }
 

@@ -11,7 +11,7 @@ import { startBroker } from '../brokers/index.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { getPage } from '../http.ts'
 import { latencyOf, Probe } from '../probe.ts'
-import { count, figure, table } from '../report.ts'
+import { count, formatNumber, table } from '../report.ts'
 import type { Latency, Target } from '../spec.ts'
 
 interface Load {
@@ -60,7 +60,7 @@ async function measure(load: Load): Promise<string> {
     const scrapes = await scrapeUntil(broker.target, load.every, busy)
     const text = String(await getPage(urlOf(broker.target)))
     const row = (name: string, latency: Latency) => {
-      return [name, ...[latency.p50, latency.p99, latency.max].map((micros) => figure(micros / 1000))]
+      return [name, ...[latency.p50, latency.p99, latency.max].map((micros) => formatNumber(micros / 1000))]
     }
     const rows = [row('scrape', scrapes), row('message, no scrapes', calm), row('message, scrapes', await busy)]
     const verdict = `${count(text.split('\n').length)} lines; a scrape within ${goalMs} ms: ${scrapes.max <= goalMs * 1000 ? 'met' : 'missed'}`

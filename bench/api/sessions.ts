@@ -7,7 +7,7 @@ import { disconnectPacket } from '../generator/codec.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { Link, setOnLost } from '../generator/link.ts'
 import { getPage } from '../http.ts'
-import { figure, table } from '../report.ts'
+import { formatNumber, table } from '../report.ts'
 
 interface Load {
   sessions: number
@@ -56,12 +56,12 @@ async function measure(load: Load): Promise<string> {
   try {
     const began = performance.now()
     const sessions = await fill(flock, load)
-    process.stderr.write(`${sessions} sessions after ${figure((performance.now() - began) / 1000)} s\n`)
+    process.stderr.write(`${sessions} sessions after ${formatNumber((performance.now() - began) / 1000)} s\n`)
     const rows: string[][] = []
     for (const query of queries) {
       const { p50, p99 } = await measureQuery(flock, { sessions, rounds: load.rounds }, query.path)
       const met = p99 <= query.goalMs * 1000 ? 'met' : 'missed'
-      rows.push([query.name, figure(p50 / 1000), figure(p99 / 1000), String(query.goalMs), met])
+      rows.push([query.name, formatNumber(p50 / 1000), formatNumber(p99 / 1000), String(query.goalMs), met])
     }
     return table(['answer', 'p50 ms', 'p99 ms', 'goal ms', ''], rows)
   } finally {

@@ -13,7 +13,7 @@ export function flockmqProgram(): string {
   throw new Error(`Cannot start broker "flockmq": no ${program}; run "npm run build" first`)
 }
 
-export async function launchFlockmq({ port, folder, set, allCores, first }: Launch): Promise<Launched> {
+export async function launchFlockmq({ port, directory, set, allCores, first }: Launch): Promise<Launched> {
   const [apiPort, wsPort] = [await freePort(), await freePort()]
   const settings = [
     `mqtt.listeners.tcp.port=${port}`,
@@ -30,7 +30,7 @@ export async function launchFlockmq({ port, folder, set, allCores, first }: Laun
     flockmqProgram(),
     'start',
     '--data',
-    folder,
+    directory,
     ...settings.flatMap((setting) => ['--set', setting]),
   ]
   return { child: startPinned(allCores ? null : brokerCore, process.execPath, args, { first }), apiPort }

@@ -31,7 +31,7 @@ export interface Launch {
   allCores: boolean
   first: boolean
   port: number
-  folder: string
+  directory: string
   set: string[]
   mosquittoConf: string[]
 }
@@ -59,9 +59,9 @@ const launchers: Partial<Record<BrokerName, (launch: Launch) => Promise<Launched
   ceiling: launchCeiling,
 }
 
-const folders = new Set<string>()
+const directories = new Set<string>()
 process.once('exit', () => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true })
+  for (const directory of directories) rmSync(directory, { recursive: true, force: true })
 })
 const listenTimeoutMs = 15_000
 
@@ -87,31 +87,31 @@ export async function launch(options: BrokerOptions, kept?: string): Promise<Run
   if (!launcher) {
     const { host, port, pid, apiPort } = options
     const nothing = { stop: () => Promise.resolve(), output: () => '', running: () => true }
-    return { target: { host, port, pid, apiPort, folder: null }, ...nothing }
+    return { target: { host, port, pid, apiPort, directory: null }, ...nothing }
   }
-  const folder = kept ?? temporaryFolder(options.name)
+  const directory = kept ?? temporaryDirectory(options.name)
   const port = await freePort()
   const { allCores = false, first = false, set, mosquittoConf } = options
-  const { child, apiPort } = await launcher({ port, folder, allCores, first, set, mosquittoConf })
+  const { child, apiPort } = await launcher({ port, directory, allCores, first, set, mosquittoConf })
   const stop = async () => {
     await child.stop()
-    if (kept === undefined) removeFolder(folder)
+    if (kept === undefined) removeDirectory(directory)
   }
   const running = () => child.process.exitCode === null && child.process.signalCode === null && child.pid !== 0
-  const target = { host: '127.0.0.1', port, pid: child.pid, apiPort, folder }
+  const target = { host: '127.0.0.1', port, pid: child.pid, apiPort, directory }
   return { target, stop, output: child.output, running }
 }
 
 /** Creates a temporary directory, which is removed at exit if not before. */
-export function temporaryFolder(name: string): string {
-  const folder = mkdtempSync(join(tmpdir(), `bench-${name}-`))
-  folders.add(folder)
-  return folder
+export function temporaryDirectory(name: string): string {
+  const directory = mkdtempSync(join(tmpdir(), `bench-${name}-`))
+  directories.add(directory)
+  return directory
 }
 
-export function removeFolder(folder: string): void {
-  rmSync(folder, { recursive: true, force: true })
-  folders.delete(folder)
+export function removeDirectory(directory: string): void {
+  rmSync(directory, { recursive: true, force: true })
+  directories.delete(directory)
 }
 
 /** Starts the broker and waits until its MQTT port, and its HTTP port if it has one, accept connections. */

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { brokerCore, startPinned } from './child.ts'
 import type { Launch, Launched } from './index.ts'
 
-export async function launchMosquitto({ port, folder, mosquittoConf }: Launch): Promise<Launched> {
-  const file = join(folder, 'mosquitto.conf')
+export async function launchMosquitto({ port, directory, mosquittoConf }: Launch): Promise<Launched> {
+  const file = join(directory, 'mosquitto.conf')
   const lines = [
     `listener ${port} 127.0.0.1`,
     'allow_anonymous true',

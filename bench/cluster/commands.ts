@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { describeSpec, figure, progressLine, resultText } from '../report.ts'
+import { describeSpec, formatNumber, progressLine, resultText } from '../report.ts'
 import { completeSpec, type Qos, type ScenarioName, type Spec } from '../spec.ts'
 import { load, start, subscriptions } from './workloads.ts'
 
@@ -122,7 +122,7 @@ function common(command: Command): Command {
   return command
     .option('--nodes <n>', 'number of nodes', number, 3)
     .option('--set <key=value>', 'setting for all nodes (repeatable)', (value, all: string[]) => [...all, value], [])
-    .option('--cpu-prof <folder>', 'write a CPU profile of each process to this directory')
+    .option('--cpu-prof <directory>', 'write a CPU profile of each process to this directory')
     .option('--quiet', 'do not print progress')
 }
 
@@ -130,8 +130,9 @@ function flockOf({ nodes, set, cpuProf }: Given) {
   return { nodes, set, nodeOptions: cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`] }
 }
 
-function show(figures: Record<string, number>): void {
-  for (const [name, value] of Object.entries(figures)) process.stdout.write(`${name.padEnd(20)} ${figure(value)}\n`)
+function show(metrics: Record<string, number>): void {
+  for (const [name, value] of Object.entries(metrics))
+    process.stdout.write(`${name.padEnd(20)} ${formatNumber(value)}\n`)
 }
 
 function number(text: string): number {

@@ -2,7 +2,7 @@
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { type Child, freePort, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
-import { removeFolder, temporaryFolder } from '../brokers/index.ts'
+import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
 import type { Target } from '../spec.ts'
 import { Ranges, SERVICES } from './ranges.ts'
 import { until } from './until.ts'
@@ -53,7 +53,7 @@ export class LocalCluster {
 
   async stop(): Promise<void> {
     await Promise.all(this.nodes.map(({ child }) => child.stop()))
-    for (const { target } of this.nodes) removeFolder(target.folder!)
+    for (const { target } of this.nodes) removeDirectory(target.directory!)
   }
 
   async kill(node: LocalClusterNode): Promise<void> {
@@ -121,18 +121,18 @@ async function launch(
 ): Promise<LocalClusterNode> {
   const name = `n${index + 1}`
   const [port, apiPort] = [await freePort(), await freePort()]
-  const folder = temporaryFolder(name)
+  const directory = temporaryDirectory(name)
   const settings = [
     ...[`node.name=${name}`, `cluster.port=${seed === null ? own : 0}`, 'rpc.port=0', `api.port=${apiPort}`],
     ...[`mqtt.listeners.tcp.port=${port}`, 'mqtt.listeners.ws.enabled=false', 'log.level=warn'],
     ...set,
   ]
   const args = [
-    ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(), 'start', '--data', folder],
+    ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(), 'start', '--data', directory],
     ...settings.flatMap((setting) => ['--set', setting]),
     ...(seed === null ? [] : ['--seed', `127.0.0.1:${seed}`]),
   ]
   // Do not pin the nodes, so that all of them can use both cores.
   const child = startPinned(null, process.execPath, args)
-  return { name, child, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, folder } }
+  return { name, child, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, directory } }
 }

@@ -24,16 +24,16 @@ export class DiskCostMeter {
   }
 
   /** Returns the cost per message since {@link open}. Values that could not be read are omitted. */
-  async figures(count: number): Promise<Record<string, number>> {
+  async metrics(count: number): Promise<Record<string, number>> {
     const now = await this.#read()
-    const figures: Record<string, number> = {}
+    const metrics: Record<string, number> = {}
     if (now.syncs !== null && this.#opened.syncs !== null) {
-      figures.fdatasyncsPerMessage = (now.syncs - this.#opened.syncs) / count
+      metrics.fdatasyncsPerMessage = (now.syncs - this.#opened.syncs) / count
     }
     if (now.written !== null && this.#opened.written !== null) {
-      figures.diskBytesPerMessage = (now.written - this.#opened.written) / count
+      metrics.diskBytesPerMessage = (now.written - this.#opened.written) / count
     }
-    return figures
+    return metrics
   }
 
   async #read(): Promise<Reading> {

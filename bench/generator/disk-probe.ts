@@ -6,9 +6,9 @@ const blockBytes = 4096
 const probeMs = 500
 
 /** Times small writes with fdatasync in the directory, in microseconds. Returns an empty object if it is null. */
-export function probeDisk(folder: string | null): Record<string, number> {
-  if (folder === null) return {}
-  const path = join(folder, 'bench-probe')
+export function probeDisk(directory: string | null): Record<string, number> {
+  if (directory === null) return {}
+  const path = join(directory, 'bench-probe')
   const file = openSync(path, 'w')
   const block = Buffer.alloc(blockBytes)
   const micros: number[] = []

@@ -40,18 +40,18 @@ export async function runLong(context: Context): Promise<Measured> {
   const flow = createAckedPublishers(context)
   const queues = new Queues(context, flow)
   await openAll(flow.publishers)
-  const emptyMib = folderMib(context.target.folder)
+  const emptyMib = directoryMib(context.target.directory)
   flow.running = true
   const schedule = { rate: spec.rate, burst: spec.burst, rampSeconds: spec.warmup / 2, pause: 'sleep' } as const
   if (spec.rate > 0) runSchedule(flow, schedule)
   else for (const publisher of flow.publishers) publisher.pump()
   await sleep(spec.warmup * 1000)
-  const ledger = new DiskCostMeter(context.target)
-  await ledger.open()
+  const diskCost = new DiskCostMeter(context.target)
+  await diskCost.open()
   meter.open()
   const seconds = await watch(context, queues)
   const window = meter.close()
-  const cost = await ledger.figures(window.received)
+  const cost = await diskCost.metrics(window.received)
   flow.running = false
   await untilDone(
     () => flow.publishers.every((publisher) => publisher.done),
@@ -66,7 +66,7 @@ export async function runLong(context: Context): Promise<Measured> {
   )
   await queues.offline()
   await sleep(settleSeconds * 1000)
-  const afterMib = folderMib(context.target.folder)
+  const afterMib = directoryMib(context.target.directory)
   const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
   const extra = {
     ...summary(seconds),
@@ -152,7 +152,7 @@ async function watch({ spec, meter, target, report }: Context, queues: Queues): 
       p99Ms: (meter.recent.summary()?.p99 ?? 0) / 1000,
       queuedMib: queuedBytes / mebibyte,
       rssMib: rssMib(target.pid) ?? 0,
-      diskMib: folderMib(target.folder),
+      diskMib: directoryMib(target.directory),
     })
     last = now
     meter.recent.reset()
@@ -236,11 +236,11 @@ function mean(values: readonly number[]): number {
 }
 
 /** Returns the total size of the files in a directory tree. Files may disappear during the scan. */
-function folderMib(folder: string | null): number {
-  if (folder === null) return 0
+function directoryMib(directory: string | null): number {
+  if (directory === null) return 0
   let bytes = 0
-  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
-    bytes += statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0
+  for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' })) {
+    bytes += statSync(join(directory, name), { throwIfNoEntry: false })?.size ?? 0
   }
   return bytes / mebibyte
 }

@@ -3,7 +3,7 @@ import { cpuMicros } from '../proc.ts'
 import type { Measured, Progress } from '../spec.ts'
 import { LatencyRecorder } from './latency.ts'
 
-type WindowFigures = Pick<
+type WindowMetrics = Pick<
   Measured,
   | 'received'
   | 'seconds'
@@ -33,11 +33,11 @@ export class Meter {
   /** Returns each node's CPU microseconds per received message since the window opened. */
   byNode(): Record<string, number> {
     const received = this.received - this.#opened.received
-    const figures: Record<string, number> = {}
+    const metrics: Record<string, number> = {}
     this.#usedByNode().forEach((used, i) => {
-      if (used !== null) figures[`n${i + 1}CpuMicros`] = used / Math.max(1, received)
+      if (used !== null) metrics[`n${i + 1}CpuMicros`] = used / Math.max(1, received)
     })
-    return figures
+    return metrics
   }
 
   open(): void {
@@ -46,7 +46,7 @@ export class Meter {
     this.#opened = { at: performance.now(), received: this.received, brokers: this.#brokerCpu(), own: ownCpu() }
   }
 
-  close(): WindowFigures {
+  close(): WindowMetrics {
     const opened = this.#opened
     const seconds = (performance.now() - opened.at) / 1000
     const received = this.received - opened.received

@@ -9,7 +9,7 @@ import { type Context, closeAll, forEachBounded, linkOptions, openAll, sleep, un
 import { DiskCostMeter } from './disk-cost.ts'
 import { probeDisk } from './disk-probe.ts'
 import { Link, type LinkOptions } from './link.ts'
-import { anomalyCounts, nodeFigures } from './steady.ts'
+import { anomalyCounts, nodeMetrics } from './steady.ts'
 import { StridedTracker, type Tracker } from './tracker.ts'
 import { Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
@@ -22,24 +22,24 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   const { spec, meter } = context
   if (spec.qos === 0) throw new Error('Scenario "offline-acks" needs --qos 1 or 2: QoS 0 is not acknowledged')
   await createSessions(context, spec.sessions)
-  const disk = probeDisk(context.target.folder)
+  const disk = probeDisk(context.target.directory)
   const flow = createAckedPublishers(context)
   await openAll(flow.publishers)
-  const ledger = new DiskCostMeter(context.target)
+  const diskCost = new DiskCostMeter(context.target)
   // Read once during the warm-up, because the first scrape loads code on both sides.
-  await ledger.open()
+  await diskCost.open()
   flow.running = true
   const schedule = { rate: spec.rate, burst: spec.burst, rampSeconds: spec.warmup / 2, pause: 'sleep' } as const
   if (spec.rate > 0) runSchedule(flow, schedule)
   else for (const publisher of flow.publishers) publisher.pump()
   const stopProgress = meter.progress(context.report)
   await sleep(spec.warmup * 1000)
-  await ledger.open()
+  await diskCost.open()
   meter.open()
   await sleep(spec.seconds * 1000)
   const window = meter.close()
-  const byNode = nodeFigures(context)
-  const cost = await ledger.figures(window.received)
+  const byNode = nodeMetrics(context)
+  const cost = await diskCost.metrics(window.received)
   const late = meter.lateness.summary()
   flow.running = false
   stopProgress()

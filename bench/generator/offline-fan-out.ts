@@ -32,8 +32,8 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
   const total = spec.messages * spec.connections
   const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
   const stopProgress = meter.progress(context.report)
-  const ledger = new DiskCostMeter(context.target)
-  await ledger.open()
+  const diskCost = new DiskCostMeter(context.target)
+  await diskCost.open()
   meter.open()
   flow.running = true
   for (const publisher of flow.publishers) publisher.pump()
@@ -42,7 +42,7 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
   stopProgress()
   if (!done) throw new Error(`The broker acknowledged ${acked()} of ${total} messages, then nothing for 15 s`)
   const inserts = total * spec.sessions
-  const cost = await ledger.figures(inserts)
+  const cost = await diskCost.metrics(inserts)
   const used = window.brokerCpuPercent
   const checked = await checkSome(context, total)
   return {
@@ -58,15 +58,15 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
 
 /** Publishes a message with a unique marker, and counts the marker in the broker's write-ahead log. */
 async function countInLog(context: Context, topic: string): Promise<Record<string, number>> {
-  const { folder } = context.target
-  if (folder === null) return {}
+  const { directory } = context.target
+  if (directory === null) return {}
   const marker = randomBytes(markerBytes)
   const payload = Buffer.concat([marker, Buffer.alloc(Math.max(0, context.spec.payload - markerBytes), 0x62)])
   const probe = new Probe(linkOptions(context, 'probe'))
   await probe.open()
   await probe.publish(encodePublish({ version: context.spec.version, qos: 1, retain: false, topic, payload }))
   await probe.close()
-  return { payloadInLog: countMarker(folder, marker) }
+  return { payloadInLog: countMarker(directory, marker) }
 }
 
 class Probe extends Link {
@@ -88,11 +88,11 @@ class Probe extends Link {
 }
 
 /** Counts the marker in all write-ahead logs under a directory. RocksDB names them `<number>.log`. */
-function countMarker(folder: string, marker: Buffer): number {
+function countMarker(directory: string, marker: Buffer): number {
   let found = 0
-  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
+  for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' })) {
     if (!/\d+\.log$/.test(name)) continue
-    const bytes = readFileSync(join(folder, name))
+    const bytes = readFileSync(join(directory, name))
     for (let at = bytes.indexOf(marker); at >= 0; at = bytes.indexOf(marker, at + marker.length)) found++
   }
   return found

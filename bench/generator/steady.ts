@@ -30,7 +30,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   meter.open()
   await sleep(spec.seconds * 1000)
   const window = meter.close()
-  const byNode = nodeFigures(context)
+  const byNode = nodeMetrics(context)
   const late = meter.lateness.summary()
   flow.running = false
   stopProgress()
@@ -48,7 +48,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
 }
 
 /** Returns the CPU cost per node, or an empty object for a single broker. */
-export function nodeFigures({ target, meter }: Context): Record<string, number> {
+export function nodeMetrics({ target, meter }: Context): Record<string, number> {
   return target.others === undefined ? {} : meter.byNode()
 }
 

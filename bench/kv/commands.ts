@@ -61,11 +61,11 @@ export function rangesCommands(parent: Command): void {
     .option('--mebibytes <n>', 'size of the range', number, 1_024)
     .option('--rate <n>', 'mutations per second', number, 2_000)
     .action(async (given: Given) => {
-      const { rssMib, figures } = await move(
+      const { rssMib, metrics } = await move(
         { ...fleetOf({ heap: 256, ...given }), bytes: given.mebibytes * 1_048_576, rate: given.rate, beforeMs: 5_000 },
         log,
       )
-      show(figures)
+      show(metrics)
       for (const row of rssMib) log(row.join(' '))
     })
 
@@ -82,7 +82,7 @@ function common(command: Command, ranges: number): Command {
   return command
     .option('--stores <n>', 'store processes; every range has a voter on each', number, 3)
     .option('--ranges <n>', 'ranges', number, ranges)
-    .option('--cpu-prof <folder>', 'write a CPU profile of each process to this directory')
+    .option('--cpu-prof <directory>', 'write a CPU profile of each process to this directory')
     .option('--heap <n>', 'old generation limit of each store, in MiB (default for move: 256)', number)
 }
 
@@ -93,9 +93,9 @@ function fleetOf({ stores, ranges, cpuProf, heap }: Partial<Given>) {
   return { program, stores: stores!, ranges: ranges!, nodeOptions }
 }
 
-function show(figures: Record<string, number | string>): void {
-  const width = Math.max(...Object.keys(figures).map((key) => key.length))
-  for (const [key, value] of Object.entries(figures)) process.stdout.write(`${key.padEnd(width)}  ${value}\n`)
+function show(metrics: Record<string, number | string>): void {
+  const width = Math.max(...Object.keys(metrics).map((key) => key.length))
+  for (const [key, value] of Object.entries(metrics)) process.stdout.write(`${key.padEnd(width)}  ${value}\n`)
 }
 
 function number(text: string): number {

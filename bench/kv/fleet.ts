@@ -22,7 +22,7 @@ export interface FleetOptions {
   /** Route the links between stores through forwarders, which can simulate a partition. */
   forwarded?: boolean
   /** Parent of the data directories. Defaults to the system's temporary directory. */
-  folder?: string
+  directory?: string
 }
 
 const POLL_MS = 20
@@ -31,7 +31,7 @@ const WAIT_MS_MAX = 60_000
 /** One process of the fleet. A store keeps its data directory across restarts. */
 export class Member {
   readonly name: string
-  readonly folder: string | null
+  readonly directory: string | null
   up = false
   address = ''
   readonly #program: string
@@ -41,9 +41,9 @@ export class Member {
   #caller: ChildCaller<ProcessHandlers> | null = null
   #closed: Promise<unknown> = Promise.resolve()
 
-  constructor(name: string, folder: string | null, program: string, nodeOptions: readonly string[]) {
+  constructor(name: string, directory: string | null, program: string, nodeOptions: readonly string[]) {
     this.name = name
-    this.folder = folder
+    this.directory = directory
     this.#program = program
     this.#nodeOptions = nodeOptions
   }
@@ -57,7 +57,7 @@ export class Member {
   }
 
   async start(): Promise<void> {
-    const args = [this.name, String(++this.#incarnation), ...(this.folder === null ? [] : [this.folder])]
+    const args = [this.name, String(++this.#incarnation), ...(this.directory === null ? [] : [this.directory])]
     const child = fork(this.#program, args, { execArgv: [...this.#nodeOptions], serialization: 'advanced' })
     this.#child = child
     this.#closed = once(child, 'exit')
@@ -90,12 +90,12 @@ export class Fleet {
   readonly stores: Member[] = []
   readonly client: Member
   readonly #options: FleetOptions
-  readonly #folder: string
+  readonly #directory: string
   readonly #forwarders: { from: Member; to: Member; forwarder: Forwarder }[] = []
 
   private constructor(options: FleetOptions) {
     this.#options = options
-    this.#folder = mkdtempSync(join(options.folder ?? tmpdir(), 'flockmq-fleet-'))
+    this.#directory = mkdtempSync(join(options.directory ?? tmpdir(), 'flockmq-fleet-'))
     for (let i = 1; i <= options.stores; i++) this.#add(`s${i}`)
     this.client = new Member('client', null, options.program, NODE_FLAGS)
   }
@@ -187,9 +187,9 @@ export class Fleet {
   }
 
   /** Returns the counters summed over all running stores. */
-  async figures(): Promise<{ cpuMicros: number; syncs: number; batches: number; messages: number }> {
+  async metrics(): Promise<{ cpuMicros: number; syncs: number; batches: number; messages: number }> {
     const up = this.stores.filter((member) => member.up)
-    const all = await Promise.all(up.map((member) => member.calls.call('figures', undefined as never)))
+    const all = await Promise.all(up.map((member) => member.calls.call('metrics', undefined as never)))
     const sum = { cpuMicros: 0, syncs: 0, batches: 0, messages: 0 }
     for (const each of all) {
       sum.cpuMicros += each.cpuMicros
@@ -209,12 +209,12 @@ export class Fleet {
     for (const member of [this.client, ...this.stores]) if (how === 'stop') await member.stop()
     await Promise.all([this.client, ...this.stores].map((member) => member.kill()))
     for (const { forwarder } of this.#forwarders) forwarder.close()
-    rmSync(this.#folder, { recursive: true, force: true })
+    rmSync(this.#directory, { recursive: true, force: true })
   }
 
   #add(name: string): Member {
     const { program, nodeOptions = [] } = this.#options
-    const member = new Member(name, join(this.#folder, name), program, [...NODE_FLAGS, ...nodeOptions])
+    const member = new Member(name, join(this.#directory, name), program, [...NODE_FLAGS, ...nodeOptions])
     this.stores.push(member)
     return member
   }

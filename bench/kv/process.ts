@@ -2,7 +2,7 @@
  * One process of a fleet: a store on RocksDB with real RPC links or, without a directory, a client of the stores. Its
  * parent controls it; see `fleet.ts`.
  *
- *     process.js name incarnation [folder]
+ *     process.js name incarnation [directory]
  */
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
 import { BrokerError } from '../../src/base/errors.ts'
@@ -39,7 +39,7 @@ function notHere(): BrokerError {
   return new BrokerError('RANGE_NOT_FOUND', 'This process holds no range')
 }
 
-const [name, incarnation, folder] = process.argv.slice(2) as [string, string, string | undefined]
+const [name, incarnation, directory] = process.argv.slice(2) as [string, string, string | undefined]
 const common = { clock: systemClock, random: systemRandom, log: silentLogger }
 const rpc = await startRpc({
   cluster: 'bench',
@@ -51,7 +51,7 @@ const rpc = await startRpc({
   tls: null,
   ...common,
 })
-const engine = folder === undefined ? null : await RocksEngine.open({ path: folder })
+const engine = directory === undefined ? null : await RocksEngine.open({ path: directory })
 const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
 const fatal = () => process.exit(70)
 /** Number of messages sent to other stores. */
@@ -104,7 +104,7 @@ const handlers = {
   transfer: ({ range, to }: { range: string; to: string }) => store!.transfer(range, to),
 
   /** Returns the totals since the start: CPU microseconds of all threads, disk syncs and batches, and messages sent. */
-  figures: () => {
+  metrics: () => {
     const { user, system } = process.cpuUsage()
     const { syncs = 0, batches = 0 } = engine?.stats() ?? {}
     return { cpuMicros: user + system, syncs, batches, messages }

@@ -27,10 +27,10 @@ export interface ThroughputOptions extends FleetOptions {
   ms: number
 }
 
-export type Figures = Record<string, number | string>
+export type Metrics = Record<string, number | string>
 
 /** Measures the mutations of a client that runs in the first store's process. */
-export async function throughput(options: ThroughputOptions, log: ProgressLog): Promise<Figures> {
+export async function throughput(options: ThroughputOptions, log: ProgressLog): Promise<Metrics> {
   const { rate, inFlight, warmupMs, ms, ranges } = options
   const fleet = await Fleet.start(options)
   try {
@@ -38,9 +38,9 @@ export async function throughput(options: ThroughputOptions, log: ProgressLog): 
     await calls.call('begin', { ...LOAD, rate, inFlight, parts: ranges })
     log(`warming up for ${warmupMs / 1_000} s`)
     await delay(warmupMs)
-    const before = await figures(fleet)
+    const before = await metrics(fleet)
     const measured = await calls.call('measure', { ms })
-    const after = await figures(fleet)
+    const after = await metrics(fleet)
     const leaders = [...(await fleet.ranges()).values()].map((all) => all.filter(({ leads }) => leads).length)
     await calls.call('end', NOTHING)
     const each = (of: keyof typeof before) => (after[of] - before[of]) / measured.count
@@ -60,10 +60,10 @@ export async function throughput(options: ThroughputOptions, log: ProgressLog): 
 }
 
 /** Returns the counters of all stores. Log entries are counted once, not per replica. */
-async function figures(fleet: Fleet) {
+async function metrics(fleet: Fleet) {
   const ranges = (await fleet.ranges()).get(fleet.stores[0]!)!
   const entries = ranges.reduce((sum, { index }) => sum + index, 0)
-  return { ...(await fleet.figures()), entries }
+  return { ...(await fleet.metrics()), entries }
 }
 
 export interface FailureOptions extends FleetOptions {
@@ -139,7 +139,7 @@ const SAMPLE_MS = 1_000
 const CHANGES_MAX = 100
 
 /** Moves one replica of a large range to a new store, under load. */
-export async function move(options: MoveOptions, log: ProgressLog): Promise<{ figures: Figures; rssMib: number[][] }> {
+export async function move(options: MoveOptions, log: ProgressLog): Promise<{ metrics: Metrics; rssMib: number[][] }> {
   const { bytes, rate, beforeMs } = options
   const fleet = await Fleet.start({ ...options, ranges: 1 })
   const rssMib: number[][] = []
@@ -177,7 +177,7 @@ export async function move(options: MoveOptions, log: ProgressLog): Promise<{ fi
     await fleet.agree()
     const audit = await calls.call('audit', NOTHING)
     const peaks = fleet.stores.map((_, i) => Math.max(...rssMib.map((row) => row[i] ?? 0)))
-    const figures = {
+    const metrics = {
       copiedMs: Math.round(copiedMs),
       mibPerSecond: round(bytes / 1_048_576 / (copiedMs / 1_000)),
       p99BeforeMs: before.p99,
@@ -188,7 +188,7 @@ export async function move(options: MoveOptions, log: ProgressLog): Promise<{ fi
       ...audit,
       rssPeakMib: peaks.join('/'),
     }
-    return { figures, rssMib }
+    return { metrics, rssMib }
   } finally {
     clearInterval(sampler)
     await fleet.end('stop')
@@ -234,7 +234,7 @@ export interface IdleOptions extends FleetOptions {
 }
 
 /** Measures the CPU of idle ranges in percent of a core, in total and per store. */
-export async function idle(options: IdleOptions, log: ProgressLog): Promise<Figures> {
+export async function idle(options: IdleOptions, log: ProgressLog): Promise<Metrics> {
   const fleet = await Fleet.start(options)
   try {
     log(`${options.ranges} ranges have leaders; waiting ${options.settleMs / 1_000} s`)

@@ -21,7 +21,7 @@ const TENANT = 'default' as TenantId
 const MESSAGES = Number(process.argv[2] ?? 2_000_000)
 const TURN = 640
 const traffic = new TrafficCounters()
-const life = { alive: true }
+const liveness = { alive: true }
 let endTurn = () => {}
 const queue = new FlushQueue((callback) => {
   endTurn = callback
@@ -81,7 +81,7 @@ function measure(what: string, topics: number, run: number): void {
       size: bytes.length,
     }
   })
-  const parts = { node: 'n2', table, lifeOf: () => life, nowMs: () => 0, dropped() {}, passOn() {} }
+  const parts = { node: 'n2', table, lifeOf: () => liveness, nowMs: () => 0, dropped() {}, passOn() {} }
   const receiver = new Receiver(parts)
   const frames = new FrameReader(1 << 20)
   const view = new PublishView()

@@ -32,11 +32,11 @@ const { acl } = new AclIndex(rules).compile({ tenant: TENANT, user: 'alice', cli
 const topics = Array.from({ length: 64 }, (_, i) => `site-${i % 20}/room-${i}/state/temperature`)
 const bus = new EventBus({ clock: systemClock, logger: silentLogger })
 
-const figures = {
+const metrics = {
   'a check against 20 patterns': nanoseconds((i) => acl.publish(topics[i & 63]!)),
   'an event and a drop, without listeners': nanoseconds(() => {
     bus.drop('slow-consumer', TENANT, 'c', 't', 0)
     return !bus.enabled('deliver.sent')
   }),
 }
-for (const [name, ns] of Object.entries(figures)) process.stdout.write(`${name}: ${ns} ns\n`)
+for (const [name, ns] of Object.entries(metrics)) process.stdout.write(`${name}: ${ns} ns\n`)

@@ -1,7 +1,7 @@
 /**
  * Measures a storage engine on this disk: durable puts at several concurrencies, batches, reads, scans and restart.
  *
- *   npx tsc -p bench/tsconfig.json; node --expose-gc build/dev/bench/micro/rocksdb.js [folder [lmdb]]
+ *   npx tsc -p bench/tsconfig.json; node --expose-gc build/dev/bench/micro/rocksdb.js [directory [lmdb]]
  *
  * It takes about half a minute and up to 1 GB of disk space, which is freed at the end.
  */
@@ -111,9 +111,9 @@ function threadNs(): number {
 }
 
 function logMebibytes(): number {
-  const folder = join(path, process.argv[3] === 'lmdb' ? 'lmdb' : 'rocksdb')
-  const logs = readdirSync(folder).filter((name) => name.endsWith('.log') || name === 'data.mdb')
-  return Math.round(logs.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0) / 2 ** 20)
+  const directory = join(path, process.argv[3] === 'lmdb' ? 'lmdb' : 'rocksdb')
+  const logs = readdirSync(directory).filter((name) => name.endsWith('.log') || name === 'data.mdb')
+  return Math.round(logs.reduce((sum, name) => sum + statSync(join(directory, name)).size, 0) / 2 ** 20)
 }
 
 function rssMebibytes(): number {

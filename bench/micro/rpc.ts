@@ -67,21 +67,21 @@ async function serve(): Promise<void> {
   rpc.peers.handleMessages(deliveries, received)
   rpc.peers.handleMessages(raft, received)
   rpc.peers.handleRequests(echo, (request, call) => call.answer(request))
-  process.on('message', (question) => {
-    if (question === 'figures') process.send!({ messages, cpuUs: cpuUs() })
+  process.on('message', (command) => {
+    if (command === 'metrics') process.send!({ messages, cpuUs: cpuUs() })
   })
   process.send!({ port: rpc.port })
 }
 
-interface Figures {
+interface Metrics {
   messages: number
   cpuUs: number
 }
 
-function readStatistics(child: ChildProcess): Promise<Figures> {
+function readStatistics(child: ChildProcess): Promise<Metrics> {
   return new Promise((resolve) => {
-    child.once('message', (figures) => resolve(figures as Figures))
-    child.send('figures')
+    child.once('message', (metrics) => resolve(metrics as Metrics))
+    child.send('metrics')
   })
 }
 

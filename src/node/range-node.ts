@@ -145,7 +145,7 @@ export class RangeNode implements MetricSource {
     })
     this.balanceController = new BalanceController({
       ...{ store: this.store, underlay, storeReports: this.storeReports, clock, log },
-      isApart: (host) => peers.clocks.apart.has(host),
+      hasClockSkew: (host) => peers.clocks.apart.has(host),
       leaderless: () => catalog.leaderless(),
       isLinked: (host) => peers.linkState(host, 'raft') === 'open',
       rules: () => this.rules(),

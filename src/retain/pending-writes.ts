@@ -15,7 +15,7 @@ interface Calls {
   /** Sequence numbers of unfinished writes, in ascending order. */
   readonly open: Set<number>
   /** Waiters in ascending order of `before`. Each is notified once all writes numbered below `before` have finished. */
-  readonly waiting: Fifo<{ before: number; tell: () => void }>
+  readonly waiting: Fifo<{ before: number; notify: () => void }>
 }
 
 /**
@@ -50,11 +50,11 @@ export class PendingWrites {
     if (calls === undefined) return null
     return new Promise((resolve) => {
       const stop = this.#clock.after(WAIT_MS, resolve)
-      const tell = () => {
+      const notify = () => {
         stop()
         resolve()
       }
-      calls.waiting.push({ before: calls.next, tell })
+      calls.waiting.push({ before: calls.next, notify })
     })
   }
 
@@ -63,7 +63,7 @@ export class PendingWrites {
     const first: number = calls.open.values().next().value ?? calls.next
     for (let next = calls.waiting.peek(); next !== undefined && next.before <= first; next = calls.waiting.peek()) {
       calls.waiting.shift()
-      next.tell()
+      next.notify()
     }
     if (calls.open.size === 0) this.#tenants.delete(tenant)
   }

@@ -9,7 +9,7 @@ const spec = completeSpec('flood', { seconds: 10, warmup: 1 })
 const line = (at: number) => ({ at, receivedPerSecond: 0, sentPerSecond: 0 })
 
 function brokerAt(apiPort: number) {
-  return { target: { host: '127.0.0.1', port: 0, pid: 0, apiPort, folder: null }, stop: () => Promise.resolve() }
+  return { target: { host: '127.0.0.1', port: 0, pid: 0, apiPort, directory: null }, stop: () => Promise.resolve() }
 }
 
 test('the metrics are scraped twice, and the second scrape gives the result', async () => {
@@ -21,7 +21,7 @@ test('the metrics are scraped twice, and the second scrape gives the result', as
   await once(server, 'listening')
   const watch = watchEventLoop(brokerAt((server.address() as AddressInfo).port), spec)
   for (let at = 1; at <= 11; at++) watch.onLine(line(at))
-  expect(await watch.figures()).toEqual({ eventLoopP99Ms: 2 })
+  expect(await watch.metrics()).toEqual({ eventLoopP99Ms: 2 })
   expect(readings).toBe(2)
   server.close()
 })
@@ -30,6 +30,6 @@ test('there is no result if the broker has no metrics or does not respond', asyn
   for (const port of [0, 1]) {
     const watch = watchEventLoop(brokerAt(port), spec)
     for (let at = 1; at <= 11; at++) watch.onLine(line(at))
-    expect(await watch.figures()).toEqual({})
+    expect(await watch.metrics()).toEqual({})
   }
 })

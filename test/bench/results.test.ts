@@ -8,7 +8,7 @@ import { LatencyRecorder } from '../../bench/generator/latency.ts'
 import { planTraffic } from '../../bench/generator/plan.ts'
 import { durableTable, goalTable, judge } from '../../bench/goals.ts'
 import { parseCpuMicros } from '../../bench/proc.ts'
-import { figure, table } from '../../bench/report.ts'
+import { formatNumber, table } from '../../bench/report.ts'
 import { type BrokerName, completeSpec, placeOf, type Result } from '../../bench/spec.ts'
 
 test('clients are placed on nodes as the scenario specifies', () => {
@@ -121,7 +121,7 @@ test('event-loop delay: the p99 line, with other labels, or nothing', () => {
 })
 
 test('three significant digits, never an exponent', () => {
-  expect([0, 0.19512, 9.994, 123.4, 1234567].map(figure)).toEqual(['0', '0.195', '9.99', '123', '1234567'])
+  expect([0, 0.19512, 9.994, 123.4, 1234567].map(formatNumber)).toEqual(['0', '0.195', '9.99', '123', '1234567'])
   expect(table(['a', 'bb'], [['xyz', '1']])).toBe('a    bb\n---  --\nxyz   1')
 })
 

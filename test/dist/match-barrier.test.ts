@@ -15,7 +15,7 @@ function setup() {
     { range: 'right', start: cut, end: undefined, untilMs: 2_000 },
   ]
   const loaded = new Set(['left', 'right'])
-  const held = { looks: 0, wants: 0, onWant: () => {}, changed: () => {} }
+  const held = { checks: 0, requests: 0, onWant: () => {}, changed: () => {} }
   const certainty = new MatchBarrier({
     leases: {
       watch: () => {
@@ -23,14 +23,14 @@ function setup() {
       },
       now: () => world.clock.monotonic(),
       spans: () => {
-        held.looks++
+        held.checks++
         return spans
       },
       onChange: (listener) => {
         held.changed = listener
       },
       want: () => {
-        held.wants++
+        held.requests++
         held.onWant()
       },
     },
@@ -47,16 +47,16 @@ function setup() {
 test('matching is allowed while leases cover all keys, with one check for all tenants', async () => {
   const { world, held, certainty, spans } = setup()
   for (let i = 0; i < 100; i++) expect([A, M, Z].every((tenant) => certainty.hasMatchLease(tenant))).toBe(true)
-  expect(held.looks).toBe(1)
+  expect(held.checks).toBe(1)
   await world.run(999)
   expect(certainty.hasMatchLease(Z)).toBe(true)
-  expect(held.looks).toBe(1)
+  expect(held.checks).toBe(1)
   await world.run(2)
   // One tenant's lease has expired and the others' has not. That result is cached too.
   expect([A, M, Z].map((tenant) => certainty.hasMatchLease(tenant))).toEqual([false, true, true])
-  const { looks } = held
+  const { checks } = held
   for (let i = 0; i < 100; i++) certainty.hasMatchLease(Z)
-  expect(held.looks).toBe(looks)
+  expect(held.checks).toBe(checks)
   spans[0].untilMs = 3_000
   held.changed()
   expect([A, M, Z].every((tenant) => certainty.hasMatchLease(tenant))).toBe(true)
@@ -70,7 +70,7 @@ test('a lease change takes effect immediately', () => {
   spans[0].untilMs = Number.NEGATIVE_INFINITY
   held.changed()
   expect(certainty.hasMatchLease(A)).toBe(false)
-  expect(held.wants).toBeGreaterThan(0)
+  expect(held.requests).toBeGreaterThan(0)
 })
 
 test('a single voter grants itself a lease immediately', async () => {

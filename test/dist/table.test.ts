@@ -31,7 +31,7 @@ class Fixture {
   readonly table: RouteTable
   nowMs = 0
   /** Milliseconds that each clock read takes. With 10, every slice ends at its first check. */
-  lookMs = 0
+  clockStepMs = 0
   cursors = 0
   readonly #deferred: (() => void)[] = []
   readonly #reader: Reader = {
@@ -44,7 +44,7 @@ class Fixture {
 
   constructor(cacheBytesMax = 1024 * 1024) {
     const now = () => {
-      this.nowMs += this.lookMs
+      this.nowMs += this.clockStepMs
       return this.nowMs
     }
     this.table = new RouteTable({ defer: (work) => this.#deferred.push(work), now, cacheBytesMax, seed: 3 })
@@ -233,7 +233,7 @@ describe('loading', () => {
   test('runs in slices: loaded routes match, and concurrent changes are neither lost nor undone', () => {
     const fixture = new Fixture()
     for (const change of many(1_000)) fixture.store(change)
-    fixture.lookMs = 10
+    fixture.clockStepMs = 10
     fixture.open(ALL)
     expect(fixture.table.ready()).toBe(false)
     const loaded = fixture.table.stats().routes
@@ -258,7 +258,7 @@ describe('loading', () => {
   test('a slice takes 10 ms', () => {
     const fixture = new Fixture()
     for (const change of many(2_000)) fixture.store(change)
-    fixture.lookMs = 4
+    fixture.clockStepMs = 4
     fixture.open(ALL)
     let slices = 1
     for (; fixture.busy; slices++) fixture.turn()
@@ -267,30 +267,30 @@ describe('loading', () => {
   })
 
   test('a split reloads nothing and loses nothing, even during loading', () => {
-    for (const lookMs of [0, 10]) {
+    for (const clockStepMs of [0, 10]) {
       const fixture = new Fixture()
       for (const change of many(1_000)) fixture.store(change)
-      fixture.lookMs = lookMs
+      fixture.clockStepMs = clockStepMs
       fixture.open(ALL)
       const entry = fixture.table.match(TENANT, 'load/0/x')
       const cursors = fixture.cursors
-      expect(fixture.table.ready()).toBe(lookMs === 0)
+      expect(fixture.table.ready()).toBe(clockStepMs === 0)
       fixture.split(descriptor('r1', undefined, 't1\0load/5', 2), descriptor('r2', 't1\0load/5', undefined, 2))
-      expect(fixture.table.ready()).toBe(lookMs === 0)
+      expect(fixture.table.ready()).toBe(clockStepMs === 0)
       fixture.apply(onNode('load/7/#', 'remove'), descriptor('r2', 't1\0load/5', undefined, 2))
       fixture.settle()
       expect(fixture.table.ready()).toBe(true)
       expect([entry.alive, fixture.table.stats().routes]).toEqual([true, 999])
-      if (lookMs === 0) expect(fixture.cursors).toBe(cursors)
+      if (clockStepMs === 0) expect(fixture.cursors).toBe(cursors)
     }
   })
 
   test('a merge reloads nothing and loses nothing, except that it reloads everything if loading was incomplete', () => {
-    for (const lookMs of [0, 10]) {
+    for (const clockStepMs of [0, 10]) {
       const fixture = new Fixture()
       const [left, right] = [descriptor('r1', undefined, 't1\0load/5'), descriptor('r2', 't1\0load/5')]
       for (const change of many(1_000)) fixture.store(change)
-      fixture.lookMs = lookMs
+      fixture.clockStepMs = clockStepMs
       fixture.open(left)
       fixture.open(right)
       const cursors = fixture.cursors
@@ -299,7 +299,7 @@ describe('loading', () => {
       fixture.apply(onNode('load/7/#', 'remove'), joined)
       fixture.settle()
       expect([fixture.table.ready(), fixture.table.stats().routes]).toEqual([true, 999])
-      if (lookMs === 0) expect(fixture.cursors).toBe(cursors)
+      if (clockStepMs === 0) expect(fixture.cursors).toBe(cursors)
       fixture.table.closed(joined)
       fixture.settle()
       expect(fixture.table.stats().routes).toBe(0)
@@ -358,7 +358,7 @@ describe('loading', () => {
       if (closes) fixture.table.closed(ALL)
       for (let i = 100; i < 200; i++) fixture.store(onNode(`load/${i}/#`, 'remove'))
       fixture.store(onNode('load/new'))
-      fixture.lookMs = 10
+      fixture.clockStepMs = 10
       fixture.open(descriptor('r1', undefined, undefined, 5))
       while (fixture.busy) {
         expect(fixture.nodes('load/1/x')).toEqual(['n1'])

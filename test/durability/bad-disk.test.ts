@@ -189,9 +189,9 @@ describe('a disk that has lost data', () => {
   }
 
   const logOf = (node: ProcessNode): string => {
-    const folder = join(node.data, 'store', 'rocksdb')
-    const logs = readdirSync(folder).filter((name) => name.endsWith('.log'))
-    return logs.map((name) => join(folder, name)).sort((a, b) => statSync(b).size - statSync(a).size)[0]!
+    const directory = join(node.data, 'store', 'rocksdb')
+    const logs = readdirSync(directory).filter((name) => name.endsWith('.log'))
+    return logs.map((name) => join(directory, name)).sort((a, b) => statSync(b).size - statSync(a).size)[0]!
   }
 
   test.each([
@@ -239,8 +239,8 @@ describe('a disk that has lost data', () => {
     for (let id = 1; id <= 200; id++) expect(await publish(talker, id, payloadOf(id))).toBe(0)
     talker.drop()
     await node.stop()
-    const folder = join(node.data, 'store', 'rocksdb')
-    const paths = readdirSync(folder).map((name) => join(folder, name))
+    const directory = join(node.data, 'store', 'rocksdb')
+    const paths = readdirSync(directory).map((name) => join(directory, name))
     const tables = paths.filter((path) => path.endsWith('.sst') && statSync(path).size > 100_000)
     expect(tables.length).toBeGreaterThan(0)
     return { node, tables: tables.sort((a, b) => statSync(b).size - statSync(a).size) }
@@ -261,22 +261,22 @@ describe('a disk that has lost data', () => {
   test('one corrupted block is reported, and its data is never served', async () => {
     const { node, tables } = await tabled()
     for (const path of tables) damageBytes(path, statSync(path).size >> 1, 10_000_000)
-    const heard: string[] = []
-    let told = ''
+    const payloadsRead: string[] = []
+    let reported = ''
     try {
       await node.start()
-      heard.push(...(await takeAll(node, payloadOf(200))))
+      payloadsRead.push(...(await takeAll(node, payloadOf(200))))
       // Other sessions keep working.
       const other = await talk(node, 'other')
       expect(await publish(other.talker, 1, 'fine', 'elsewhere')).toBe(0x10)
-      told = node.output
+      reported = node.output
       await node.stop()
     } catch (error) {
-      told = (error as Error).message
+      reported = (error as Error).message
     }
-    expect(told).toMatch(/Corruption: block checksum mismatch/)
-    expect(heard.length).toBeLessThan(200)
-    for (const each of heard) expect(each).toBe(payloadOf(Number.parseInt(each, 10)))
+    expect(reported).toMatch(/Corruption: block checksum mismatch/)
+    expect(payloadsRead.length).toBeLessThan(200)
+    for (const each of payloadsRead) expect(each).toBe(payloadOf(Number.parseInt(each, 10)))
     const check = await runCli(['check', node.data])
     expect(check.code).toBe(1)
     expect(check.stderr + check.stdout).toContain('Corruption: block checksum mismatch')

@@ -49,9 +49,9 @@ test('checks and counts the records of a killed node, which then starts again', 
 }, 60_000)
 
 test('reports damage by key, and exits with an error code', async () => {
-  const tally = withKind(inboxStart('default' as TenantId, 'c' as InboxId), KIND_QUEUE_STATE)
+  const queueStateKey = withKind(inboxStart('default' as TenantId, 'c' as InboxId), KIND_QUEUE_STATE)
   const engine = await RocksEngine.open({ path: `${data}/store` })
-  const put = { type: 'put', key: tally, value: Buffer.of(9) } as const
+  const put = { type: 'put', key: queueStateKey, value: Buffer.of(9) } as const
   await engine.write({ writes: [{ family: 'inbox', write: put }], sync: true })
   await engine.close()
   const { code, stdout } = await runCli(['check', data])
@@ -62,7 +62,7 @@ test('reports damage by key, and exits with an error code', async () => {
   expect(json.damage).toContainEqual({
     family: 'inbox',
     range: 'inbox-1',
-    key: tally.toString('hex'),
+    key: queueStateKey.toString('hex'),
     reason: expect.stringContaining('a queue state record has version 9'),
   })
 }, 60_000)
@@ -84,10 +84,10 @@ test('refuses a database that has lost durable writes', async () => {
 test('handles a directory that is not a data directory, and one without a store', async () => {
   mkdirSync(`${root}/other`)
   writeFileSync(`${root}/other/file`, '')
-  for (const folder of [`${root}/other`, `${root}/missing`]) {
-    const { code, stdout, stderr } = await runCli(['check', folder])
+  for (const directory of [`${root}/other`, `${root}/missing`]) {
+    const { code, stdout, stderr } = await runCli(['check', directory])
     expect({ code, stdout }).toEqual({ code: 1, stdout: '' })
-    expect(stderr).toBe(`flockmq: "${folder}" is not a data directory: it has no flockmq.json\n`)
+    expect(stderr).toBe(`flockmq: "${directory}" is not a data directory: it has no flockmq.json\n`)
   }
   const memory = await spawnCli(['start', '--data', `${root}/memory`, ...ANY_PORTS, '--set', 'store.engine=memory'])
   await memory.waitFor(/^ready /m)

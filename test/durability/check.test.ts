@@ -249,7 +249,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'The session record or the queue state is missing',
   ],
   [
-    'a lost tally',
+    'a lost queue state record',
     (db) => db.delete('inbox', withKind(SLEEPER, KIND_QUEUE_STATE)),
     'The session record or the queue state is missing',
   ],
@@ -280,38 +280,38 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   ],
   [
     'a tally of another session',
-    (db) => retally(db, SLEEPER, (tally) => tally.incarnation++),
+    (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.incarnation++),
     'The session record and the queue state have different incarnations',
   ],
   [
     'a byte count that is too high',
-    (db) => retally(db, SLEEPER, (tally) => tally.bytes++),
+    (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.bytes++),
     /counts \d+ bytes, but \d+ are/,
   ],
   [
     'a publisher count that is too high',
-    (db) => retally(db, SLEEPER, (tally) => tally.publishers++),
+    (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.publishers++),
     'counts 2 publishers, but 1 are stored',
   ],
   [
     'a queue head that is too high',
-    (db) => retally(db, SLEEPER, (tally) => tally.head++),
+    (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.head++),
     'The queue begins at 2, but an entry',
   ],
   [
     'a queue tail that is too low',
-    (db) => retally(db, SLEEPER, (tally) => tally.tail--),
+    (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.tail--),
     'The queue ends at 3, but an entry has',
   ],
   [
     'a tally with an owner',
-    (db) => retally(db, SLEEPER, (tally) => void (tally.attached = true)),
+    (db) => retally(db, SLEEPER, (queueStateKey) => void (queueStateKey.attached = true)),
     'disagree on whether the session is attached',
   ],
   [
     'a delayed will of an attached session',
     (db) => {
-      retally(db, SLEEPER, (tally) => void (tally.attached = true))
+      retally(db, SLEEPER, (queueStateKey) => void (queueStateKey.attached = true))
       db.flip('inbox', withKind(SLEEPER, KIND_SESSION), 1, 1)
     },
     'A will must have a due time if and only if its session is detached',
@@ -424,11 +424,11 @@ function cut(db: Records, bounds: object, id = 'dist-1'): void {
   db.put('meta', descriptorKey('dist', id), encodeDescriptor({ ...descriptor, ...bounds, id }))
 }
 
-function retally(db: Records, start: Uint8Array, change: (tally: QueueState) => void): void {
+function retally(db: Records, start: Uint8Array, change: (queueStateKey: QueueState) => void): void {
   const key = withKind(start, KIND_QUEUE_STATE)
-  const tally = decodeQueueState(db.get('inbox', key))
-  change(tally)
-  db.put('inbox', key, encodeQueueState(tally))
+  const queueStateKey = decodeQueueState(db.get('inbox', key))
+  change(queueStateKey)
+  db.put('inbox', key, encodeQueueState(queueStateKey))
 }
 
 /** Returns the key that assigns the first entry of the group's queue to a member. */

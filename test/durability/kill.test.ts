@@ -20,11 +20,11 @@ const PUBLISHES_MAX = 600
 /** The time limit of one round, allowing for a busy machine. */
 const ROUND_MS_MAX = 40_000
 
-const folder = mkdtempSync('/tmp/flockmq-kill-')
+const directory = mkdtempSync('/tmp/flockmq-kill-')
 let count = 0
 
 function newPath(): string {
-  return `${folder}/${++count}`
+  return `${directory}/${++count}`
 }
 
 beforeAll(async () => {
@@ -32,7 +32,7 @@ beforeAll(async () => {
 }, 60_000)
 
 afterEach(endAll)
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
 test(
   `${ROUNDS} rounds of kill -9 lose no acknowledged message, duplicate no QoS 2 message and keep the order, seed ${SEED}`,

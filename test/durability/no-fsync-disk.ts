@@ -10,9 +10,9 @@ export class NoFsyncDisk implements Engine {
   }
 
   write({ writes }: Batch): Promise<void> {
-    const landed = this.#disk.write({ writes, sync: false })
+    const persisted = this.#disk.write({ writes, sync: false })
     void this.#disk.write({ writes: [], sync: true })
-    return landed
+    return persisted
   }
 
   get: Engine['get'] = (family, key) => this.#disk.get(family, key)

@@ -143,7 +143,7 @@ export abstract class Peer {
   }
 
   /** Closes the abandoned connections. */
-  gather(): void {
+  closeAbandoned(): void {
     for (const link of this.#strays) link.destroy()
   }
 

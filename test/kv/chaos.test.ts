@@ -75,9 +75,9 @@ async function run(seed: number, options: Options = {}, count = 400): Promise<{ 
   for (const key of KEYS) {
     const value = (await world.resolve(client.query(bytes(`k${key}`), { key }))) ?? ''
     const words = value === '' ? [] : value.split(' ')
-    const asked = issued.filter((each) => each.key === key).map((each) => each.word)
+    const requested = issued.filter((each) => each.key === key).map((each) => each.word)
     expect(new Set(words).size, `a word of ${key} is there twice: ${value}`).toBe(words.length)
-    const order = words.map((word) => asked.indexOf(word))
+    const order = words.map((word) => requested.indexOf(word))
     expect(order, `words of ${key} are out of order`).toEqual(order.toSorted((a, b) => a - b))
     for (const { word, position } of acknowledged(key)) {
       expect(words.indexOf(word) + 1, `${word} of ${key} was acknowledged`).toBe(position)

@@ -115,8 +115,8 @@ export class ToyObserver implements RangeObserver<ToyEffect> {
   applied(_range: RangeDescriptor, applied: Applied<ToyEffect>): void {
     for (const write of applied.writes) {
       if (write.type === 'put') {
-        const landed = applied.reader.get(write.key)
-        if (landed === undefined) throw new Error('An observer was notified before the write was readable')
+        const readBack = applied.reader.get(write.key)
+        if (readBack === undefined) throw new Error('An observer was notified before the write was readable')
         this.state.set(text(write.key), text(write.value))
       } else if (write.type === 'delete') this.state.delete(text(write.key))
     }

@@ -15,7 +15,7 @@ afterEach(() => vi.unstubAllGlobals())
 
 const MIB = 1024 * 1024
 
-function newFolder(): string {
+function newDirectory(): string {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-choice-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
   mkdirSync(storePath(folder))
@@ -36,18 +36,18 @@ async function use(dataPath: string, engine: Config['store']['engine']) {
 }
 
 test('a new directory uses RocksDB if it is available, or the configured engine', async () => {
-  expect(await use(newFolder(), 'auto')).toEqual({ kind: RocksEngine, warnings: [] })
-  expect(await use(newFolder(), 'rocksdb')).toEqual({ kind: RocksEngine, warnings: [] })
-  expect(await use(newFolder(), 'lmdb')).toEqual({ kind: LmdbEngine, warnings: [] })
-  expect(await use(newFolder(), 'memory')).toEqual({ kind: MemoryEngine, warnings: [] })
+  expect(await use(newDirectory(), 'auto')).toEqual({ kind: RocksEngine, warnings: [] })
+  expect(await use(newDirectory(), 'rocksdb')).toEqual({ kind: RocksEngine, warnings: [] })
+  expect(await use(newDirectory(), 'lmdb')).toEqual({ kind: LmdbEngine, warnings: [] })
+  expect(await use(newDirectory(), 'memory')).toEqual({ kind: MemoryEngine, warnings: [] })
 })
 
 test('a new directory falls back to LMDB with a warning if RocksDB has no binary', async () => {
   vi.stubGlobal('process', Object.create(process, { arch: { value: 'arm64' }, platform: { value: 'linux' } }))
-  const folder = newFolder()
+  const folder = newDirectory()
   expect(await use(folder, 'auto')).toEqual({ kind: LmdbEngine, warnings: ['RocksDB is not available: using LMDB'] })
   expect(await use(folder, 'auto')).toEqual({ kind: LmdbEngine, warnings: [] })
-  await expect(use(newFolder(), 'rocksdb')).rejects.toMatchObject({
+  await expect(use(newDirectory(), 'rocksdb')).rejects.toMatchObject({
     code: 'STORAGE_FAILED',
     message: expect.stringContaining('no prebuilt binary for linux-arm64'),
   })
@@ -57,7 +57,7 @@ test.each([
   ['rocksdb', 'lmdb', RocksEngine, 'written by RocksDB, but store.engine is "lmdb"; set it to "rocksdb"'],
   ['lmdb', 'rocksdb', LmdbEngine, 'written by LMDB, but store.engine is "rocksdb"; set it to "lmdb"'],
 ] as const)('a directory written by %s keeps that engine, and %s is rejected', async (first, second, kind, reason) => {
-  const folder = newFolder()
+  const folder = newDirectory()
   await use(folder, first)
   await expect(use(folder, second)).rejects.toMatchObject({
     code: 'STORAGE_FAILED',

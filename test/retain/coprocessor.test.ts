@@ -63,9 +63,9 @@ describe('a batch', () => {
 
   test('is about as large as its estimate', () => {
     const commands = [set('a/b', 'x'.repeat(10_000)), set('c', 'y')]
-    const said = commands.reduce((sum, each) => sum + commandBytes(each), 0)
-    expect(said).toBeGreaterThan(encodeCommands(commands).length)
-    expect(said).toBeLessThan(encodeCommands(commands).length + 200)
+    const estimated = commands.reduce((sum, each) => sum + commandBytes(each), 0)
+    expect(estimated).toBeGreaterThan(encodeCommands(commands).length)
+    expect(estimated).toBeLessThan(encodeCommands(commands).length + 200)
   })
 })
 
@@ -173,10 +173,10 @@ describe('usage indexes', () => {
     expect(page()).toMatchObject({ messages: [...'a,c,c/1,d,e,f'.split(',')].map((topic) => ({ topic })) })
     while (merged.nextDueMs() === 0) ranges.run(merged, merged.due(ranges.nowMs, 100))
     expect(page()).toMatchObject({ messages: { length: 6 } })
-    const books = ranges.keys().filter((each) => afterUsageIndex(each) !== null)
-    expect(books.every((each) => each[0] === 0)).toBe(true)
+    const usageIndex = ranges.keys().filter((each) => afterUsageIndex(each) !== null)
+    expect(usageIndex.every((each) => each[0] === 0)).toBe(true)
     // The head, one usage counter and six time index entries.
-    expect(books.length).toBe(8)
+    expect(usageIndex.length).toBe(8)
     expect(readHead(merged.reader, merged.descriptor)?.total.topics).toBe(6)
     expect(merged.nextDueMs()).toBe(START_MS + 10_000)
   })

@@ -81,12 +81,12 @@ frozen(
 )
 
 const KEY: Format<Uint8Array> = { encode: (bytes) => bytes, decode: null }
-const books = schema.usageIndexStart({ start: Buffer.from('s'), end: undefined })!
+const usageIndex = schema.usageIndexStart({ start: Buffer.from('s'), end: undefined })!
 frozen('keys', KEY, {
   topic: [schema.topicKey('t\x01' as TenantId, 'a//\x02'), '74020201610101020301'],
-  books: [schema.headKey(books), '730000'],
-  usage: [schema.usageKey(books, schema.tenantStart('t' as TenantId)), '7300017401'],
-  time: [schema.timeKey(books, 1_700_000_000_000, key), '7300020000018bcfe56800740161016201'],
+  usageIndex: [schema.headKey(usageIndex), '730000'],
+  usage: [schema.usageKey(usageIndex, schema.tenantStart('t' as TenantId)), '7300017401'],
+  time: [schema.timeKey(usageIndex, 1_700_000_000_000, key), '7300020000018bcfe56800740161016201'],
 })
 
 // --- queries and responses

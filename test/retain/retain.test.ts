@@ -31,7 +31,7 @@ const stamp = (ms: number) => (START_MS - 60_000 + ms) * 1024
  * Checks the usage counters against the stored messages. Returns the number of topics in ranges too narrow for a usage
  * index.
  */
-function expectExactBooks(ranges: LocalRanges): number {
+function expectExactUsage(ranges: LocalRanges): number {
   let uncounted = 0
   const counted = { topics: 0, bytes: 0 }
   const actual = { topics: 0, bytes: 0 }
@@ -119,7 +119,7 @@ describe('one topic', () => {
     expect(await set('ahead', 1_000, 5)).toBe('stored')
     ranges.nowMs += 5_500
     expect((await client.get(TENANT, 'a'))?.payload.toString()).toBe('ahead')
-    expectExactBooks(ranges)
+    expectExactUsage(ranges)
   })
 
   test('a tombstone rejects older messages still in flight, and is deleted later', async () => {
@@ -134,7 +134,7 @@ describe('one topic', () => {
     expect(await set('late', 4)).toBe('unchanged')
     expect(await set('', 7)).toBe('unchanged')
     expect(await set('late', 6)).toBe('unchanged')
-    expectExactBooks(ranges)
+    expectExactUsage(ranges)
     ranges.nowMs += TOMBSTONE_MS
     ranges.settle()
     expect(ranges.keys().filter((each) => afterUsageIndex(each) === null)).toEqual([])
@@ -240,7 +240,7 @@ describe('expiry', () => {
     ranges.settle()
     expect(client.stats().topics).toBe(1)
     expect(ranges.ranges.map((range) => range.nextDueMs())).toEqual([null, null])
-    expectExactBooks(ranges)
+    expectExactUsage(ranges)
   })
 
   test('a replacement does not expire with the message that it replaced', async () => {
@@ -262,7 +262,7 @@ describe('expiry', () => {
     ranges.nowMs += 5_000
     expect(await ranges.client.set(TENANT, message('a', 'y', { expirySeconds: 5 }), NO_LIMITS)).toBe('cleared')
     expect(await ranges.client.get(TENANT, 'a')).toBe(null)
-    expectExactBooks(ranges)
+    expectExactUsage(ranges)
   })
 
   test('expire clears the messages that are old enough, in every range, in slices', async () => {
@@ -293,7 +293,7 @@ describe('expiry', () => {
     const purge = { type: 'purge' as const, from: tenantStart(TENANT), olderThanSeconds: 0 }
     const responses = ranges.run(range!, [set, purge, set, purge, purge])
     expect(responses.map((each) => (each.type === 'purge' ? each.cleared : each.type))).toEqual(['set', 1, 'set', 1, 0])
-    expectExactBooks(ranges)
+    expectExactUsage(ranges)
     expect(ranges.observer.stats()).toEqual({ topics: 0, bytes: 0 })
   })
 })
@@ -346,7 +346,7 @@ describe('quotas', () => {
     // After the limit was lowered, a message that is no larger is still accepted.
     expect(await client.set(TENANT, message('a', 'y'), { topicsMax: 0, bytesMax: 0 })).toBe('stored')
     expect(client.stats().bytes).toBe(bytes - 99)
-    expectExactBooks(ranges)
+    expectExactUsage(ranges)
   })
 
   test('apply to a tenant that spans several ranges', async () => {
@@ -443,11 +443,15 @@ describe('pages', () => {
 })
 
 test('a split never falls inside a usage index', () => {
-  const books = Buffer.concat([key('b'), Buffer.of(0)])
+  const usageIndex = Buffer.concat([key('b'), Buffer.of(0)])
   expect(cutNear(key('b/c'))).toEqual(key('b/c'))
   expect(cutNear(key('b').subarray(0, 3))).toEqual(key('b').subarray(0, 3))
-  expect(cutNear(timeKey(books, 1_700_000_000_000, key('b/c')))).toEqual(key('b/c'))
-  expect([cutNear(headKey(books)), cutNear(timeKey(books, 5)), cutNear(books)]).toEqual([null, null, null])
+  expect(cutNear(timeKey(usageIndex, 1_700_000_000_000, key('b/c')))).toEqual(key('b/c'))
+  expect([cutNear(headKey(usageIndex)), cutNear(timeKey(usageIndex, 5)), cutNear(usageIndex)]).toEqual([
+    null,
+    null,
+    null,
+  ])
 })
 
 describe('against a model', () => {
@@ -536,18 +540,18 @@ describe('against a model', () => {
             for (const { topic } of old) model.delete(topic)
           } else {
             ranges.settle()
-            expectExactBooks(ranges)
+            expectExactUsage(ranges)
           }
         }
         ranges.settle()
         expect((await matchAll(client, '#')).messages.length).toBe(
           [...model.keys()].filter((topic) => !topic.startsWith('$')).length,
         )
-        expectExactBooks(ranges)
+        expectExactUsage(ranges)
         ranges.nowMs += 100_000
         ranges.settle()
         const lasting = [...model.values()].filter(({ expirySeconds }) => expirySeconds === NO_EXPIRY)
-        const uncounted = expectExactBooks(ranges)
+        const uncounted = expectExactUsage(ranges)
         expect(client.stats().topics).toBeLessThanOrEqual(lasting.length)
         expect(client.stats().topics).toBeGreaterThanOrEqual(lasting.length - uncounted)
       }),

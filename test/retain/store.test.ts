@@ -103,14 +103,14 @@ describe('under chaos', () => {
     const { world } = chaos
     const retain = new RetainClient(chaos.client, observer, world.clock)
     /** The writes by topic, in call order. Each has a later timestamp than the one before. */
-    const asked = new Map<string, { message: Message; answered: boolean }[]>(TOPICS.map((topic) => [topic, []]))
+    const requested = new Map<string, { message: Message; answered: boolean }[]>(TOPICS.map((topic) => [topic, []]))
     let open = 0
     let timestamp = world.clock.now() * 1024
     const set = () => {
       const topic = TOPICS[world.random.below(TOPICS.length)]!
       const payload = world.random.below(4) === 0 ? '' : `v${++timestamp}`
       const entry = { message: message(topic, payload, { timestamp: ++timestamp }), answered: false }
-      asked.get(topic)!.push(entry)
+      requested.get(topic)!.push(entry)
       open++
       retain.set(TENANT, entry.message, NO_LIMITS).then(
         () => {
@@ -148,7 +148,7 @@ describe('under chaos', () => {
     const { messages } = await world.resolve(matchAll(retain, '#'), 60_000)
     for (const topic of TOPICS) {
       const shown = messages.find((each) => each.topic === topic)
-      const calls = asked.get(topic)!
+      const calls = requested.get(topic)!
       const last = calls.findLastIndex(({ answered }) => answered)
       // Writes to one key apply in order, so the result is the last acknowledged write or a later unacknowledged one.
       const possible = calls.slice(Math.max(0, last)).map((call) => call.message.payload.toString())
@@ -156,15 +156,15 @@ describe('under chaos', () => {
       expect(possible).toContain(shown?.payload.toString() ?? '')
     }
     await world.run(TOMBSTONE_MS)
-    const landed = engineReader(chaos.engine!, 'retain').cursor()
+    const stored = engineReader(chaos.engine!, 'retain').cursor()
     const actual = { topics: 0, bytes: 0 }
-    while (landed.next()) {
-      if (afterUsageIndex(landed.key) !== null) continue
-      expect(landed.value[0], 'tombstones are gone').toBe(1)
+    while (stored.next()) {
+      if (afterUsageIndex(stored.key) !== null) continue
+      expect(stored.value[0], 'tombstones are gone').toBe(1)
       actual.topics++
-      actual.bytes += slotBytes(landed.key, landed.value)
+      actual.bytes += slotBytes(stored.key, stored.value)
     }
-    landed.close()
+    stored.close()
     expect(retain.stats()).toEqual(actual)
     expect(chaos.splits).toBeGreaterThan(0)
     expect(chaos.crashes).toBeGreaterThan(0)

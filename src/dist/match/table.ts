@@ -60,7 +60,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   #stamp = 0
   #loading: OpenRange[] = []
   /** True while the trie may contain routes of a closed range. */
-  #leftovers = false
+  #hasClosedRangeRoutes = false
   /** True while routes of a closed range may lie within a range that has opened since. */
   #mayHaveStaleRoutes = false
   /** The route id at which the scan for stale routes continues, or 0 if no scan is in progress. */
@@ -137,7 +137,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
 
   opened(descriptor: RangeDescriptor, reader: Reader): void {
     this.#forget(descriptor.id)
-    if (this.#leftovers) this.#mayHaveStaleRoutes = true
+    if (this.#hasClosedRangeRoutes) this.#mayHaveStaleRoutes = true
     this.#load({ descriptor, reader, stamp: ++this.#stamp, next: descriptor.start ?? new Uint8Array(0) })
   }
 
@@ -160,7 +160,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     const into = this.#ranges.get(left.id)
     const from = this.#ranges.get(right.id)
-    const isLoaded = into?.next === null && from?.next === null && !this.#leftovers
+    const isLoaded = into?.next === null && from?.next === null && !this.#hasClosedRangeRoutes
     if (!isLoaded || into === undefined || from === undefined) {
       this.closed(right)
       return this.opened(left, reader)
@@ -226,7 +226,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     if (range === undefined) return false
     this.#ranges.delete(id)
     this.#loading = this.#loading.filter((loading) => loading !== range)
-    this.#leftovers = true
+    this.#hasClosedRangeRoutes = true
     return true
   }
 
@@ -248,7 +248,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     while (this.#loading.length > 0) {
       if (!this.#loadUntil(this.#loading[0]!, until)) return this.#schedule()
       this.#loading.shift()
-      if (this.#leftovers) this.#sweep = 1
+      if (this.#hasClosedRangeRoutes) this.#sweep = 1
     }
     if (this.#sweep !== 0 && !this.#sweepUntil(until)) this.#schedule()
   }
@@ -297,7 +297,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
       this.groupQueues.update(route, false)
     }
     this.#sweep = 0
-    this.#leftovers = false
+    this.#hasClosedRangeRoutes = false
     this.#mayHaveStaleRoutes = false
     return true
   }

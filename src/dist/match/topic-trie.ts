@@ -249,8 +249,8 @@ export class TopicTrie {
         child = nodes.get(child, PARENT)
         at--
       }
-      const leadsThere = at === depth && nodes.get(child, PARENT) === node && (depth > 0 || !this.#isReserved(child))
-      if (leadsThere) this.#stack.push(above, peerDepth)
+      const pathMatches = at === depth && nodes.get(child, PARENT) === node && (depth > 0 || !this.#isReserved(child))
+      if (pathMatches) this.#stack.push(above, peerDepth)
       else this.#visited++
     }
   }

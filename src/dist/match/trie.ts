@@ -140,16 +140,16 @@ export class RouteTrie {
     let node = root
     let depth = 0
     for (;;) {
-      const wild = depth > 0 || !reserved
+      const wildcardsMatch = depth > 0 || !reserved
       if (found + 2 > this.matched.length) this.matched = grown(this.matched)
-      if (wild && nodes.get(node, HASH_ROUTES) !== 0) this.matched[found++] = node * 2 + 1
+      if (wildcardsMatch && nodes.get(node, HASH_ROUTES) !== 0) this.matched[found++] = node * 2 + 1
       let next = 0
       if (depth === count) {
         if (nodes.get(node, ROUTES) !== 0) this.matched[found++] = node * 2
       } else {
         const level = ids[depth]!
         if (level !== 0 && nodes.get(node, CHILDREN) !== 0) next = this.#child(node, level)
-        const plus = wild ? nodes.get(node, PLUS) : 0
+        const plus = wildcardsMatch ? nodes.get(node, PLUS) : 0
         depth++
         if (next === 0) next = plus
         else if (plus !== 0) {

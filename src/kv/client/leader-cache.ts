@@ -44,7 +44,7 @@ function firstVoter(replicas: RangeDescriptor['replicas']): string {
  * Returns the error code for a call that timed out: NO_QUORUM if the last replica contacted knew no leader, otherwise
  * TIMEOUT.
  */
-export function overdueCode(last: Error | null): 'NO_QUORUM' | 'TIMEOUT' {
+export function timeoutCode(last: Error | null): 'NO_QUORUM' | 'TIMEOUT' {
   if (!(last instanceof BrokerError) || last.code !== 'NOT_LEADER') return 'TIMEOUT'
   return (last.hint as { leader?: string | null } | null)?.leader == null ? 'NO_QUORUM' : 'TIMEOUT'
 }

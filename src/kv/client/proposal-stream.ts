@@ -158,7 +158,7 @@ export class ProposalStream<Command, Response> {
   }
 
   /** Returns the next batch of consecutively numbered calls, or null if all are sent or the window is full. */
-  ship(limits: ProposalStreamLimits): OutgoingBatch<Command> | null {
+  nextBatch(limits: ProposalStreamLimits): OutgoingBatch<Command> | null {
     const calls = this.#calls
     let at = this.#head + this.#sent
     for (; at < calls.length && calls[at]!.answered; at++) this.#sentBytes += calls[at]!.bytes

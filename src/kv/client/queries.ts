@@ -2,7 +2,7 @@ import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
-import { type LeaderCache, overdueCode } from './leader-cache.ts'
+import { type LeaderCache, timeoutCode } from './leader-cache.ts'
 import type { RangeTransport } from './transport.ts'
 
 /**
@@ -25,7 +25,7 @@ interface Pending<Query, Answer> {
   readonly linearizable: boolean
   readonly here: boolean
   readonly deadlineMs: number
-  readonly bornMs: number
+  readonly startedMs: number
   attempt: number
   sentMs: number
   lastError: BrokerError | null
@@ -54,7 +54,7 @@ export class Queries<Query, Answer> {
     this.#context = context
   }
 
-  ask(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer> {
+  submit(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const pending: Pending<Query, Answer> = {
         key,
@@ -64,7 +64,7 @@ export class Queries<Query, Answer> {
         attempt: 0,
         sentMs: 0,
         lastError: null,
-        bornMs: this.#context.now(),
+        startedMs: this.#context.now(),
         here: options?.here ?? false,
         linearizable: options?.linearizable ?? true,
         deadlineMs: this.#context.now() + (options?.deadlineMs ?? this.#limits.deadlineMs),
@@ -78,10 +78,10 @@ export class Queries<Query, Answer> {
   tick(nowMs: number): boolean {
     for (const pending of [...this.#pending]) {
       const range = this.#context.locate(pending.key)
-      const isCutOff = range !== undefined && this.isCutOff(range, nowMs - pending.bornMs)
+      const isCutOff = range !== undefined && this.isCutOff(range, nowMs - pending.startedMs)
       if (isCutOff || pending.deadlineMs <= nowMs) {
         const message = `Query timed out: ${pending.lastError?.message ?? 'no response'}`
-        const code = isCutOff ? 'NO_QUORUM' : overdueCode(pending.lastError)
+        const code = isCutOff ? 'NO_QUORUM' : timeoutCode(pending.lastError)
         this.#reject(pending, new BrokerError(code, message, { cause: pending.lastError }))
       } else if (nowMs - pending.sentMs >= this.#limits.attemptMs) {
         this.#context.learn(null)
@@ -110,10 +110,10 @@ export class Queries<Query, Answer> {
       return
     }
     const { key, query, linearizable, here } = pending
-    const isHere = here && attempt === 1 && range.replicas.some(({ store }) => store === this.#transport.here)
+    const isLocal = here && attempt === 1 && range.replicas.some(({ store }) => store === this.#transport.here)
     const { id, epoch } = range
-    const request = { range: id, epochVersion: epoch.version, key, query, linearizable: linearizable && !isHere }
-    const store = isHere ? this.#transport.here! : this.#context.leaders.of(range)
+    const request = { range: id, epochVersion: epoch.version, key, query, linearizable: linearizable && !isLocal }
+    const store = isLocal ? this.#transport.here! : this.#context.leaders.of(range)
     this.#transport.query(store, request, (error, answer) => {
       if (!this.#pending.has(pending)) return
       if (error === null) {

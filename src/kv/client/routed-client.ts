@@ -5,7 +5,7 @@ import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, MutateOptions, QueryOptions, RangeClient } from './client.ts'
-import { LeaderCache, overdueCode, suggestsWrongLeader } from './leader-cache.ts'
+import { LeaderCache, suggestsWrongLeader, timeoutCode } from './leader-cache.ts'
 import { type Call, ProposalStream } from './proposal-stream.ts'
 import { ProposalStreams } from './proposal-streams.ts'
 import { Queries } from './queries.ts'
@@ -147,7 +147,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
 
   query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer> {
     if (this.#closed) return Promise.reject(this.#closedError())
-    const answer = this.#queries.ask(key, query, options)
+    const answer = this.#queries.submit(key, query, options)
     this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
     return answer
   }
@@ -279,9 +279,9 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     this.#scheduled = false
     this.#nowMs = 0
     if (this.#dirty.length === 0) return
-    const lanes = this.#dirty
+    const streams = this.#dirty
     this.#dirty = []
-    for (const stream of lanes) {
+    for (const stream of streams) {
       stream.dirty = false
       if (!stream.waiting && !stream.closed) this.#send(stream)
     }
@@ -290,11 +290,11 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   #send(stream: ProposalStream<Command, Response>): void {
     const { transport } = this.#options
     if (this.#proposalStreams.isHeld(stream)) return
-    for (let shipment = stream.ship(this.#limits); shipment !== null; shipment = stream.ship(this.#limits)) {
-      const { run } = shipment
+    for (let outgoing = stream.nextBatch(this.#limits); outgoing !== null; outgoing = stream.nextBatch(this.#limits)) {
+      const { run } = outgoing
       const { attempt, answered } = stream
       const { id, epoch } = stream.descriptor
-      const batch = { range: id, epochVersion: epoch.version, ...shipment }
+      const batch = { range: id, epochVersion: epoch.version, ...outgoing }
       transport.propose(this.#leaders.of(stream.descriptor), batch, (error, responses) => {
         if (this.#closed) return
         if (error === null) this.#answered(stream, run, responses)
@@ -321,7 +321,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   /** Delivers responses in order, up to the first call that is still pending. */
   #release(stream: ProposalStream<Command, Response>): void {
     for (let call = stream.shiftAnswered(); call !== null; call = stream.shiftAnswered()) {
-      if (call.response === LOST) this.#finish(call, this.#lostAnswer(stream), null)
+      if (call.response === LOST) this.#finish(call, this.#lostResponseError(stream), null)
       else {
         if (call.received !== null) this.#received(call)
         this.#finish(call, null, call.response)
@@ -332,7 +332,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     for (const each of this.#proposalStreams.all()) if (each.unsent > 0) this.#markDirty(each)
   }
 
-  #lostAnswer(stream: ProposalStream<Command, Response>): BrokerError {
+  #lostResponseError(stream: ProposalStream<Command, Response>): BrokerError {
     const message = `A write to range "${stream.descriptor.id}" was applied, but its response is no longer cached`
     return new BrokerError('UNAVAILABLE', message)
   }
@@ -440,7 +440,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
       const isProgressing = stream.servedMs > 0 && nowMs - stream.servedMs < this.#limits.attemptMs
       const dueMs = isProgressing ? nowMs - 2 * this.#limits.deadlineMs : nowMs
       if (isCutOff || stream.overdue(dueMs))
-        this.#expire(stream, isCutOff ? 'NO_QUORUM' : overdueCode(stream.lastError))
+        this.#expire(stream, isCutOff ? 'NO_QUORUM' : timeoutCode(stream.lastError))
       if (stream.sent > 0 && !stream.waiting && nowMs - stream.progressMs >= this.#attemptTimeoutMs(stream)) {
         const message = `No response from range "${stream.descriptor.id}" within ${Math.round(this.#attemptTimeoutMs(stream))} ms`
         stream.lastError = new BrokerError('TIMEOUT', message)
@@ -470,11 +470,11 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`
     const error = new BrokerError(code, message, { cause: stream.lastError })
-    const lanes = [stream, ...this.#proposalStreams.behind(stream)]
-    const calls = lanes.flatMap((each) => each.extract(({ answered }) => !answered))
+    const streams = [stream, ...this.#proposalStreams.behind(stream)]
+    const calls = streams.flatMap((each) => each.extract(({ answered }) => !answered))
     this.#options.transport.abandon?.(stream.descriptor)
     for (const call of calls) this.#finish(call, error, null)
-    for (const each of lanes) {
+    for (const each of streams) {
       this.#release(each)
       this.#markDirty(each)
     }
@@ -486,7 +486,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     try {
       received?.(tag)
     } catch (cause) {
-      this.#threw(cause)
+      this.#logCallbackError(cause)
     }
   }
 
@@ -494,11 +494,11 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     try {
       done(error, response, tag)
     } catch (cause) {
-      this.#threw(cause)
+      this.#logCallbackError(cause)
     }
   }
 
-  #threw(cause: unknown): void {
+  #logCallbackError(cause: unknown): void {
     this.#options.log.error(
       { err: cause, service: this.#options.service },
       'A range command callback threw an exception',

@@ -28,7 +28,7 @@ export interface BalanceControllerOptions {
   clock: Clock
   log: Logger
   /** True if the node is alive but excluded from RPC because of clock skew. */
-  isApart(host: HostId): boolean
+  hasClockSkew(host: HostId): boolean
   /** True if the Raft link to the node is open. */
   isLinked(host: HostId): boolean
   leaderless(): Leaderless
@@ -124,8 +124,8 @@ export class BalanceController {
         for (const range of left) {
           if (transferring.has(range.descriptor.id)) continue
           transferring.add(range.descriptor.id)
-          const again = () => transferring.delete(range.descriptor.id)
-          this.#options.store.transfer(range.descriptor.id, transferTargetOf(range)!).then(again, again)
+          const allowRetry = () => transferring.delete(range.descriptor.id)
+          this.#options.store.transfer(range.descriptor.id, transferTargetOf(range)!).then(allowRetry, allowRetry)
         }
         clock.after(DRAIN_POLL_MS, poll)
       }
@@ -187,7 +187,7 @@ export class BalanceController {
   }
 
   #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
-    const { storeReports, underlay, zoneOf, rolesOf, storeReport, meta, isApart } = this.#options
+    const { storeReports, underlay, zoneOf, rolesOf, storeReport, meta, hasClockSkew } = this.#options
     const alive = state === 'alive' || state === 'suspect'
     const report = record.id === underlay.self.id ? storeReport() : storeReports.store(record.id)
     return {
@@ -196,7 +196,8 @@ export class BalanceController {
       alive,
       deadForMs: alive ? 0 : ageMs,
       decommissioning: meta().members.get(record.id)?.leaving ?? false,
-      draining: record.id === underlay.self.id ? this.#draining : isApart(record.id) || (report?.draining ?? false),
+      draining:
+        record.id === underlay.self.id ? this.#draining : hasClockSkew(record.id) || (report?.draining ?? false),
       roles: rolesOf(record),
       // A store that has not reported yet counts as having no free space, so it gets no replicas.
       freeBytes: report?.freeBytes ?? 0,
@@ -335,13 +336,13 @@ function leaderlessView(descriptor: RangeDescriptor): RangeView {
 /** Returns the reachable voter with the least lag, as the target of a leadership transfer, or null. */
 function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null {
   if (!leads) return null
-  let heir: string | null = null
+  let target: string | null = null
   for (const { store, role } of descriptor.replicas) {
     const entries = lag[store]
     if (role !== 'voter' || entries === undefined || entries === null) continue
-    if (heir === null || entries < lag[heir]!) heir = store
+    if (target === null || entries < lag[target]!) target = store
   }
-  return heir
+  return target
 }
 
 function isEpoch({ descriptor }: RangeStats, { epoch }: Proposal): boolean {

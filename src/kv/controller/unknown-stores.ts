@@ -15,12 +15,12 @@ export class UnknownStores {
    * @param nowMs monotonic time
    */
   update(named: Iterable<string>, known: ReadonlySet<string>, nowMs: number): Map<string, number> {
-    const missed = new Map<string, number>()
+    const missingForMs = new Map<string, number>()
     for (const store of named) {
-      if (!known.has(store)) missed.set(store, nowMs - (this.#sinceMs.get(store) ?? nowMs))
+      if (!known.has(store)) missingForMs.set(store, nowMs - (this.#sinceMs.get(store) ?? nowMs))
     }
     this.#sinceMs.clear()
-    for (const [store, forMs] of missed) this.#sinceMs.set(store, nowMs - forMs)
-    return missed
+    for (const [store, forMs] of missingForMs) this.#sinceMs.set(store, nowMs - forMs)
+    return missingForMs
   }
 }

@@ -39,9 +39,9 @@ export class MatchHolder {
   }
 
   handleResponse(answer: LeaseResponse, nowMs: number): void {
-    const askedMs = this.#requests.handleResponse(answer, nowMs)
-    if (askedMs === null || answer.type === 'refused') return
-    const untilMs = askedMs + answer.forMs
+    const requestedMs = this.#requests.handleResponse(answer, nowMs)
+    if (requestedMs === null || answer.type === 'refused') return
+    const untilMs = requestedMs + answer.forMs
     if (answer.index <= this.#applied) this.#untilMs = Math.max(this.#untilMs, untilMs)
     else this.#pending = [...this.#pending.filter((other) => other.untilMs > nowMs), { index: answer.index, untilMs }]
   }

@@ -139,10 +139,10 @@ export class NodeHolder {
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
     if (held === undefined || this.#state === 'fenced') return []
-    const askedMs = held.asks.handleResponse(answer, nowMs)
-    if (askedMs === null) return []
+    const requestedMs = held.asks.handleResponse(answer, nowMs)
+    if (requestedMs === null) return []
     if (answer.type === 'refused') return answer.reason === 'fenced' ? this.fence(answer.incarnation) : []
-    held.untilMs = Math.max(held.untilMs, askedMs + answer.forMs)
+    held.untilMs = Math.max(held.untilMs, requestedMs + answer.forMs)
     if (this.#isUsable(held, nowMs)) held.open = true
     return []
   }

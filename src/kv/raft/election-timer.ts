@@ -39,7 +39,7 @@ export class ElectionTimer {
     this.#suspected = true
   }
 
-  heard(): void {
+  recordLeaderContact(): void {
     if (this.#suspected) this.reset()
     else this.#elapsedTicks = 0
   }
@@ -47,8 +47,8 @@ export class ElectionTimer {
   suspect(): void {
     if (this.#suspected) return
     const { suspectTicksMin, suspectTicksMax } = this.#limits
-    const drawn = suspectTicksMin + this.#random.below(suspectTicksMax - suspectTicksMin + 1)
-    this.#timeoutTicks = Math.min(this.#timeoutTicks, this.#elapsedTicks + drawn)
+    const randomTicks = suspectTicksMin + this.#random.below(suspectTicksMax - suspectTicksMin + 1)
+    this.#timeoutTicks = Math.min(this.#timeoutTicks, this.#elapsedTicks + randomTicks)
     this.#suspected = true
   }
 
@@ -58,7 +58,7 @@ export class ElectionTimer {
   }
 
   /** Whether the leader was in contact so recently that no replica should campaign. */
-  get leaderHeard(): boolean {
+  get hasRecentLeaderContact(): boolean {
     return !this.#suspected && this.#elapsedTicks < this.#limits.electionTicks
   }
 }

@@ -44,8 +44,8 @@ export function requestVotes(replica: RaftState, { pre, term, transfer }: Campai
   for (const to of membership.members) {
     if (to === from || !membership.isVoter(to)) continue
     const { lastIndex, lastTerm } = log
-    const ask = { pre, lastIndex, lastTerm, transfer }
-    const request: VoteRequest = { type: 'vote-request', from, to, term, ...ask, ...committed(replica) }
+    const fields = { pre, lastIndex, lastTerm, transfer }
+    const request: VoteRequest = { type: 'vote-request', from, to, term, ...fields, ...committed(replica) }
     if (pre) out.send(request)
     else out.promise(request)
   }
@@ -56,7 +56,7 @@ export function requestVotes(replica: RaftState, { pre, term, transfer }: Campai
  * thesis, 4.2.3.
  */
 export function shouldConsiderVote(replica: RaftState, request: VoteRequest): boolean {
-  return request.term >= replica.term && (request.transfer || !replica.hearsLeader)
+  return request.term >= replica.term && (request.transfer || !replica.hasLiveLeader)
 }
 
 /** Rejects a pre-vote immediately. A real candidate gets no response, because the leader will contact it. */

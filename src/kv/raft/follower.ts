@@ -4,7 +4,7 @@ import { reportFloor } from './election.ts'
 import type { RaftState } from './state.ts'
 
 /** Handles an append from the leader. The acknowledgement is sent once the entries are on disk. */
-export function takeAppend(replica: RaftState, message: AppendMessage): void {
+export function handleAppend(replica: RaftState, message: AppendMessage): void {
   const { log } = replica
   const { previousIndex, previousTerm, entries } = message
   if (!inSequence(message)) return
@@ -24,7 +24,7 @@ export function takeAppend(replica: RaftState, message: AppendMessage): void {
  * Handles a heartbeat from the leader. The response needs no disk write and is sent immediately. A follower that goes
  * idle (quiesces) on this heartbeat sends none.
  */
-export function takeHeartbeat(replica: RaftState, message: HeartbeatMessage): void {
+export function handleHeartbeat(replica: RaftState, message: HeartbeatMessage): void {
   const { log, id, term } = replica
   if (message.commit <= log.lastIndex) log.commitTo(message.commit)
   else answerEmpty(replica, message)
@@ -36,7 +36,7 @@ export function takeHeartbeat(replica: RaftState, message: HeartbeatMessage): vo
 /**
  * Handles a snapshot whose data the driver has ready. It is installed only if the log lacks the snapshot's last entry.
  */
-export function takeSnapshot(replica: RaftState, message: SnapshotMessage): void {
+export function handleSnapshot(replica: RaftState, message: SnapshotMessage): void {
   const { log, floor } = replica
   const { snapshot } = message
   if (snapshot.index < floor.index) return

@@ -31,7 +31,7 @@ export class Leader {
   readonly #replication: Replication
   readonly #reads = new ReadIndex()
   readonly #transfer: Transfer
-  readonly #idleness: QuiesceTimer
+  readonly #quiesceTimer: QuiesceTimer
   /** The total bytes of the log entries from this leader's term that have not yet been returned as committed. */
   #uncommittedBytes = 0
   /**
@@ -48,7 +48,7 @@ export class Leader {
     this.#replica = replica
     this.#replication = new Replication(replica)
     this.#transfer = new Transfer(limits.electionTicks, (context, why) => replica.out.refuse(context, 'CONFLICT', why))
-    this.#idleness = new QuiesceTimer(limits.quiesceTicks, replica.leaseHeld)
+    this.#quiesceTimer = new QuiesceTimer(limits.quiesceTicks, replica.leaseHeld)
     this.#configIndex = this.#push('empty', NO_BYTES, null)
   }
 
@@ -59,7 +59,7 @@ export class Leader {
   /** Advances time by one tick. Returns false if the leader must step down. */
   tick(): boolean {
     const { limits } = this.#replica
-    this.#idleness.tick()
+    this.#quiesceTimer.tick()
     this.#replication.tick()
     this.#transfer.tick()
     if (!this.#replication.hasActiveQuorum() || !this.#checkDisk()) return false
@@ -68,7 +68,7 @@ export class Leader {
   }
 
   request(input: Extract<Input, { context: number }>): void {
-    this.#idleness.disturb()
+    this.#quiesceTimer.reset()
     switch (input.type) {
       case 'propose':
         return this.#propose(input)
@@ -84,7 +84,7 @@ export class Leader {
   }
 
   lease(held: boolean): void {
-    this.#idleness.leaseHeld = held
+    this.#quiesceTimer.leaseHeld = held
   }
 
   /** Sends an immediate heartbeat to one replica that asked for it, or to all (null) when the group wakes up. */
@@ -94,7 +94,7 @@ export class Leader {
   }
 
   wake(): void {
-    this.#idleness.disturb()
+    this.#quiesceTimer.reset()
     this.#replication.wake()
   }
 
@@ -106,11 +106,11 @@ export class Leader {
     this.#replication.snapshotReport(id, arrived)
   }
 
-  takeAppendAnswer(answer: AppendAnswer): void {
-    if (this.#replication.takeAppendAnswer(answer)) this.stored()
+  handleAppendResponse(answer: AppendAnswer): void {
+    if (this.#replication.handleAppendResponse(answer)) this.stored()
   }
 
-  takeReceived({ from, index }: ReceivedMessage): void {
+  handleReceived({ from, index }: ReceivedMessage): void {
     const { peers, receipts } = this.#replication
     if (peers.has(from) && index <= this.#replica.log.lastIndex) receipts.take(from, index)
   }
@@ -124,11 +124,11 @@ export class Leader {
     if (!receipts.waits) return 0
     const { id, log, membership } = this.#replica
     const stored = (member: ReplicaId) => (member === id ? log.lastIndex : this.#replication.match(member))
-    return receipts.news(membership.quorum, stored)
+    return receipts.takeQuorumIndex(membership.quorum, stored)
   }
 
-  takeHeartbeatAnswer(answer: HeartbeatAnswer): void {
-    this.#replication.takeHeartbeatAnswer(answer)
+  handleHeartbeatResponse(answer: HeartbeatAnswer): void {
+    this.#replication.handleHeartbeatResponse(answer)
     this.#grantReads()
   }
 
@@ -138,7 +138,7 @@ export class Leader {
     const index = membership.quorum.agreed((id) => this.#replication.match(id))
     if (index > log.commit && this.mayCommit(index)) {
       log.commitTo(index)
-      this.#idleness.disturb()
+      this.#quiesceTimer.reset()
     }
   }
 
@@ -279,7 +279,7 @@ export class Leader {
 
   #mayQuiesce(): boolean {
     const busy = this.#reads.count > 0 || this.#transfer.to !== null || this.#replica.membership.joint
-    return this.#idleness.isLong && !busy && this.#replication.isSettled()
+    return this.#quiesceTimer.isLong && !busy && this.#replication.isSettled()
   }
 
   /**

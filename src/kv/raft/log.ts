@@ -177,7 +177,7 @@ export class RaftLog {
     this.applied = snapshot.index
   }
 
-  takeSnapshot(): SnapshotMeta | null {
+  handleSnapshot(): SnapshotMeta | null {
     if (this.#snapshotIssued) return null
     this.#snapshotIssued = this.#snapshot !== null
     return this.#snapshot

@@ -27,7 +27,7 @@ import {
   shouldConsiderVote,
   yieldsToRival,
 } from './election.ts'
-import { rejectStaleTerm, takeAppend, takeHeartbeat, takeSnapshot } from './follower.ts'
+import { handleAppend, handleHeartbeat, handleSnapshot, rejectStaleTerm } from './follower.ts'
 import { Leader } from './leader.ts'
 import type { RaftOptions } from './options.ts'
 import { RaftState } from './state.ts'
@@ -120,7 +120,7 @@ export class RaftNode {
     if (this.#isTransferTarget && !log.hasToApply()) this.#takeOver()
     this.#leader?.flush(deferCommitBroadcast)
     const received = this.#leader?.received() ?? 0
-    const snapshot = log.takeSnapshot()
+    const snapshot = log.handleSnapshot()
     const entries = log.takeToWrite()
     const { term, vote } = this.#writtenState
     const hardState = this.#takeHardState(entries.length > 0 || snapshot !== null)
@@ -253,9 +253,9 @@ export class RaftNode {
     const replica = this.#replica
     if (message.to !== replica.id || message.from === replica.id) return
     if (message.type === 'vote-request' || message.type === 'vote-answer') this.#learnCommit(message)
-    if (message.type === 'vote-request') return this.#takeVoteRequest(message)
-    const promised = message.type === 'vote-answer' && message.pre && message.granted
-    if (message.term > replica.term && !promised) {
+    if (message.type === 'vote-request') return this.#handleVoteRequest(message)
+    const isPreVoteGrant = message.type === 'vote-answer' && message.pre && message.granted
+    if (message.term > replica.term && !isPreVoteGrant) {
       this.#becomeFollower(message.term, isFromLeader(message) ? message.from : null)
     } else if (message.term < replica.term) {
       if (isFromLeader(message)) rejectStaleTerm(replica, message.from)
@@ -265,20 +265,20 @@ export class RaftNode {
       case 'append':
       case 'heartbeat':
       case 'snapshot':
-        return this.#takeFromLeader(message)
+        return this.#handleLeaderMessage(message)
       case 'timeout-now':
         // Defer the campaign to the next call of `ready`, because entries committed along with this message must be
         // applied first.
         this.#isTransferTarget = true
         return
       case 'vote-answer':
-        return this.#takeVoteAnswer(message)
+        return this.#handleVoteResponse(message)
       case 'append-answer':
-        return this.#leader?.takeAppendAnswer(message)
+        return this.#leader?.handleAppendResponse(message)
       case 'received':
-        return this.#leader?.takeReceived(message)
+        return this.#leader?.handleReceived(message)
       case 'heartbeat-answer':
-        return this.#leader?.takeHeartbeatAnswer(message)
+        return this.#leader?.handleHeartbeatResponse(message)
       case 'wake':
         return this.#leader?.sendHeartbeat(message.from)
       default:
@@ -287,15 +287,15 @@ export class RaftNode {
     }
   }
 
-  #takeFromLeader(message: AppendMessage | HeartbeatMessage | SnapshotMessage): void {
+  #handleLeaderMessage(message: AppendMessage | HeartbeatMessage | SnapshotMessage): void {
     const replica = this.#replica
     if (replica.role === 'leader') return
     if (replica.role !== 'follower') this.#becomeFollower(replica.term, message.from)
     replica.leader = message.from
-    replica.timer.heard()
-    if (message.type === 'append') takeAppend(replica, message)
-    else if (message.type === 'heartbeat') takeHeartbeat(replica, message)
-    else takeSnapshot(replica, message)
+    replica.timer.recordLeaderContact()
+    if (message.type === 'append') handleAppend(replica, message)
+    else if (message.type === 'heartbeat') handleHeartbeat(replica, message)
+    else handleSnapshot(replica, message)
   }
 
   /**
@@ -309,7 +309,7 @@ export class RaftNode {
     replica.timer.suspect()
   }
 
-  #takeVoteRequest(request: VoteRequest): void {
+  #handleVoteRequest(request: VoteRequest): void {
     const replica = this.#replica
     if (!shouldConsiderVote(replica, request)) return refuseVote(replica, request)
     // Ignore pre-vote requests while this replica is writing a vote to disk. That vote may decide the election, and a
@@ -328,7 +328,7 @@ export class RaftNode {
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 
-  #takeVoteAnswer(answer: VoteAnswer): void {
+  #handleVoteResponse(answer: VoteAnswer): void {
     const campaign = answer.pre ? this.#preVote : this.#campaign
     if (campaign === null || (answer.granted && answer.term !== campaign.term)) return
     campaign.record(answer.from, answer.granted)
@@ -422,8 +422,8 @@ export class RaftNode {
 
   #takeLeadership(): Leadership | null {
     const { role, term, leader } = this.#replica
-    const shown = this.#reportedLeadership
-    if (role === shown.role && term === shown.term && leader === shown.leader) return null
+    const reported = this.#reportedLeadership
+    if (role === reported.role && term === reported.term && leader === reported.leader) return null
     this.#reportedLeadership = { role, term, leader }
     return this.#reportedLeadership
   }

@@ -58,7 +58,7 @@ export class Progress {
   match = 0
   next: number
   /** The leader's tick count at the time of the follower's last response. */
-  heardTick: number
+  lastResponseTick: number
   /** The last tick at which the follower was late in persisting entries. */
   lateTick = Number.NEGATIVE_INFINITY
   /** The last ReadIndex round that the follower acknowledged. */
@@ -83,7 +83,7 @@ export class Progress {
 
   constructor(next: number, nowTick: number, inflights: Inflights) {
     this.next = next
-    this.heardTick = nowTick
+    this.lastResponseTick = nowTick
     this.inflights = inflights
   }
 
@@ -141,7 +141,7 @@ export class Progress {
    * Resets the progress of a follower that was cleared for a snapshot and did not finish installing it. Its committed
    * entries are on a quorum without it, so it starts over like a new replica.
    */
-  emptied(): void {
+  resetAfterClear(): void {
     this.match = 0
     this.lost = false
     if (this.state !== 'snapshot') this.probe()

@@ -14,7 +14,7 @@ export class QuiesceTimer {
     this.leaseHeld = leaseHeld
   }
 
-  disturb(): void {
+  reset(): void {
     this.#ticks = 0
   }
 

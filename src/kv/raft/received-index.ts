@@ -32,7 +32,7 @@ export class ReceivedIndexTracker {
    * Whether an append of these entries should ask the follower to confirm receipt immediately, before it writes them to
    * disk.
    */
-  asks(first: number, last: number): boolean {
+  needsReceipt(first: number, last: number): boolean {
     return this.waits && first <= this.#to && last >= this.#from
   }
 
@@ -52,7 +52,7 @@ export class ReceivedIndexTracker {
    * Returns the highest log index that a quorum has received in memory, or 0 if that acknowledges no further waiting
    * proposal. `stored` returns each replica's match index.
    */
-  news(quorum: Quorum, stored: (id: ReplicaId) => number): number {
+  takeQuorumIndex(quorum: Quorum, stored: (id: ReplicaId) => number): number {
     const index = quorum.agreed((id) => Math.max(this.#marks.get(id) ?? 0, stored(id)))
     if (index <= this.#reported || index < this.#from) return 0
     this.#reported = index

@@ -53,15 +53,15 @@ export class Replication {
   }
 
   /** Handles an append response. Returns true if the follower's match index advanced. */
-  takeAppendAnswer(answer: AppendAnswer): boolean {
+  handleAppendResponse(answer: AppendAnswer): boolean {
     const peer = this.peers.get(answer.from)
     if (peer === undefined) return false
-    peer.heardTick = this.#tick
+    peer.lastResponseTick = this.#tick
     const { log } = this.#replica
     if (answer.accepted) return answer.index <= log.lastIndex && peer.accepted(answer.index, log.firstIndex)
     this.receipts.forget(answer.from)
     if (answer.index > 0 && answer.index <= peer.match && answer.hintIndex === 0) {
-      peer.emptied()
+      peer.resetAfterClear()
       return false
     }
     const hint = answer.hintTerm > 0 ? log.lastNotAbove(answer.hintIndex, answer.hintTerm).index : answer.hintIndex
@@ -70,10 +70,10 @@ export class Replication {
   }
 
   /** Handles a heartbeat response. A follower that is behind is sent an append, which reveals any lost messages. */
-  takeHeartbeatAnswer(answer: HeartbeatAnswer): void {
+  handleHeartbeatResponse(answer: HeartbeatAnswer): void {
     const peer = this.peers.get(answer.from)
     if (peer === undefined) return
-    peer.heardTick = this.#tick
+    peer.lastResponseTick = this.#tick
     peer.round = Math.max(peer.round, answer.round)
     peer.waiting = false
     peer.due = peer.state === 'probe' || peer.match < this.#replica.log.lastIndex
@@ -107,7 +107,7 @@ export class Replication {
 
   /** Marks all peers as active, because they were not expected to respond while the group was quiesced. */
   wake(): void {
-    for (const peer of this.peers.values()) peer.heardTick = this.#tick
+    for (const peer of this.peers.values()) peer.lastResponseTick = this.#tick
   }
 
   /** Whether a quorum has responded within the minimum election timeout. */
@@ -184,7 +184,7 @@ export class Replication {
   }
 
   #isActive(peer: Progress): boolean {
-    return this.#tick - peer.heardTick < this.#replica.limits.electionTicks
+    return this.#tick - peer.lastResponseTick < this.#replica.limits.electionTicks
   }
 
   /** Whether the follower has been sent entries that are now committed, but has not been sent that commit index yet. */
@@ -223,7 +223,7 @@ export class Replication {
 
   #answerTo(entries: readonly Entry[], { state, due }: Progress): AppendMessage['answer'] {
     if (entries.length === 0) return state === 'replicate' && !due ? 'none' : 'stored'
-    return this.receipts.asks(entries[0]!.index, entries.at(-1)!.index) ? 'received' : 'stored'
+    return this.receipts.needsReceipt(entries[0]!.index, entries.at(-1)!.index) ? 'received' : 'stored'
   }
 
   /** Sends a snapshot, but only to an active follower. Reading one for an offline follower would be wasted work. */

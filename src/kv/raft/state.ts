@@ -47,8 +47,8 @@ export class RaftState {
    * Whether this replica has a live leader, so that no other should be elected. A leader without a quorum steps down by
    * itself.
    */
-  get hearsLeader(): boolean {
-    return this.role === 'leader' || (this.leader !== null && this.timer.leaderHeard)
+  get hasLiveLeader(): boolean {
+    return this.role === 'leader' || (this.leader !== null && this.timer.hasRecentLeaderContact)
   }
 
   /** Whether the oldest pending write has taken longer than the minimum election timeout. */

@@ -136,8 +136,8 @@ export class ClientSessions {
     }
     let drop = 0
     for (const each of stream.answers) {
-      const had = each.first + each.responses.length - 1 <= run.answered
-      if (!had && stream.count <= this.#limits.answersMax) break
+      const acknowledged = each.first + each.responses.length - 1 <= run.answered
+      if (!acknowledged && stream.count <= this.#limits.answersMax) break
       stream.count -= each.responses.length
       drop++
       if (this.#codec === null) continue
@@ -179,7 +179,7 @@ export class ClientSessions {
       const known = this.#streams.get(name)
       const stream: Stream = known ?? { key: this.#key(name), mark, answers: [], count: 0 }
       if (known === undefined) this.#streams.set(name, stream)
-      stream.mark = united(stream.mark, mark)
+      stream.mark = mergeMarks(stream.mark, mark)
       writes.push({ type: 'put', key: stream.key, value: encodeMark(stream.mark) })
       for (const { first, responses } of answers) {
         // Skip cached responses that this range already has. Both ranges keep the responses that were cached before
@@ -249,7 +249,7 @@ function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   return open.length === 0 ? { number, nowMs } : { number, nowMs, open }
 }
 
-function united(a: Mark, b: Mark): Mark {
+function mergeMarks(a: Mark, b: Mark): Mark {
   const number = Math.max(a.number, b.number)
   const open = intersect(notApplied(a, number), notApplied(b, number))
   const mark = { number, nowMs: Math.max(a.nowMs, b.nowMs) }

@@ -37,7 +37,7 @@ export interface Coprocessor<Command, Response, Query, Answer, Effect> {
    * timestamps once for all replicas, because the sender's clock may be ahead. If omitted, commands are proposed
    * unchanged.
    */
-  dated?(commands: readonly Command[], nowMs: number): readonly Command[]
+  clampTimestamps?(commands: readonly Command[], nowMs: number): readonly Command[]
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
   /**
    * Executes a read-only query. It must paginate: each result is bounded in bytes and carries a continuation cursor.

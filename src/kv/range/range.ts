@@ -87,14 +87,14 @@ export class Range<Command, Response, Query, Answer, Effect> {
    */
   #published: Published
   /** Descriptor changes to publish once the entry at `index` is written, oldest first. */
-  #unpublished: { index: number; shown: Published }[] = []
+  #unpublished: { index: number; published: Published }[] = []
   /** Reads the keys inside the boundary, including the writes of all applied entries. */
   #reader: Reader
   #headCache: HeadCachedReader
   /**
    * Two readers limited to the key boundary that clients see: one that includes pending writes, and one that does not.
    */
-  #publishedReaders: { over: Reader; landed: Reader }
+  #publishedReaders: { withPending: Reader; storedOnly: Reader }
   #persistedIndex: number
   /**
    * Log entries up to this index were applied before they were committed, which is safe for a range with a single
@@ -168,8 +168,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
   /** Like {@link reader}, but limited to the boundary of `descriptor`. */
   readerAs(descriptor: RangeDescriptor): Reader {
     if (descriptor.epoch.version === this.#published.descriptor.epoch.version) return this.#visible
-    const { over, landed } = this.#readersWithin(descriptor)
-    return this.#aheadIndex > this.#persistedIndex ? landed : over
+    const { withPending, storedOnly } = this.#readersWithin(descriptor)
+    return this.#aheadIndex > this.#persistedIndex ? storedOnly : withPending
   }
 
   /** Whether the writes of all applied entries are in the engine. */
@@ -194,13 +194,18 @@ export class Range<Command, Response, Query, Answer, Effect> {
   /** Builds the log entry for `commands`. */
   propose(runs: readonly Run[], commands: readonly Command[], nowMs: number): CommandsEntry<Command> {
     const head = this.#head(nowMs)
-    return { type: 'commands', ...head, runs, commands: this.#coprocessor.dated?.(commands, head.nowMs) ?? commands }
+    return {
+      type: 'commands',
+      ...head,
+      runs,
+      commands: this.#coprocessor.clampTimestamps?.(commands, head.nowMs) ?? commands,
+    }
   }
 
   /** Builds the entry that splits the range at `key`. Throws if either side would be empty. */
   proposeSplit(key: Uint8Array, child: string, nowMs: number): SplitEntry {
     const { start, end, id } = this.#descriptor
-    const objection = this.#splitObjection()
+    const objection = this.#splitError()
     if (objection !== null) throw objection
     if (!within(key, this.#descriptor) || compareBytes(key, start ?? new Uint8Array(0)) === 0) {
       throw new BrokerError('INVALID_ARGUMENT', `Cannot split range "${id}": the split key is not inside the range`)
@@ -280,7 +285,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     this.#overlay.persisted(index)
     this.#persistedIndex = Math.max(this.#persistedIndex, index)
     while (this.#unpublished.length > 0 && this.#unpublished[0]!.index <= index) {
-      this.#published = this.#unpublished.shift()!.shown
+      this.#published = this.#unpublished.shift()!.published
       this.#publishedReaders = this.#readersWithin(this.#published.descriptor)
     }
   }
@@ -358,7 +363,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #split(entry: SplitEntry, nowMs: number): ApplyResult<Response, Effect> {
-    const objection = this.#splitObjection()
+    const objection = this.#splitError()
     if (objection !== null) return this.#advance(this.#emptyOutcome([], objection), nowMs)
     const { epoch, end, ...rest } = this.#descriptor
     const next = { ...epoch, version: epoch.version + 1 }
@@ -419,7 +424,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     outcome.metaWrites.push(none ? { type: 'delete', key } : { type: 'put', key, value: encodeMergeState(state) })
   }
 
-  #splitObjection(): BrokerError | null {
+  #splitError(): BrokerError | null {
     const { taking } = this.#merge
     if (taking === null || taking.cancelled) return null
     const { id } = this.#descriptor
@@ -427,8 +432,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #publishOncePersisted(): void {
-    const shown = { descriptor: this.#descriptor, children: this.#children }
-    this.#unpublished.push({ index: this.#applied.index + 1, shown })
+    const published = { descriptor: this.#descriptor, children: this.#children }
+    this.#unpublished.push({ index: this.#applied.index + 1, published })
   }
 
   #markAppliedAhead(): void {
@@ -437,11 +442,16 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #visibleReader(): Reader {
-    return this.#aheadIndex > this.#persistedIndex ? this.#publishedReaders.landed : this.#publishedReaders.over
+    return this.#aheadIndex > this.#persistedIndex
+      ? this.#publishedReaders.storedOnly
+      : this.#publishedReaders.withPending
   }
 
-  #readersWithin(bounds: RangeDescriptor): { over: Reader; landed: Reader } {
-    return { over: new BoundedReader(this.#overlay, bounds), landed: new BoundedReader(this.#options.stored, bounds) }
+  #readersWithin(bounds: RangeDescriptor): { withPending: Reader; storedOnly: Reader } {
+    return {
+      withPending: new BoundedReader(this.#overlay, bounds),
+      storedOnly: new BoundedReader(this.#options.stored, bounds),
+    }
   }
 
   /** Advances the applied index, timestamp and checksum past the log entry, and completes the entry's result. */

@@ -72,7 +72,7 @@ export class SnapshotReceiver {
   #answers: SnapshotMessage[] = []
   #writes: FamilyWrite[] = []
   #before: { data: Uint8Array | null; record: Uint8Array | null } = { data: null, record: null }
-  #heardMs: number
+  #lastActivityMs: number
 
   constructor(options: ReceiverOptions) {
     const { offer, boundaries, firstWrites, limits, nowMs } = options
@@ -89,7 +89,7 @@ export class SnapshotReceiver {
     // Acknowledge the snapshot offer without allowing any chunks yet, so that the sender does not time out while the
     // old data is being deleted.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
-    this.#heardMs = nowMs
+    this.#lastActivityMs = nowMs
   }
 
   /**
@@ -102,22 +102,22 @@ export class SnapshotReceiver {
 
   /** Returns the time since the last message or completed write. */
   silentMs(nowMs: number): number {
-    return nowMs - this.#heardMs
+    return nowMs - this.#lastActivityMs
   }
 
   receive(message: SnapshotChunk | SnapshotEnd | SnapshotCancel, nowMs: number): void {
     if (this.outcome !== null) return
-    this.#heardMs = nowMs
+    this.#lastActivityMs = nowMs
     if (message.type === 'cancel') this.#fail(`the sender cancelled: ${message.reason}`)
     else {
-      const wrong = message.type === 'chunk' ? this.#takeChunk(message) : this.#takeEnd(message)
-      if (wrong !== null) this.cancel(wrong)
+      const problem = message.type === 'chunk' ? this.#handleChunk(message) : this.#handleEnd(message)
+      if (problem !== null) this.cancel(problem)
     }
   }
 
   /** Returns the next batch to write, or null if one is in flight or none is ready. */
   next(nowMs: number): Batch | null {
-    if (this.outcome === null && nowMs - this.#heardMs >= this.#options.limits.silenceMsMax) {
+    if (this.outcome === null && nowMs - this.#lastActivityMs >= this.#options.limits.silenceMsMax) {
       if (this.#batches.length === 0 && !this.#inFlight) this.cancel('timed out waiting for the sender')
     }
     if (this.outcome !== null || this.#inFlight) return null
@@ -130,7 +130,7 @@ export class SnapshotReceiver {
   persisted(nowMs: number): void {
     assert(this.#inFlight, 'A batch completed although none was in flight')
     this.#inFlight = false
-    this.#heardMs = nowMs
+    this.#lastActivityMs = nowMs
     this.#written++
     if (this.outcome !== null) return
     const { stream } = this.#options.offer
@@ -162,7 +162,7 @@ export class SnapshotReceiver {
   }
 
   /** Validates and unpacks a chunk. Returns an error message, or null. */
-  #takeChunk({ number, bytes, checksum }: SnapshotChunk): string | null {
+  #handleChunk({ number, bytes, checksum }: SnapshotChunk): string | null {
     const { limits } = this.#options
     if (this.#end !== null) return `chunk ${number} comes after the end`
     if (number !== this.#arrived + 1) return `chunk ${number} does not follow chunk ${this.#arrived}`
@@ -173,11 +173,11 @@ export class SnapshotReceiver {
     this.#arrived++
     let outside: string | null = null
     this.#writes = []
-    const wrong = this.#unpacker.push(bytes, (pair) => {
+    const problem = this.#unpacker.push(bytes, (pair) => {
       outside ??= this.#takePair(pair)
     })
     this.#batches.push({ writes: this.#writes, sync: false })
-    return wrong ?? outside
+    return problem ?? outside
   }
 
   #takePair({ of, key, value }: Pair): string | null {
@@ -192,14 +192,14 @@ export class SnapshotReceiver {
     return null
   }
 
-  #takeEnd(end: SnapshotEnd): string | null {
+  #handleEnd(end: SnapshotEnd): string | null {
     if (this.#end !== null) return 'duplicate end message'
     if (end.chunks !== this.#arrived) return `not all ${end.chunks} chunks arrived`
     if (end.checksum !== checksumOfLast(end.last, this.#sum, this.#options.checksum))
       return 'the end message has a wrong checksum'
     if (!this.#unpacker.whole) return 'the data ends in the middle of a pair'
-    const wrong = this.#checkLast(end)
-    if (wrong !== null) return wrong
+    const problem = this.#checkLast(end)
+    if (problem !== null) return problem
     this.#end = end
     const { service, id } = this.#options.offer.descriptor
     const writes: FamilyWrite[] = [

@@ -61,7 +61,7 @@ export class SnapshotSender {
   #sent = 0
   #credit = 0
   #sum: number
-  #heardMs: number
+  #lastActivityMs: number
   /** Whether the receiver has responded at all. */
   #answered = false
   #recordsDone = false
@@ -73,13 +73,13 @@ export class SnapshotSender {
     this.#limits = limits
     this.#checksum = checksum
     this.#sum = checksumOfOffer(offer, checksum)
-    this.#heardMs = nowMs
+    this.#lastActivityMs = nowMs
     this.#packer = new Packer(() => this.#nextPair(), limits.chunkBytes)
   }
 
   receive(message: SnapshotCredit | SnapshotDone | SnapshotCancel, nowMs: number): void {
     if (this.outcome !== null) return
-    this.#heardMs = nowMs
+    this.#lastActivityMs = nowMs
     this.#answered = true
     if (message.type === 'credit') this.#credit = Math.max(this.#credit, message.upTo)
     else if (message.type === 'cancel') this.#finish('failed', `the receiver cancelled: ${message.reason}`)
@@ -97,7 +97,7 @@ export class SnapshotSender {
 
   /** Returns the next message to send, or null. Call it again after {@link receive} or after {@link waitMs}. */
   next(nowMs: number): SnapshotMessage | null {
-    if (this.outcome === null && nowMs - this.#heardMs >= this.#silenceMsMax)
+    if (this.outcome === null && nowMs - this.#lastActivityMs >= this.#silenceMsMax)
       this.cancel('timed out waiting for the receiver')
     const cancel = this.#cancel
     this.#cancel = null
@@ -114,7 +114,7 @@ export class SnapshotSender {
    * timeout.
    */
   waitMs(nowMs: number): number {
-    const left = this.#silenceMsMax - (nowMs - this.#heardMs)
+    const left = this.#silenceMsMax - (nowMs - this.#lastActivityMs)
     // Round the delay up to whole ms. A timer for a fraction of a ms could fire before the deadline and be rescheduled
     // endlessly.
     const silenceMs = left <= 0 ? 0 : Math.ceil(left)

@@ -73,7 +73,7 @@ export const retainCoprocessor: RetainCoprocessor = {
   encode: encodeCommands,
   decode: decodeCommands,
   grows: (command) => command.type === 'set',
-  dated,
+  clampTimestamps,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
   cutNear,
@@ -85,7 +85,7 @@ export const retainCoprocessor: RetainCoprocessor = {
  * Clamps future timestamps to the time of the log entry. Otherwise a message from a fast clock would block all later
  * ones until that time arrives. Messages from one node keep their order, because the later command wins a tie.
  */
-function dated(commands: readonly RetainCommand[], nowMs: number): readonly RetainCommand[] {
+function clampTimestamps(commands: readonly RetainCommand[], nowMs: number): readonly RetainCommand[] {
   const latest = lastTimestamp(nowMs)
   const isInFuture = (command: RetainCommand) => timestampOf(command) > latest
   if (!commands.some(isInFuture)) return commands

@@ -72,8 +72,8 @@ export class Cluster {
   elect(): void {
     for (const range of this.ranges.values()) {
       if (range.leaderStore !== null && this.stores.get(range.leaderStore)?.alive && this.hasQuorum(range)) continue
-      const heir = votersOf(range).find((id) => this.stores.get(id)?.alive && (range.lag[id] ?? 0) === 0)
-      range.leaderStore = this.hasQuorum(range) ? (heir ?? null) : null
+      const successor = votersOf(range).find((id) => this.stores.get(id)?.alive && (range.lag[id] ?? 0) === 0)
+      range.leaderStore = this.hasQuorum(range) ? (successor ?? null) : null
       range.ledForMs = 0
     }
   }

@@ -135,7 +135,7 @@ export class ScriptedCluster {
 
   #plan(self: string | null): string[] {
     this.#last = balance(this.#cluster.landscape(self), this.#cluster.nowMs, this.#rules)
-    return this.#last.length === 0 ? ['nothing to do'] : this.#last.map(sayProposal)
+    return this.#last.length === 0 ? ['nothing to do'] : this.#last.map(formatProposal)
   }
 
   #do(): string[] {
@@ -148,9 +148,9 @@ export class ScriptedCluster {
   #settle(): string[] {
     const lines: string[] = []
     for (let round = 1; round <= 100; round++) {
-      const said = this.#do()
+      const output = this.#do()
       if (this.#last.length === 0) return [...lines, `at rest after ${round - 1} rounds`]
-      lines.push(...said.map((line) => `${round}: ${line}`))
+      lines.push(...output.map((line) => `${round}: ${line}`))
       this.#cluster.pass(60_000)
     }
     return [...lines, 'no rest after 100 rounds']
@@ -166,11 +166,11 @@ export class ScriptedCluster {
   }
 }
 
-function sayProposal({ balancer, range, store, action, reason }: Proposal): string {
-  return `${store} ${range} ${balancer}: ${sayAction(action)} (${reason})`
+function formatProposal({ balancer, range, store, action, reason }: Proposal): string {
+  return `${store} ${range} ${balancer}: ${formatAction(action)} (${reason})`
 }
 
-function sayAction(action: Proposal['action']): string {
+function formatAction(action: Proposal['action']): string {
   switch (action.type) {
     case 'change':
       return action.changes.map(({ store, to }) => `${store}=${to}`).join(' ')

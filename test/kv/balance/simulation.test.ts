@@ -30,7 +30,7 @@ test('every store executes its part of the same plan, regardless of the order of
       const whole = world.plan(world.cluster.landscape())
       const shuffled = shuffle(world.cluster.landscape(), world.random)
       const parts = [...world.cluster.stores.keys()].flatMap((self) => world.plan({ ...shuffled, self }))
-      expect(new Set(parts.map(said))).toEqual(new Set(whole.map(said)))
+      expect(new Set(parts.map(formatted))).toEqual(new Set(whole.map(formatted)))
       expect(new Set(whole.map(({ range }) => range)).size).toBe(whole.length)
       world.run(1, false)
     }
@@ -103,8 +103,8 @@ class BalancedWorld {
     for (let i = 0; i < rounds; i++) {
       this.#past = [...this.#past.slice(-3), structuredClone(this.cluster.landscape())]
       for (const self of this.cluster.stores.keys()) {
-        const heard = stale ? this.#past[this.random.below(this.#past.length)]! : this.#past.at(-1)!
-        for (const proposal of this.plan({ ...heard, self })) this.#offer(proposal)
+        const observed = stale ? this.#past[this.random.below(this.#past.length)]! : this.#past.at(-1)!
+        for (const proposal of this.plan({ ...observed, self })) this.#offer(proposal)
       }
       this.cluster.pass(20_000, this.random.below(2) === 0)
     }
@@ -124,13 +124,13 @@ class BalancedWorld {
       const plan = this.plan(this.cluster.landscape())
       if (plan.length > 0) {
         const state = this.#state()
-        if (seen.has(state)) throw new Error(`${state}\ncame again; now ${plan.map(said).join(' and ')}`)
+        if (seen.has(state)) throw new Error(`${state}\ncame again; now ${plan.map(formatted).join(' and ')}`)
         seen.add(state)
       } else if (this.#allGivenUp()) return
       for (const proposal of plan) this.cluster.apply(proposal)
       this.cluster.pass(60_000)
     }
-    expect(this.plan(this.cluster.landscape()).map(said)).toEqual([])
+    expect(this.plan(this.cluster.landscape()).map(formatted)).toEqual([])
   }
 
   /** Checks that each range has its target number of voters, all on eligible stores. See `voterCount` for the rule. */
@@ -203,7 +203,7 @@ function middleOf(range: ModelRange): Uint8Array {
   return Uint8Array.of(Math.floor((low + high) / 2))
 }
 
-function said({ balancer, range, action, reason }: Proposal): string {
+function formatted({ balancer, range, action, reason }: Proposal): string {
   return `${range} ${balancer} ${JSON.stringify(action)} ${reason}`
 }
 

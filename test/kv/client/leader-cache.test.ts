@@ -15,12 +15,12 @@ const silent = new BrokerError('TIMEOUT', 'No answer')
 
 test('unresponsive replicas are tried in rotation', () => {
   const leaders = new LeaderCache()
-  const asked = [1, 2, 3, 4].map(() => {
+  const requested = [1, 2, 3, 4].map(() => {
     const store = leaders.of(range('s1', 's2', 's3'))
     leaders.tryNextReplica(range('s1', 's2', 's3'), silent)
     return store
   })
-  expect(asked).toEqual(['s1', 's2', 's3', 's1'])
+  expect(requested).toEqual(['s1', 's2', 's3', 's1'])
 })
 
 test('finds the only remaining replica when the cached leader was removed', () => {

@@ -28,14 +28,14 @@ interface Sent {
 function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], commandBytes?: () => number) {
   const world = new World({ seed: 1 })
   const sent: Sent[] = []
-  const asked: { store: string; request: QueryRequest<string>; answer: QueryCallback<string> }[] = []
+  const requested: { store: string; request: QueryRequest<string>; answer: QueryCallback<string> }[] = []
   const known = { ranges, majority: true }
   const client = new RoutedClient<string, string, string, string>({
     service: 'inbox',
     transport: {
       here: 's1',
       propose: (store, batch, answer) => void sent.push({ store, batch, answer }),
-      query: (store, request, answer) => void asked.push({ store, request, answer }),
+      query: (store, request, answer) => void requested.push({ store, request, answer }),
       knownRanges: () => known.ranges,
       reachesMajority: () => known.majority,
       schedule: world.defer,
@@ -71,7 +71,7 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
       answer,
     }))
   const flush = () => world.run(0)
-  return { world, client, sent, asked, known, done, call, takeSent, flush }
+  return { world, client, sent, requested, known, done, call, takeSent, flush }
 }
 
 describe('when no quorum of a range is reachable', () => {
@@ -341,15 +341,15 @@ describe('commands', () => {
 
   test('calling again from a timeout callback does not start additional timers', async () => {
     const { world, client, call, known } = setup({}, [range('r1', 1, undefined, 'm'), range('r2', 1, 'm')])
-    let looks = 0
-    Object.defineProperty(known, 'majority', { get: () => ++looks > 0 })
+    let lookups = 0
+    Object.defineProperty(known, 'majority', { get: () => ++lookups > 0 })
     call('z1', 60_000)
     const again = () => client.mutateWith(bytes('a'), 'a', again, { deadlineMs: 200 })
     again()
     await world.run(20_000)
-    looks = 0
+    lookups = 0
     await world.run(1_000)
-    expect(looks).toBeLessThanOrEqual(11)
+    expect(lookups).toBeLessThanOrEqual(11)
   })
 
   test('close fails pending calls', async () => {
@@ -450,15 +450,15 @@ describe('splits', () => {
   })
 
   test('a range without pending calls starts its own stream', async () => {
-    const { call, takeSent, flush, known, asked, client } = setup()
+    const { call, takeSent, flush, known, requested, client } = setup()
     call('z1')
     await flush()
     const [first] = takeSent()
     first!.ok()
     known.ranges = [left, right]
     const query = client.query(bytes('z'), 'q')
-    asked[0]!.answer(new BrokerError('EPOCH_MISMATCH', 'old'), null)
-    asked[1]!.answer(null, 'answer')
+    requested[0]!.answer(new BrokerError('EPOCH_MISMATCH', 'old'), null)
+    requested[1]!.answer(null, 'answer')
     expect(await query).toBe('answer')
     call('z2')
     await flush()
@@ -512,22 +512,22 @@ describe('splits', () => {
 
 describe('queries', () => {
   test('are retried after a rejection or a timeout, until the deadline', async () => {
-    const { world, client, asked } = setup({ attemptMs: 300 })
+    const { world, client, requested } = setup({ attemptMs: 300 })
     const answer = client.query(bytes('a'), 'q')
-    asked[0]!.answer(new BrokerError('NOT_LEADER', 'x', { hint: { range: 'r1', leader: 's2' } }), null)
-    expect(asked[1]!.store).toBe('s2')
+    requested[0]!.answer(new BrokerError('NOT_LEADER', 'x', { hint: { range: 'r1', leader: 's2' } }), null)
+    expect(requested[1]!.store).toBe('s2')
     await world.run(1_000)
-    expect(asked.length).toBeGreaterThan(2)
-    asked[0]!.answer(null, 'late, and good')
+    expect(requested.length).toBeGreaterThan(2)
+    requested[0]!.answer(null, 'late, and good')
     expect(await answer).toBe('late, and good')
     const again = client.query(bytes('a'), 'q').catch(() => {})
-    const late = asked.at(-1)!
+    const late = requested.at(-1)!
     await world.run(450)
-    const attempts = asked.length
+    const attempts = requested.length
     late.answer(new BrokerError('NOT_LEADER', 'late'), null)
     await world.run(50)
-    expect(asked).toHaveLength(attempts)
-    asked.at(-1)!.answer(null, 'good')
+    expect(requested).toHaveLength(attempts)
+    requested.at(-1)!.answer(null, 'good')
     await again
     const slow = client.query(bytes('a'), 'q', { deadlineMs: 2_000 })
     const failed = slow.catch((error: BrokerError) => error.code)
@@ -537,24 +537,24 @@ describe('queries', () => {
 
   test('try the local replica first if asked to, and then the leader', async () => {
     const places = ['s2', 's1'].map((store, i) => ({ store, replica: i + 1, role: 'voter' as const }))
-    const { client, asked } = setup({}, [
+    const { client, requested } = setup({}, [
       { ...range('r1', 1, undefined, 'm'), replicas: places },
       { ...range('r2', 1, 'm'), replicas: places.slice(0, 1) },
     ])
     const answer = client.query(bytes('a'), 'q', { here: true })
-    expect(asked[0]).toMatchObject({ store: 's1', request: { linearizable: false } })
-    asked[0]!.answer(new BrokerError('RANGE_NOT_FOUND', 'x', { hint: { range: 'r1', leader: 's2' } }), null)
-    expect(asked[1]).toMatchObject({ store: 's2', request: { linearizable: true } })
-    asked[1]!.answer(null, 'good')
+    expect(requested[0]).toMatchObject({ store: 's1', request: { linearizable: false } })
+    requested[0]!.answer(new BrokerError('RANGE_NOT_FOUND', 'x', { hint: { range: 'r1', leader: 's2' } }), null)
+    expect(requested[1]).toMatchObject({ store: 's2', request: { linearizable: true } })
+    requested[1]!.answer(null, 'good')
     expect(await answer).toBe('good')
     void client.query(bytes('z'), 'q', { here: true })
-    expect(asked[2]).toMatchObject({ request: { linearizable: true } })
+    expect(requested[2]).toMatchObject({ request: { linearizable: true } })
   })
 
   test('fail immediately on a permanent error', async () => {
-    const { client, asked } = setup()
+    const { client, requested } = setup()
     const answer = client.query(bytes('a'), 'q')
-    asked[0]!.answer(new BrokerError('INVALID_ARGUMENT', 'x'), null)
+    requested[0]!.answer(new BrokerError('INVALID_ARGUMENT', 'x'), null)
     await expect(answer).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
@@ -595,18 +595,18 @@ describe('queries', () => {
   })
 
   test('the range cache is refreshed when a replica does not respond, because it may have been removed', async () => {
-    const { world, call, known, sent, asked, client, done } = setup()
+    const { world, call, known, sent, requested, client, done } = setup()
     call('a1')
     const answer = client.query(bytes('a'), 'q')
     await world.run(1)
     const other = { store: 's2', replica: 2, role: 'voter' } as const
     known.ranges = [{ ...range('r1', 1), epoch: { version: 1, confVersion: 2 }, replicas: [other] }]
     sent.shift()!.answer(new BrokerError('UNAVAILABLE', 'broken'), [])
-    asked.shift()!.answer(new BrokerError('UNAVAILABLE', 'broken'), null)
-    await world.runUntil(() => sent.length > 0 && asked.length > 0, 2_000)
-    expect([sent[0]!.store, asked[0]!.store]).toEqual(['s2', 's2'])
+    requested.shift()!.answer(new BrokerError('UNAVAILABLE', 'broken'), null)
+    await world.runUntil(() => sent.length > 0 && requested.length > 0, 2_000)
+    expect([sent[0]!.store, requested[0]!.store]).toEqual(['s2', 's2'])
     sent[0]!.answer(null, ['ok'])
-    asked[0]!.answer(null, 'found')
+    requested[0]!.answer(null, 'found')
     expect(await world.resolve(answer)).toBe('found')
     expect(done).toEqual(['a1:ok'])
   })
@@ -688,13 +688,13 @@ describe('landscape', () => {
 
 test('the early acknowledgement callback is called once, at the latest with the response', async () => {
   const { world, client, takeSent, flush } = setup()
-  const heard: string[] = []
-  const received = (tag: number) => void heard.push(`received ${tag}`)
+  const notifications: string[] = []
+  const received = (tag: number) => void notifications.push(`received ${tag}`)
   const call = (tag: number, options?: { received: typeof received }) =>
     client.mutateWith(
       bytes('a'),
       `a${tag}`,
-      (error) => heard.push(`${error === null ? 'done' : 'failed'} ${tag}`),
+      (error) => notifications.push(`${error === null ? 'done' : 'failed'} ${tag}`),
       options,
       tag,
     )
@@ -708,10 +708,10 @@ test('the early acknowledgement callback is called once, at the latest with the 
   expect([first!.batch.early, second!.batch.early]).toEqual([false, true])
   second!.answer(null, null)
   second!.answer(null, null)
-  expect(heard.splice(0)).toEqual(['received 2', 'received 4'])
+  expect(notifications.splice(0)).toEqual(['received 2', 'received 4'])
   first!.ok()
   second!.ok()
-  expect(heard.splice(0)).toEqual(['done 1', 'done 2', 'done 3', 'done 4'])
+  expect(notifications.splice(0)).toEqual(['done 1', 'done 2', 'done 3', 'done 4'])
   call(5, { received })
   call(6, { received })
   await flush()
@@ -728,5 +728,5 @@ test('the early acknowledgement callback is called once, at the latest with the 
   call(8, { received })
   await flush()
   takeSent()[0]!.fail('INVALID_ARGUMENT')
-  expect(heard).toEqual(['received 5', 'received 6', 'done 5', 'done 6', 'received 7', 'done 7', 'failed 8'])
+  expect(notifications).toEqual(['received 5', 'received 6', 'done 5', 'done 6', 'received 7', 'done 7', 'failed 8'])
 })

@@ -25,7 +25,7 @@ const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({
   ],
 })
 
-const tiding = (id: string, rest: Partial<RangeLeaderReport> = {}): RangeLeaderReport => ({
+const rangeReport = (id: string, rest: Partial<RangeLeaderReport> = {}): RangeLeaderReport => ({
   descriptor: descriptor(id),
   term: 3,
   sizeBytes: 10_000_000_000,
@@ -39,21 +39,21 @@ const tiding = (id: string, rest: Partial<RangeLeaderReport> = {}): RangeLeaderR
 })
 
 /** A fake overlay in which every key is immediately visible to all nodes. */
-function board() {
+function fakeOverlay() {
   const entries = new Map<string, KeyEntry>()
   const watchers: { prefix: string; watcher: (event: KeyEvent) => void }[] = []
-  const tell = (event: KeyEvent) => {
+  const emit = (event: KeyEvent) => {
     for (const { prefix, watcher } of watchers) if (event.key.startsWith(prefix)) watcher(event)
   }
   const keysOf = (host: string): Keys => ({
     set: (key, value) => {
       const entry = { host: host as HostId, key, value }
       entries.set(`${host}/${key}`, entry)
-      tell({ type: 'set', ...entry })
+      emit({ type: 'set', ...entry })
     },
     delete: (key) => {
       entries.delete(`${host}/${key}`)
-      tell({ type: 'deleted', host: host as HostId, key })
+      emit({ type: 'deleted', host: host as HostId, key })
     },
     get: (owner, key) => entries.get(`${owner}/${key}`)?.value ?? null,
     entries: (prefix) => [...entries.values()].filter(({ key }) => key.startsWith(prefix)),
@@ -66,7 +66,7 @@ function board() {
 }
 
 test('a report survives encoding and decoding', () => {
-  expect(decodeRangeReport(encodeRangeReport(tiding('r1')))).toEqual(tiding('r1'))
+  expect(decodeRangeReport(encodeRangeReport(rangeReport('r1')))).toEqual(rangeReport('r1'))
   const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: false }
   expect(decodeStoreReport(encodeStoreReport(store))).toEqual(store)
   const before = encodeStoreReport({ ...store, diskBytes: 0 }).slice(0, -1)
@@ -76,7 +76,7 @@ test('a report survives encoding and decoding', () => {
 test('arbitrary bytes decode to null and never throw', () => {
   const random = seededRandom(5)
   const [range, store] = [
-    encodeRangeReport(tiding('r1')),
+    encodeRangeReport(rangeReport('r1')),
     encodeStoreReport({ freeBytes: 1, diskBytes: 9, full: false, draining: true }),
   ]
   for (const whole of [range, store]) {
@@ -96,12 +96,12 @@ test('arbitrary bytes decode to null and never throw', () => {
 
 test('the higher term wins between two leaders, and a former leader withdraws its report', async () => {
   const world = new World({ seed: 1 })
-  const { keysOf } = board()
+  const { keysOf } = fakeOverlay()
   const [first, second] = [new StoreReports(keysOf('h1'), world.clock), new StoreReports(keysOf('h2'), world.clock)]
-  first.publishRanges([tiding('r1', { term: 3 })])
+  first.publishRanges([rangeReport('r1', { term: 3 })])
   expect(second.rangesOf('inbox').map(({ epoch }) => epoch.confVersion)).toEqual([1])
   expect(second.rangesOf('dist')).toEqual([])
-  second.publishRanges([tiding('r1', { term: 4, descriptor: descriptor('r1', 2) })])
+  second.publishRanges([rangeReport('r1', { term: 4, descriptor: descriptor('r1', 2) })])
   expect(first.ranges().map(({ leader, term }) => [leader, term])).toEqual([['h2', 4]])
   expect(first.rangesOf('inbox')[0]!.epoch.confVersion).toBe(2)
   first.publishRanges([])
@@ -111,13 +111,13 @@ test('the higher term wins between two leaders, and a former leader withdraws it
 
 test('tracks the time since the last descriptor change and since the election', async () => {
   const world = new World({ seed: 1 })
-  const tidings = new StoreReports(board().keysOf('h1'), world.clock)
-  const ages = () => tidings.ranges().map(({ changedForMs, ledForMs }) => [changedForMs, ledForMs].map(Math.round))
-  tidings.publishRanges([tiding('r1')])
+  const reports = new StoreReports(fakeOverlay().keysOf('h1'), world.clock)
+  const ages = () => reports.ranges().map(({ changedForMs, ledForMs }) => [changedForMs, ledForMs].map(Math.round))
+  reports.publishRanges([rangeReport('r1')])
   ages()
   await world.run(5_000)
   expect(ages()).toEqual([[5_000, 5_000]])
-  tidings.publishRanges([tiding('r1', { descriptor: descriptor('r1', 2) })])
+  reports.publishRanges([rangeReport('r1', { descriptor: descriptor('r1', 2) })])
   ages()
   await world.run(1_000)
   expect(ages()).toEqual([[1_000, 6_000]])
@@ -125,21 +125,21 @@ test('tracks the time since the last descriptor change and since the election', 
 
 test('publishes placement changes immediately, and rate limits size and load', async () => {
   const world = new World({ seed: 1 })
-  const { keysOf } = board()
-  const tidings = new StoreReports(keysOf('h1'), world.clock)
-  let told = 0
-  tidings.watch(() => told++)
-  const tell = (rest: Partial<RangeLeaderReport>) => {
-    const before = told
-    tidings.publishRanges([tiding('r1', rest)])
-    return told - before
+  const { keysOf } = fakeOverlay()
+  const reports = new StoreReports(keysOf('h1'), world.clock)
+  let notifications = 0
+  reports.watch(() => notifications++)
+  const emit = (rest: Partial<RangeLeaderReport>) => {
+    const before = notifications
+    reports.publishRanges([rangeReport('r1', rest)])
+    return notifications - before
   }
-  expect(tell({})).toBe(1)
-  expect(tell({ writeLoad: 5_000, sizeBytes: 1 })).toBe(0)
-  expect(tell({ lag: { h2: 5_000 } })).toBe(1)
-  expect(tell({ lag: { h2: 6_000 } })).toBe(0)
-  expect(tell({ lag: { h2: 6_000 }, busy: false })).toBe(1)
+  expect(emit({})).toBe(1)
+  expect(emit({ writeLoad: 5_000, sizeBytes: 1 })).toBe(0)
+  expect(emit({ lag: { h2: 5_000 } })).toBe(1)
+  expect(emit({ lag: { h2: 6_000 } })).toBe(0)
+  expect(emit({ lag: { h2: 6_000 }, busy: false })).toBe(1)
   await world.run(11_000)
-  expect(tell({ lag: { h2: 6_000 }, busy: false, writeLoad: 13 })).toBe(0)
-  expect(tell({ lag: { h2: 6_000 }, busy: false, writeLoad: 5_000 })).toBe(1)
+  expect(emit({ lag: { h2: 6_000 }, busy: false, writeLoad: 13 })).toBe(0)
+  expect(emit({ lag: { h2: 6_000 }, busy: false, writeLoad: 5_000 })).toBe(1)
 })

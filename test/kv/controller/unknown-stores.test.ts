@@ -3,11 +3,11 @@ import { UnknownStores } from '../../../src/kv/controller/unknown-stores.ts'
 
 test('tracks how long a store has been unknown to gossip, until it is known again or no longer referenced', () => {
   const forgotten = new UnknownStores()
-  const look = (nowMs: number, known: string[], named = ['a', 'b', 'lost', 'b', 'lost']) =>
+  const check = (nowMs: number, known: string[], named = ['a', 'b', 'lost', 'b', 'lost']) =>
     Object.fromEntries(forgotten.update(named, new Set(known), nowMs))
-  expect(look(1_000, ['a'])).toEqual({ b: 0, lost: 0 })
-  expect(look(61_000, ['a', 'b'])).toEqual({ lost: 60_000 })
-  expect(look(62_000, ['a'])).toEqual({ b: 0, lost: 61_000 })
-  expect(look(63_000, ['a', 'b'], ['a', 'b'])).toEqual({})
-  expect(look(64_000, ['a', 'b'])).toEqual({ lost: 0 })
+  expect(check(1_000, ['a'])).toEqual({ b: 0, lost: 0 })
+  expect(check(61_000, ['a', 'b'])).toEqual({ lost: 60_000 })
+  expect(check(62_000, ['a'])).toEqual({ b: 0, lost: 61_000 })
+  expect(check(63_000, ['a', 'b'], ['a', 'b'])).toEqual({})
+  expect(check(64_000, ['a', 'b'])).toEqual({ lost: 0 })
 })

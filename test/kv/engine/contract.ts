@@ -162,10 +162,10 @@ export function engineContract(name: string, open: () => Engine): void {
 
     test('close waits for pending writes and is idempotent, and later writes are refused', async () => {
       const engine = open()
-      let landed = false
-      const under = write(engine, [put('a', '1')]).then(() => (landed = true))
+      let persisted = false
+      const under = write(engine, [put('a', '1')]).then(() => (persisted = true))
       await engine.close()
-      expect(landed).toBe(true)
+      expect(persisted).toBe(true)
       await under
       await engine.close()
       await expect(write(engine, [put('b', '1')])).rejects.toMatchObject({ code: 'CLOSED' })

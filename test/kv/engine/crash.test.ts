@@ -7,7 +7,7 @@ import type { Engine, Family } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { builtMain } from '../../build.ts'
-import { newFolder, SMALL } from './disk-engine.ts'
+import { newDirectory, SMALL } from './disk-engine.ts'
 import { smallDisk } from './small-disk.ts'
 
 const CHILD = resolve('test/kv/engine/disk-child.js')
@@ -73,7 +73,7 @@ function checkWhole(engine: Engine, acknowledged: number): number {
 
 describe.each(['rocksdb', 'rocksdb', 'lmdb', 'lmdb'] as const)('kill -9 of %s', (kind) => {
   test('five crashes lose no acknowledged batch and leave no partial one', { timeout: 120_000 }, async () => {
-    const path = newFolder()
+    const path = newDirectory()
     let last = 0
     for (let round = 0; round < 5; round++) {
       const numbers = await runAndKill(kind, path, last + 1, 1 + systemRandom.below(200))
@@ -95,7 +95,7 @@ async function untilRefused(kind: Kind, path: string, limit = ''): Promise<strin
 
 test.each([
   // Limits files to 256 KiB. The write-ahead log reaches that first.
-  ['rocksdb', 'ulimit -f 512; ', () => newFolder()],
+  ['rocksdb', 'ulimit -f 512; ', () => newDirectory()],
   ['lmdb', '', () => smallDisk(24)],
 ] as const)(
   'a refused write fails %s, and its acknowledged batches survive',

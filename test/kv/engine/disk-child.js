@@ -1,5 +1,5 @@
 /**
- * A process that writes until it is killed: `node disk-child.js BUILD ENGINE FOLDER FROM`. It prints the number of each
+ * A process that writes until it is killed: `node disk-child.js BUILD ENGINE DIRECTORY FROM`. It prints the number of each
  * acknowledged batch on its own line, in order, and `failed` when the engine calls `fatal`.
  *
  * Batch n puts key n into `inbox` and `retain`, and n into `meta`. Every tenth batch fills `dist` with keys that share

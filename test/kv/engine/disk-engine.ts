@@ -10,10 +10,10 @@ import { RocksEngine, type RocksOptions } from '../../../src/kv/engine/rocksdb/e
 export const MEMORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
 /** Creates a directory that is removed after the test. */
-export function newFolder(parent: string = tmpdir()): string {
-  const folder = mkdtempSync(join(parent, 'flockmq-engine-'))
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
-  return folder
+export function newDirectory(parent: string = tmpdir()): string {
+  const directory = mkdtempSync(join(parent, 'flockmq-engine-'))
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }))
+  return directory
 }
 
 export const SMALL = { memtableBytes: 2 ** 22, cacheBytes: 2 ** 20 }
@@ -25,7 +25,7 @@ export class OpeningEngine implements Engine {
   #engine: RocksEngine | LmdbEngine | null = null
 
   constructor(kind: 'rocksdb' | 'lmdb' = 'rocksdb', options: Partial<RocksOptions> = {}) {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     this.#opening =
       kind === 'lmdb' ? LmdbEngine.open({ path, ...options }) : RocksEngine.open({ path, tuning: SMALL, ...options })
     void this.#opening.then((engine) => (this.#engine = engine))

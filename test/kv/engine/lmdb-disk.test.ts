@@ -6,7 +6,7 @@ import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
 import type { Cursor, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
-import { MEMORY, newFolder } from './disk-engine.ts'
+import { MEMORY, newDirectory } from './disk-engine.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
@@ -37,7 +37,7 @@ async function fill(path: string, from: number, to: number): Promise<void> {
 
 describe('lost writes are reported and the data is refused', () => {
   test('an older copy of the database', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     await fill(path, 1, 40)
     cpSync(join(path, 'lmdb'), join(path, 'copy'), { recursive: true })
     await fill(path, 41, 100)
@@ -58,7 +58,7 @@ describe('lost writes are reported and the data is refused', () => {
   })
 
   test('a missing file', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     await fill(path, 1, 10)
     rmSync(dataOf(path))
     await expect(open(path)).rejects.toMatchObject({
@@ -67,7 +67,7 @@ describe('lost writes are reported and the data is refused', () => {
   })
 
   test('a truncated file', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     await fill(path, 1, 100)
     truncateSync(dataOf(path), statSync(dataOf(path)).size - 8_192)
     await expect(open(path)).rejects.toMatchObject({
@@ -78,7 +78,7 @@ describe('lost writes are reported and the data is refused', () => {
   })
 
   test('damaged records', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     await fill(path, 1, 100)
     const data = readFileSync(dataOf(path))
     let found = 0
@@ -97,7 +97,7 @@ describe('lost writes are reported and the data is refused', () => {
   })
 
   test('a newer format, which is left unchanged', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     await fill(path, 1, 1)
     const { environment, own } = openEnvironment(join(path, 'lmdb'), { mapBytes: MIB, families: [] })
     own.putSync(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))
@@ -109,7 +109,7 @@ describe('lost writes are reported and the data is refused', () => {
 })
 
 test('a large deleteRange is atomic for readers, together with the writes around it', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   const puts = Array.from({ length: 3_000 }, (_, n) => ({ type: 'put' as const, key: key(n), value: bytes('old') }))
   await engine.write({ writes: puts.map((write) => ({ family: 'inbox', write })), sync: true })
   const before = engine.cursor('inbox', {})
@@ -134,7 +134,7 @@ test('a large deleteRange is atomic for readers, together with the writes around
 })
 
 test('cursors opened in between() all see the same batch', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   const both = (n: number) =>
     engine.write({
       writes: (['inbox', 'meta'] as const).map((family) => ({
@@ -160,23 +160,23 @@ test('cursors opened in between() all see the same batch', async () => {
 })
 
 test('free pages in the file count as free space, and are reused', async () => {
-  const path = newFolder(MEMORY)
-  let stopLook = () => {}
-  let look: (() => void) | null = null
+  const path = newDirectory(MEMORY)
+  let cancelCheck = () => {}
+  let pendingCheck: (() => void) | null = null
   const clock: Clock = {
     now: () => 0,
     monotonic: () => 0,
     after: (_ms, callback) => {
-      look = callback
-      return stopLook
+      pendingCheck = callback
+      return cancelCheck
     },
   }
   const engine = await LmdbEngine.open({ path, clock })
-  stopLook = () => (look = null)
+  cancelCheck = () => (pendingCheck = null)
   const seen = async () => {
-    const before = look
+    const before = pendingCheck
     before?.()
-    await expect.poll(() => look !== before).toBe(true)
+    await expect.poll(() => pendingCheck !== before).toBe(true)
     return { freeBytes: engine.stats().freeBytes, bytes: engine.bytes('inbox') }
   }
   for (let n = 0; n < 40; n++) await put(engine, n, MIB)
@@ -196,7 +196,7 @@ test('free pages in the file count as free space, and are reused', async () => {
 test('a hanging write is reported until it completes', async () => {
   let nowMs = 0
   const clock: Clock = { now: () => nowMs, monotonic: () => nowMs, after: () => () => {} }
-  const engine = await LmdbEngine.open({ path: newFolder(MEMORY), clock })
+  const engine = await LmdbEngine.open({ path: newDirectory(MEMORY), clock })
   const write = put(engine, 1)
   await new Promise((resolve) => process.nextTick(resolve))
   nowMs = 12_000
@@ -210,7 +210,7 @@ test('a hanging write is reported until it completes', async () => {
 })
 
 test('grows beyond its initial memory map, even while old snapshots are being read', async () => {
-  const engine = await LmdbEngine.open({ path: newFolder(MEMORY), mapBytes: MIB })
+  const engine = await LmdbEngine.open({ path: newDirectory(MEMORY), mapBytes: MIB })
   const old: Cursor[] = []
   for (let n = 0; n < 100; n++) {
     await put(engine, n, 200_000)
@@ -226,7 +226,7 @@ test('grows beyond its initial memory map, even while old snapshots are being re
 })
 
 test('supports more concurrent snapshots than the default reader limit of LMDB', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   const cursors = []
   for (let n = 0; n < 300; n++) {
     await put(engine, n, 10)

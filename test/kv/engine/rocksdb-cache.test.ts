@@ -4,7 +4,7 @@ import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { FamilyCache } from '../../../src/kv/engine/rocksdb/read-cache.ts'
 import { collidingKeys } from '../toy.ts'
-import { MEMORY, newFolder, SMALL } from './disk-engine.ts'
+import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
@@ -132,9 +132,9 @@ describe('the cache of a family', () => {
 
 test.each([1, 2, 3])('reads agree with the database during concurrent writes, seed %i', async (seed) => {
   const random = seededRandom(seed)
-  const engine = await RocksEngine.open({ path: newFolder(MEMORY), tuning: { ...SMALL, readCacheBytes: 20_000 } })
+  const engine = await RocksEngine.open({ path: newDirectory(MEMORY), tuning: { ...SMALL, readCacheBytes: 20_000 } })
   const name = () => String(random.below(60)).padStart(2, '0')
-  const landed = new Map<string, string>()
+  const persisted = new Map<string, string>()
   const change = (n: number): Write => {
     const kind = random.below(12)
     if (kind === 0) return deleteRange(name(), name())
@@ -143,21 +143,21 @@ test.each([1, 2, 3])('reads agree with the database during concurrent writes, se
   for (let n = 0; n < 400; n++) {
     const writes = Array.from({ length: 1 + random.below(6) }, () => change(n))
     const done = engine.write({ writes: writes.map((write) => ({ family: 'inbox' as Family, write })), sync: false })
-    const after = new Map(landed)
+    const after = new Map(persisted)
     for (const write of writes) apply(after, write)
     for (let turn = random.below(4); turn > 0; turn--) {
       await new Promise((resolve) => (random.below(2) === 0 ? process.nextTick(resolve) : setImmediate(resolve)))
       const key = name()
       const found = get(engine, key)
-      expect([landed.get(key), after.get(key)]).toContain(found)
+      expect([persisted.get(key), after.get(key)]).toContain(found)
     }
     if (random.below(3) > 0) await done
     else await Promise.all([done, ...Array.from({ length: 3 }, () => engine.write({ writes: [], sync: false }))])
-    landed.clear()
-    for (const [key, value] of after) landed.set(key, value)
+    persisted.clear()
+    for (const [key, value] of after) persisted.set(key, value)
     for (let probe = 0; probe < 5; probe++) {
       const key = name()
-      expect([key, get(engine, key)]).toEqual([key, landed.get(key)])
+      expect([key, get(engine, key)]).toEqual([key, persisted.get(key)])
     }
   }
   await engine.close()

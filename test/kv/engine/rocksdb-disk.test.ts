@@ -20,7 +20,7 @@ import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { OWN_FAMILY, PENDING_KEY } from '../../../src/kv/engine/rocksdb/layout.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../src/kv/engine/rocksdb/tuning.ts'
-import { MEMORY, newFolder, SMALL } from './disk-engine.ts'
+import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
 // Each engine starts a thread and creates files, which takes 40 to 100 ms, or more on a busy machine.
 vi.setConfig({ testTimeout: 30_000 })
@@ -43,15 +43,15 @@ function count(engine: RocksEngine, family: Family): number {
 }
 
 function logs(path: string): string[] {
-  const folder = join(path, 'rocksdb')
-  return readdirSync(folder)
+  const directory = join(path, 'rocksdb')
+  return readdirSync(directory)
     .filter((name) => name.endsWith('.log'))
-    .map((name) => join(folder, name))
+    .map((name) => join(directory, name))
 }
 
 /** Returns the directory of a closed database with 100 durable batches, all still in the write-ahead log. */
-async function filledFolder(): Promise<string> {
-  const path = newFolder(MEMORY)
+async function filledDirectory(): Promise<string> {
+  const path = newDirectory(MEMORY)
   const engine = await open(path)
   for (let n = 1; n <= 100; n++) await put(engine, n)
   await engine.close()
@@ -73,7 +73,7 @@ describe('a damaged write-ahead log is reported and refused', () => {
     ['gone', (log) => rmSync(log)],
   ]
   test.each(damages)('%s', async (_, damage) => {
-    const path = await filledFolder()
+    const path = await filledDirectory()
     damage(longest(path))
     const refused = { code: 'STORAGE_FAILED', message: expect.stringMatching(/batch 100 was durable, but .* lost/) }
     await expect(open(path)).rejects.toMatchObject(refused)
@@ -100,7 +100,7 @@ describe('the durable marker', () => {
   }
 
   test.each([0, 512])('survives a torn slot at offset %i', async (at) => {
-    const path = await filledFolder()
+    const path = await filledDirectory()
     tear(path, at)
     const engine = await open(path)
     expect(engine.durable()).toBe(100)
@@ -108,7 +108,7 @@ describe('the durable marker', () => {
   })
 
   test('without a valid slot, the database is refused because losses cannot be ruled out', async () => {
-    const path = await filledFolder()
+    const path = await filledDirectory()
     tear(path, 3)
     tear(path, 512 + 9)
     await expect(open(path)).rejects.toMatchObject({
@@ -122,7 +122,7 @@ describe('the durable marker', () => {
   })
 
   test('records each durable batch before it is acknowledged, without a close', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     const engine = await open(path)
     for (let n = 1; n <= 20; n++) {
       await put(engine, n)
@@ -136,7 +136,7 @@ describe('the durable marker', () => {
   })
 
   test('unsynced batches are durable once the engine is closed', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     const engine = await open(path)
     await put(engine, 1, 10, false)
     expect(engine.durable()).toBe(0)
@@ -149,7 +149,7 @@ describe('the durable marker', () => {
 
 describe('opening is refused for', () => {
   test.runIf(existsSync('/dev/full'))('a database whose durable marker cannot be written, until it can', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     symlinkSync('/dev/full', join(path, 'durable'))
     await expect(open(path)).rejects.toMatchObject({
       code: 'STORAGE_FAILED',
@@ -160,7 +160,7 @@ describe('opening is refused for', () => {
   })
 
   test('a database that another engine has open', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     const engine = await open(path)
     await expect(open(path)).rejects.toMatchObject({ code: 'STORAGE_FAILED', message: expect.stringContaining('open') })
     await put(engine, 1)
@@ -168,7 +168,7 @@ describe('opening is refused for', () => {
   })
 
   test('a database of a newer format, which is left unchanged', async () => {
-    const path = await filledFolder()
+    const path = await filledDirectory()
     await withDatabase(path, (binding, database, columns) => {
       const batch = binding.batch_init()
       binding.batch_put(batch, FORMAT_KEY, Buffer.from([0, 0, 0, 9]), { column: columns[OWN_FAMILY]! })
@@ -195,7 +195,7 @@ describe('a large deleteRange', () => {
   }
 
   test('is atomic for readers, together with the other writes of its batch and group', async () => {
-    const engine = await filled(newFolder(MEMORY))
+    const engine = await filled(newDirectory(MEMORY))
     const before = engine.cursor('inbox', {})
     const large = (['00000001', '00000002'] as const).map((text, i): { family: Family; write: Write } => ({
       family: 'inbox',
@@ -226,7 +226,7 @@ describe('a large deleteRange', () => {
   })
 
   test('is never visible half done, however long it takes', async () => {
-    const engine = await filled(newFolder(MEMORY))
+    const engine = await filled(newDirectory(MEMORY))
     const mark = (text: string): { family: Family; write: Write } => ({
       family: 'retain',
       write: { type: 'put', key: bytes(text), value: bytes('x') },
@@ -244,7 +244,7 @@ describe('a large deleteRange', () => {
   })
 
   test('that a crash left pending is executed at the next start', async () => {
-    const path = newFolder(MEMORY)
+    const path = newDirectory(MEMORY)
     let record: Uint8Array | undefined
     const engine = await filled(path)
     await engine.close()
@@ -275,7 +275,7 @@ describe('a large deleteRange', () => {
   })
 
   test('is unaffected by an empty or reversed range in the same batch', async () => {
-    const engine = await filled(newFolder(MEMORY))
+    const engine = await filled(newDirectory(MEMORY))
     const writes = [range('2', '1'), range('1', '1'), range('00001000', '1')]
     await engine.write({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: true })
     expect(count(engine, 'inbox')).toBe(1_000)
@@ -284,7 +284,7 @@ describe('a large deleteRange', () => {
 })
 
 test('the write-ahead log is bounded even if only one family is written', async () => {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   // With less, RocksDB raises the memtables of small families to its minimum size, and the log limit with them.
   const memtableBytes = 2 ** 23
   const engine = await RocksEngine.open({ path, tuning: { ...SMALL, memtableBytes } })
@@ -306,7 +306,7 @@ test('the write-ahead log is bounded even if only one family is written', async 
 })
 
 test('cursors opened in between() all see the same batch', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   const both = (n: number) =>
     engine.write({
       writes: (['inbox', 'meta'] as const).map((family) => ({
@@ -336,7 +336,7 @@ test('cursors opened in between() all see the same batch', async () => {
 test('a hanging write is reported until it completes', async () => {
   let nowMs = 0
   const clock: Clock = { now: () => nowMs, monotonic: () => nowMs, after: () => () => {} }
-  const engine = await RocksEngine.open({ path: newFolder(MEMORY), tuning: SMALL, clock })
+  const engine = await RocksEngine.open({ path: newDirectory(MEMORY), tuning: SMALL, clock })
   const write = put(engine, 1)
   await new Promise((resolve) => process.nextTick(resolve))
   nowMs = 9_000
@@ -350,7 +350,7 @@ test('a hanging write is reported until it completes', async () => {
 })
 
 test('stats include data that is only in memtables', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   for (let n = 0; n < 100; n++) await put(engine, n, 500, false)
   expect(engine.bytes('inbox')).toBe(100 * 508)
   await engine.close()
@@ -360,7 +360,7 @@ test('stats include data that is only in memtables', async () => {
 })
 
 test('the continuation of the last write before a close can still read', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   const write = put(engine, 1).then(() => count(engine, 'inbox'))
   const closed = engine.close()
   expect(await write).toBe(1)
@@ -368,7 +368,7 @@ test('the continuation of the last write before a close can still read', async (
 })
 
 test('stats follow the files of each family', async () => {
-  const engine = await open(newFolder(MEMORY))
+  const engine = await open(newDirectory(MEMORY))
   // Use random values, because lower levels are compressed.
   for (let n = 0; n < 12; n++) {
     const write: Write = { type: 'put', key: key(n), value: randomBytes(2 ** 20) }

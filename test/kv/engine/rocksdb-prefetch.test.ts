@@ -3,23 +3,23 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Scan } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
-import { MEMORY, newFolder } from './disk-engine.ts'
+import { MEMORY, newDirectory } from './disk-engine.ts'
 
 const keyOf = (i: number) => Buffer.from(String(i).padStart(4, '0'))
 const scanFrom = (i: number): Scan => ({ start: keyOf(i), end: keyOf(2_000), keysMax: 100, bytesMax: 1 << 20 })
 
 /** Opens an engine with 2,000 keys that are only in its SST files. */
 async function coldEngine(prefetchFromBytes = 0) {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   const first = await RocksEngine.open({ path })
   const puts = Array.from({ length: 2_000 }, (_, i) => ({ key: keyOf(i), value: Buffer.alloc(1_000, i) }))
   await first.write({ sync: true, writes: puts.map((put) => ({ family: 'inbox', write: { type: 'put', ...put } })) })
   await first.close()
   const engine = await RocksEngine.open({ path, prefetchFromBytes })
   onTestFinished(() => engine.close())
-  const folder = join(path, 'rocksdb')
+  const directory = join(path, 'rocksdb')
   const emptyFiles = () => {
-    for (const name of readdirSync(folder)) if (name.endsWith('.sst')) truncateSync(join(folder, name))
+    for (const name of readdirSync(directory)) if (name.endsWith('.sst')) truncateSync(join(directory, name))
   }
   return { engine, emptyFiles }
 }

@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest'
 import { isReference, referenceTo } from '../../../src/kv/engine/disk/value-dedup.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine, type RocksOptions } from '../../../src/kv/engine/rocksdb/engine.ts'
-import { MEMORY, newFolder, SMALL } from './disk-engine.ts'
+import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
 vi.setConfig({ testTimeout: 30_000 })
 
@@ -25,9 +25,9 @@ async function open(path: string, options: Partial<RocksOptions> = {}): Promise<
 
 /** Counts the occurrences of a text in the write-ahead logs. */
 function inLog(path: string, what: string): number {
-  const folder = join(path, 'rocksdb')
-  const logs = readdirSync(folder).filter((name) => name.endsWith('.log'))
-  return logs.reduce((sum, name) => sum + readFileSync(join(folder, name), 'latin1').split(what).length - 1, 0)
+  const directory = join(path, 'rocksdb')
+  const logs = readdirSync(directory).filter((name) => name.endsWith('.log'))
+  return logs.reduce((sum, name) => sum + readFileSync(join(directory, name), 'latin1').split(what).length - 1, 0)
 }
 
 function valuesOf(engine: RocksEngine, family: Family = 'inbox'): Uint8Array[] {
@@ -39,7 +39,7 @@ function valuesOf(engine: RocksEngine, family: Family = 'inbox'): Uint8Array[] {
 }
 
 test('a value shared by many keys is written once and readable through each, also after a restart', async () => {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   const value = text(`shared ${'x'.repeat(1_000)}`)
   let engine = await open(path)
   const unlike = text(`shared ${'y'.repeat(1_000)}`)
@@ -47,7 +47,7 @@ test('a value shared by many keys is written once and readable through each, als
   expect(inLog(path, 'shared x')).toBe(1)
   expect(engine.shared().bytes).toBe(value.length)
   const all = [...Array.from({ length: 100 }, () => value), unlike]
-  for (let life = 0; life < 2; life++) {
+  for (let restart = 0; restart < 2; restart++) {
     expect(engine.get('inbox', key(42))).toEqual(value)
     expect(valuesOf(engine)).toEqual(all)
     await engine.close()
@@ -61,7 +61,7 @@ test('a value shared by many keys is written once and readable through each, als
 })
 
 test('few keys, short values and equal but distinct arrays are not deduplicated', async () => {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   const engine = await open(path)
   const long = 'x'.repeat(1_000)
   await engine.write({ writes: [...toMany(7, text(long)), ...toMany(50, text('short'), 100)], sync: true })
@@ -72,7 +72,7 @@ test('few keys, short values and equal but distinct arrays are not deduplicated'
 })
 
 test('a value that looks like a reference is read back unchanged', async () => {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   const engine = await open(path)
   const value = referenceTo(7, 1_000, 2)
   expect(isReference(value)).toBe(true)
@@ -83,7 +83,7 @@ test('a value that looks like a reference is read back unchanged', async () => {
 })
 
 test('unreferenced values are collected, and referenced ones stay', async () => {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   let engine = await open(path, { sharedSlackBytes: 50_000 })
   const filled = (n: number) => text(`value ${n} `.padEnd(1_000, '.'))
   const deletesOf = (from: number, count: number) => ({
@@ -106,7 +106,7 @@ test('unreferenced values are collected, and referenced ones stay', async () => 
   await vi.waitFor(() => expect(engine.shared().sweeping).toBe(false))
   const used = [...Array.from({ length: 14 }, (_, i) => i * 3), ...Array.from({ length: 20 }, (_, i) => 40 + i)]
   expect(engine.shared().bytes).toBe(used.length * 1_000)
-  for (let life = 0; life < 2; life++) {
+  for (let restart = 0; restart < 2; restart++) {
     for (const n of used) expect(engine.get('inbox', key(n * 10 + 9))).toEqual(filled(n))
     expect(valuesOf(engine)).toHaveLength(14 + 200)
     await engine.close()
@@ -117,7 +117,7 @@ test('unreferenced values are collected, and referenced ones stay', async () => 
 })
 
 test('collects the garbage that the previous process left', async () => {
-  const path = newFolder(MEMORY)
+  const path = newDirectory(MEMORY)
   let engine = await open(path)
   const writes = (n: number) => toMany(10, text(`${n}`.padEnd(1_000, '.')), 0)
   for (let n = 0; n < 60; n++) await engine.write({ writes: writes(n), sync: false })

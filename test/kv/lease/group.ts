@@ -43,7 +43,7 @@ export interface MemberHooks {
   /** A quorum acknowledged a heartbeat that the member sent at `sentMs` on its own clock. */
   confirmed(member: Member, sentMs: number): void
   committed(member: Member, index: number, text: string): void
-  heard(member: Member, from: string, message: unknown): void
+  onMessage(member: Member, from: string, message: unknown): void
   /** The member detected that its machine, and with it its clock, was suspended. */
   slept(member: Member): void
   /** The member resumed after a stall. */
@@ -184,14 +184,14 @@ export class SimulatedRaftGroup {
   #arrive(member: Member, from: string, message: unknown): void {
     if (member.host?.alive === false) return
     if (member.paused) this.#inbox.get(member)!.push({ from, message })
-    else this.#hear(member, from, message)
+    else this.#deliver(member, from, message)
   }
 
-  #hear(member: Member, from: string, message: unknown): void {
+  #deliver(member: Member, from: string, message: unknown): void {
     if (typeof message === 'object' && message !== null && 'term' in message) {
       member.host?.step({ type: 'message', message: message as SentMessage })
       this.#flush(member)
-    } else this.#duties.heard(member, from, message)
+    } else this.#duties.onMessage(member, from, message)
   }
 
   /** Flushes a member's Raft output. Disk writes complete immediately here. */
@@ -268,7 +268,7 @@ export class SimulatedRaftGroup {
         this.#duties.slept(member)
       }
       this.#duties.resumed(member)
-      for (const { from, message } of this.#inbox.get(member)!) this.#hear(member, from, message)
+      for (const { from, message } of this.#inbox.get(member)!) this.#deliver(member, from, message)
       this.#inbox.delete(member)
     })
   }

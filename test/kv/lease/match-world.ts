@@ -106,11 +106,11 @@ export class MatchWorld implements MemberHooks {
     this.#perform(member, process)
   }
 
-  heard(member: Member, from: string, heard: unknown): void {
+  onMessage(member: Member, from: string, received: unknown): void {
     const process = this.#processes.get(member)!
     const nowMs = this.group.clock(member)
     if (this.#mistake === 'unconfirmed') process.replica.confirmed(nowMs)
-    process.replica.received(from, heard as MatchMessage, nowMs)
+    process.replica.received(from, received as MatchMessage, nowMs)
     this.#perform(member, process)
   }
 

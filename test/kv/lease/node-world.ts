@@ -163,8 +163,8 @@ export class NodeWorld implements MemberHooks {
     }
   }
 
-  heard(member: Member, from: string, heard: unknown): void {
-    const message = heard as Message
+  onMessage(member: Member, from: string, received: unknown): void {
+    const message = received as Message
     const replica = this.#replicas.get(member)
     if (replica !== undefined) this.#serve(member, replica, from, message)
     else this.#listen(member, this.#nodes.get(member)!, from, message)
@@ -188,7 +188,7 @@ export class NodeWorld implements MemberHooks {
     if (node !== undefined) {
       const { asks, close } = node.holder.tick(nowMs)
       if (close.length > 0) this.#close(node)
-      for (const { ask } of asks) this.#tellReplicas(member, { ask })
+      for (const { ask } of asks) this.#sendToReplicas(member, { ask })
       return
     }
     const { leader, proposedMs } = this.#replicas.get(member)!
@@ -269,7 +269,7 @@ export class NodeWorld implements MemberHooks {
     if (node.open.has(session)) return
     const connection = `c${++this.#connection}`
     node.pending.set(session, connection)
-    this.#tellReplicas(member, { attach: session, incarnation: node.holder.incarnation, connection })
+    this.#sendToReplicas(member, { attach: session, incarnation: node.holder.incarnation, connection })
   }
 
   #act(member: Member): void {
@@ -285,7 +285,7 @@ export class NodeWorld implements MemberHooks {
     }
   }
 
-  #tellReplicas(member: Member, message: Message): void {
+  #sendToReplicas(member: Member, message: Message): void {
     for (const replica of this.#replicas.keys()) this.group.send(member, replica.name, message)
   }
 }

@@ -30,7 +30,13 @@ export class LocalMeta {
   constructor() {
     const descriptor = this.descriptor as unknown as RangeDescriptor
     const applied = { index: 0, nowMs: 0, hash: 0 }
-    this.#range = new Range({ coprocessor: metaCoprocessor, descriptor, applied, stored: this.#landed(), codec: null })
+    this.#range = new Range({
+      coprocessor: metaCoprocessor,
+      descriptor,
+      applied,
+      stored: this.#storedReader(),
+      codec: null,
+    })
     this.observer.opened(descriptor, this.#range.reader)
   }
 
@@ -70,7 +76,7 @@ export class LocalMeta {
     return this
   }
 
-  #landed(): Reader {
+  #storedReader(): Reader {
     return engineReader(this.engine, 'retain')
   }
 }

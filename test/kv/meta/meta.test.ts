@@ -311,15 +311,15 @@ describe('gates', () => {
 describe('watchers', () => {
   test('get the current state, then each change once', () => {
     const meta = new LocalMeta().found('n1')
-    const told: string[] = []
-    const end = meta.observer.watch((change) => told.push(change.type))
-    expect(told).toEqual(['cluster', 'origin', 'origin', 'member'])
+    const notified: string[] = []
+    const end = meta.observer.watch((change) => notified.push(change.type))
+    expect(notified).toEqual(['cluster', 'origin', 'origin', 'member'])
     meta.one(set(put('x', '1'), put('y', '1')))
     meta.one(set(put('x', null)))
-    expect(told.slice(4)).toEqual(['setting', 'setting', 'setting-removed'])
+    expect(notified.slice(4)).toEqual(['setting', 'setting', 'setting-removed'])
     end()
     meta.one(set(put('x', '2')))
-    expect(told).toHaveLength(7)
+    expect(notified).toHaveLength(7)
   })
 
   test('a snapshot reports only the differences', () => {
@@ -328,14 +328,14 @@ describe('watchers', () => {
     const late = new MetaObserver()
     const descriptor = meta.descriptor as unknown as RangeDescriptor
     late.opened(descriptor, meta.reader)
-    const told: MetaChange[] = []
-    late.watch((change) => told.push(change))
-    told.length = 0
+    const notified: MetaChange[] = []
+    late.watch((change) => notified.push(change))
+    notified.length = 0
     meta.one(set(put('x', null), put('y', '2')))
     meta.one({ type: 'leave', host: host('n1'), leaving: true })
     late.closed()
     late.opened(descriptor, meta.reader)
-    expect(told.map(({ type }) => type)).toEqual(['setting-removed', 'setting', 'member'])
+    expect(notified.map(({ type }) => type)).toEqual(['setting-removed', 'setting', 'member'])
     // Changes that were already reported are not reported again.
     const live: MetaChange[] = []
     meta.observer.watch((change) => live.push(change))
@@ -353,21 +353,21 @@ describe('watchers', () => {
     const meta = new LocalMeta().found('n1')
     for (let i = 0; i < 20; i++) meta.one(set(put(`k${i}`, 'v'.repeat(50_000))))
     const watch = new MetaWatch()
-    const ask = () => watch.handleResponse(meta.query(watch.next()))
-    expect(ask()).toEqual([])
+    const poll = () => watch.handleResponse(meta.query(watch.next()))
+    expect(poll()).toEqual([])
     expect(watch.busy).toBe(true)
     meta.one(set(put('k0', null)))
-    expect(ask()).toEqual([])
+    expect(poll()).toEqual([])
     expect(watch.busy).toBe(false)
     const changes: MetaChange[] = []
-    for (let asks = 1; changes.length === 0; asks++) {
-      changes.push(...ask())
-      expect(asks).toBeLessThan(8)
+    for (let polls = 1; changes.length === 0; polls++) {
+      changes.push(...poll())
+      expect(polls).toBeLessThan(8)
     }
     expect(changes).toHaveLength(19 + 4)
     expect(digest(watch.state)).toEqual(digest(meta.observer.state))
     expect(meta.query(watch.next())).toEqual({ type: 'same', revision: meta.observer.state.revision })
-    expect(ask()).toEqual([])
+    expect(poll()).toEqual([])
   })
 
   test('a page has at least one record, however small its size limit', () => {

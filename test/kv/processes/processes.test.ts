@@ -44,10 +44,10 @@ describe('three stores in separate processes', () => {
     'a range moves to a new store under writes, and nothing is lost',
     async () => {
       const options = { program, stores: 3, ranges: 1, bytes: MOVE_MIB * 1_048_576, rate: 500, beforeMs: 200 }
-      const { figures } = await move({ ...options, nodeOptions: ['--max-old-space-size=256'] }, silent)
-      expect(figures).toMatchObject({ lost: 0, doubled: 0, unknown: 0, failed: 0 })
-      expect(figures.acknowledged).toBeGreaterThan(100)
-      if (MEASURE) expect(figures.p99Ms).toBeLessThan(100)
+      const { metrics } = await move({ ...options, nodeOptions: ['--max-old-space-size=256'] }, silent)
+      expect(metrics).toMatchObject({ lost: 0, doubled: 0, unknown: 0, failed: 0 })
+      expect(metrics.acknowledged).toBeGreaterThan(100)
+      if (MEASURE) expect(metrics.p99Ms).toBeLessThan(100)
     },
     TEST_MS,
   )

@@ -97,10 +97,10 @@ const BUGS: Record<string, () => () => void> = {
     })
   },
   'one replica receiving an entry counts as a quorum': () => {
-    const { news } = ReceivedIndexTracker.prototype
-    return plant(ReceivedIndexTracker.prototype, 'news', {
-      value(this: ReceivedIndexTracker, _: Quorum, stored: Parameters<typeof news>[1]) {
-        return news.call(this, new Quorum({ ...NO_CONFIG, voters: [1] }), stored)
+    const { takeQuorumIndex } = ReceivedIndexTracker.prototype
+    return plant(ReceivedIndexTracker.prototype, 'takeQuorumIndex', {
+      value(this: ReceivedIndexTracker, _: Quorum, stored: Parameters<typeof takeQuorumIndex>[1]) {
+        return takeQuorumIndex.call(this, new Quorum({ ...NO_CONFIG, voters: [1] }), stored)
       },
     })
   },

@@ -139,10 +139,18 @@ test('a follower with uncommitted entries does not quiesce', () => {
 test('a replica that knows the leader of its term grants no other vote', () => {
   const { node } = follower()
   receive(node, { type: 'heartbeat', term: 5, commit: 10, round: 0, quiesce: false })
-  const ask = { type: 'vote-request', pre: false, transfer: true, lastIndex: 99, lastTerm: 5, commit: 0, commitTerm: 0 }
-  receive(node, { ...ask, from: 3, term: 5 })
+  const voteRequest = {
+    type: 'vote-request',
+    pre: false,
+    transfer: true,
+    lastIndex: 99,
+    lastTerm: 5,
+    commit: 0,
+    commitTerm: 0,
+  }
+  receive(node, { ...voteRequest, from: 3, term: 5 })
   expect(node.ready().afterPersist).toMatchObject([{ type: 'vote-answer', granted: false }])
-  receive(node, { ...ask, from: 3, term: 6 })
+  receive(node, { ...voteRequest, from: 3, term: 6 })
   expect(node.ready().afterPersist).toMatchObject([{ type: 'vote-answer', granted: true }])
 })
 
@@ -258,16 +266,16 @@ describe('the commit index broadcast', () => {
     const { node } = leading()
     expect(node.needsCommitBroadcast).toBe(true)
     expect(node.ready(true)).toMatchObject({ committed: [{ index: NEXT }], messages: [] })
-    const told = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [], answer: 'none' }))
-    expect(node.ready().messages).toMatchObject(told)
+    const commitUpdates = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [], answer: 'none' }))
+    expect(node.ready().messages).toMatchObject(commitUpdates)
     expect(node.needsCommitBroadcast).toBe(false)
   })
 
   test('is carried by the next entries', () => {
     const { node, land } = leading()
     node.step({ type: 'propose', data: new Uint8Array(1), context: 2 })
-    const told = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [{ index: NEXT + 1 }] }))
-    expect(land()).toMatchObject(told)
+    const commitUpdates = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [{ index: NEXT + 1 }] }))
+    expect(land()).toMatchObject(commitUpdates)
     expect(node.needsCommitBroadcast).toBe(false)
   })
 })

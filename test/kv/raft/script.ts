@@ -47,7 +47,7 @@ export class ScriptedGroup {
     switch (name) {
       case 'limits':
         for (const [key, value] of Object.entries(options)) Object.assign(this.#limits, { [key]: Number(value) })
-        return this.#say('ok')
+        return this.#print('ok')
       case 'group':
         return this.#group(ids, options)
       case 'disk':
@@ -71,7 +71,7 @@ export class ScriptedGroup {
       case 'twice':
         return this.#reorder(words, name === 'twice')
       case 'queued':
-        return this.#say(...this.#messages.map(showMessage))
+        return this.#print(...this.#messages.map(showMessage))
       case 'cut':
         this.#cuts.add(`${ids[0]}>${ids[1]}`)
         return
@@ -80,11 +80,11 @@ export class ScriptedGroup {
       case 'heal':
         return this.#cuts.clear()
       default:
-        this.#ask(name, ids, words, options)
+        this.#request(name, ids, words, options)
     }
   }
 
-  #ask(name: string, ids: ReplicaId[], words: string[], options: Record<string, string>): void {
+  #request(name: string, ids: ReplicaId[], words: string[], options: Record<string, string>): void {
     const id = ids[0]!
     switch (name) {
       case 'propose':
@@ -122,11 +122,11 @@ export class ScriptedGroup {
       case 'report':
         return this.#report(id, Number(options.write))
       default:
-        this.#life(name, ids, options)
+        this.#lifecycle(name, ids, options)
     }
   }
 
-  #life(name: string, ids: ReplicaId[], options: Record<string, string>): void {
+  #lifecycle(name: string, ids: ReplicaId[], options: Record<string, string>): void {
     const id = ids[0]!
     switch (name) {
       case 'fast':
@@ -147,16 +147,16 @@ export class ScriptedGroup {
       case 'compact':
         return this.#hosts.get(id)!.compactNow(Number(options.to))
       case 'log':
-        return this.#say(...ids.map((each) => showLog(this.#hosts.get(each)!)))
+        return this.#print(...ids.map((each) => showLog(this.#hosts.get(each)!)))
       case 'peers':
         for (const peer of this.#hosts.get(id)!.node.peers()) {
-          this.#say(
+          this.#print(
             `n${peer.id} ${peer.state} match=${peer.match} next=${peer.next}${peer.active ? '' : ' silent'}${peer.lost ? ' lost' : ''}`,
           )
         }
         return
       case 'show':
-        for (const host of this.#hosts.values()) this.#say(showStatus(host))
+        for (const host of this.#hosts.values()) this.#print(showStatus(host))
         return
       default:
         throw new Error(`Unknown command "${name}"`)
@@ -172,7 +172,7 @@ export class ScriptedGroup {
       this.#disks.set(id, disk)
       this.#start(id)
     }
-    this.#say('ok')
+    this.#print('ok')
   }
 
   /** Sets the contents of a replica's disk before it starts, given the terms of its entries. */
@@ -181,7 +181,7 @@ export class ScriptedGroup {
     disk.begin(this.#config, (options.terms ?? '').split(',').filter(Boolean).map(Number))
     if (options.term !== undefined) disk.hardState = { ...disk.hardState, term: Number(options.term) }
     this.#start(id)
-    this.#say(showLog(this.#hosts.get(id)!))
+    this.#print(showLog(this.#hosts.get(id)!))
   }
 
   #join(id: ReplicaId): void {
@@ -219,7 +219,7 @@ export class ScriptedGroup {
     const host = this.#hosts.get(id)!
     const slept = host.node.quiescent
     host.step(input)
-    if (slept !== host.node.quiescent) this.#say(slept ? `n${id} wakes` : `n${id} sleeps`)
+    if (slept !== host.node.quiescent) this.#print(slept ? `n${id} wakes` : `n${id} sleeps`)
     this.#syncFast(id)
   }
 
@@ -246,13 +246,13 @@ export class ScriptedGroup {
     for (const { persisted, entries, hardState, afterPersist } of this.#hosts.get(id)!.queue) {
       const state = `term=${hardState?.term} vote=${nameOf(hardState?.vote ?? null)} commit=${hardState?.commit}`
       const what = persisted === null ? 'nothing' : `write ${persisted.write}: ${showEntries(entries)} ${state}`
-      this.#say(`${what}${afterPersist.length > 0 ? `, then ${afterPersist.map(showMessage).join('; ')}` : ''}`)
+      this.#print(`${what}${afterPersist.length > 0 ? `, then ${afterPersist.map(showMessage).join('; ')}` : ''}`)
     }
   }
 
   #report(id: ReplicaId, write: number): void {
     const report = this.#reports.get(id)!.find((each) => each.write === write)!
-    this.#say(`write ${write} is on disk: up to ${report.index}/${report.term}`)
+    this.#print(`write ${write} is on disk: up to ${report.index}/${report.term}`)
     this.#step(id, report)
   }
 
@@ -262,7 +262,7 @@ export class ScriptedGroup {
       if (at < 0) return
       const [message] = this.#messages.splice(at, 1)
       const arrives = this.#hosts.has(message!.to) && !this.#cuts.has(`${message!.from}>${message!.to}`)
-      if (loud) this.#say(`${showMessage(message!)}${arrives ? '' : ' (lost)'}`)
+      if (loud) this.#print(`${showMessage(message!)}${arrives ? '' : ' (lost)'}`)
       if (arrives) this.#step(message!.to, { type: 'message', message: message! })
     }
   }
@@ -302,18 +302,18 @@ export class ScriptedGroup {
     const { leadership, snapshot, committed, configs, accepted, refused, reads, received } = ready
     if (leadership !== null) {
       const { role, term, leader } = leadership
-      this.#say(`n${id} ${role} term=${term} leader=${nameOf(leader)}`)
+      this.#print(`n${id} ${role} term=${term} leader=${nameOf(leader)}`)
     }
-    if (snapshot !== null) this.#say(`n${id} installs a snapshot at ${snapshot.index}/${snapshot.term}`)
-    if (committed.length > 0) this.#say(`n${id} applies ${showEntries(committed)}`)
-    for (const { config } of configs) this.#say(`n${id} has ${showConfig(config)}`)
-    for (const { context, index, term } of accepted) this.#say(`n${id} request ${context} is entry ${index}/${term}`)
-    for (const { context, code, message } of refused) this.#say(`n${id} request ${context} ${code}: ${message}`)
-    for (const { context, index } of reads) this.#say(`n${id} read ${context} may see ${index}`)
-    if (received > 0) this.#say(`n${id} hears that a majority has received ${received}`)
+    if (snapshot !== null) this.#print(`n${id} installs a snapshot at ${snapshot.index}/${snapshot.term}`)
+    if (committed.length > 0) this.#print(`n${id} applies ${showEntries(committed)}`)
+    for (const { config } of configs) this.#print(`n${id} has ${showConfig(config)}`)
+    for (const { context, index, term } of accepted) this.#print(`n${id} request ${context} is entry ${index}/${term}`)
+    for (const { context, code, message } of refused) this.#print(`n${id} request ${context} ${code}: ${message}`)
+    for (const { context, index } of reads) this.#print(`n${id} read ${context} may see ${index}`)
+    if (received > 0) this.#print(`n${id} learns that a majority has received ${received}`)
   }
 
-  #say(...lines: string[]): void {
+  #print(...lines: string[]): void {
     this.#out.push(...lines)
   }
 }
@@ -352,7 +352,7 @@ function showMessage(message: Message): string {
   switch (message.type) {
     case 'append': {
       const { previousIndex, previousTerm, entries, commit, answer } = message
-      const tail = answer === 'none' ? ' silent' : answer === 'received' ? ' tell-at-once' : ''
+      const tail = answer === 'none' ? ' silent' : answer === 'received' ? ' wants-receipt' : ''
       return `${head} after ${previousIndex}/${previousTerm}: ${showEntries(entries)} commit=${commit}${tail}`
     }
     case 'append-answer': {

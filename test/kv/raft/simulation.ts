@@ -154,7 +154,7 @@ export class RaftWorld {
       checkMs = this.world.elapsedMs + TICK_MS
       const leader = this.leader()
       if (leader !== null && leader.app.value !== mark) {
-        this.#ask(leader, 'write', (context) => ({ type: 'propose', data: Buffer.from(mark), context }))
+        this.#submit(leader, 'write', (context) => ({ type: 'propose', data: Buffer.from(mark), context }))
       }
       if (leader !== null && this.#isConverged(leader, mark)) return
       if (this.world.elapsedMs > endMs) throw new Violation(`No progress within ${maxMs} ms: ${this.describe()}`)
@@ -268,7 +268,7 @@ export class RaftWorld {
     this.#count('elections')
     if (this.#calm || this.#random.float() * 100 >= this.#options.diesYoungPercent) return
     this.world.clock.after(0, () => {
-      this.#ask(host, 'write', (context) => ({ type: 'propose', data: Buffer.from(`w${context}`), context }))
+      this.#submit(host, 'write', (context) => ({ type: 'propose', data: Buffer.from(`w${context}`), context }))
     })
     this.#crashSoon(host, 60)
   }
@@ -414,7 +414,7 @@ export class RaftWorld {
     this.world.clock.after(this.#random.float() * 4_000, () => {
       const backlog = this.#paused.get(host)!
       this.#paused.delete(host)
-      if (host.alive) this.#ask(host, 'read', (context) => ({ type: 'read', context }))
+      if (host.alive) this.#submit(host, 'read', (context) => ({ type: 'read', context }))
       for (const input of backlog) this.#step(host, input)
     })
   }
@@ -481,7 +481,7 @@ export class RaftWorld {
       members: joint ? [] : [...members.values()],
       leave: this.#random.below(4) === 0 ? ('explicit' as const) : ('auto' as const),
     }
-    this.#ask(leader, 'write', (context) => ({ type: 'change', change, data: Buffer.from(`${context}`), context }))
+    this.#submit(leader, 'write', (context) => ({ type: 'change', change, data: Buffer.from(`${context}`), context }))
   }
 
   #transfer(): void {
@@ -509,16 +509,16 @@ export class RaftWorld {
     if (host === null) return
     if (this.#random.float() * 100 < this.#options.compactPercent)
       host.compactTo = host.app.index - this.#random.below(10)
-    if (this.#random.below(3) === 0) this.#ask(host, 'read', (context) => ({ type: 'read', context }))
+    if (this.#random.below(3) === 0) this.#submit(host, 'read', (context) => ({ type: 'read', context }))
     const { early = false } = this.#options
     for (let count = this.#random.below(4); count > 0; count--) {
-      this.#ask(host, 'write', (context) => {
+      this.#submit(host, 'write', (context) => {
         return { type: 'propose', data: Buffer.from(`w${context}`), context, early: early && context % 2 === 0 }
       })
     }
   }
 
-  #ask(host: RaftDriver, kind: 'write' | 'read', input: (context: number) => Input): void {
+  #submit(host: RaftDriver, kind: 'write' | 'read', input: (context: number) => Input): void {
     const context = ++this.#context
     this.#requests.set(context, { kind, floor: this.#floor })
     const request = input(context)

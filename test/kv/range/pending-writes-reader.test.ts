@@ -38,7 +38,7 @@ describe('overlay', () => {
     const model = new MemoryEngine()
     const pending: Write[][] = []
     let index = 0
-    let landed = 0
+    let persistedIndex = 0
     for (let step = 0; step < 400; step++) {
       const writes = Array.from({ length: random.below(5) }, (_, i): Write => {
         const kind = random.below(8)
@@ -54,9 +54,9 @@ describe('overlay', () => {
         for (let count = random.below(pending.length + 1); count > 0; count--) {
           const batch = pending.shift()!
           below.apply({ writes: batch.map((write) => ({ family: 'inbox', write })), sync: true })
-          landed++
+          persistedIndex++
         }
-        overlay.persisted(landed)
+        overlay.persisted(persistedIndex)
       }
       for (const each of KEYS) expect(overlay.get(bytes(each))).toEqual(model.get('inbox', bytes(each)))
       const bounds = { start: bytes(key()), end: random.below(2) === 0 ? bytes(key()) : undefined }

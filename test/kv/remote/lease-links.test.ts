@@ -21,15 +21,15 @@ async function pair() {
   const [a, b] = [await startNode('a'), await startNode('b')]
   introduce(a, b)
   const [out, into] = [new LeaseLinks(a.peers), new LeaseLinks(b.peers)]
-  const heard: unknown[] = []
+  const notifications: unknown[] = []
   for (const kind of ['match', 'node'] as const) {
-    into.attach(kind, (from, range, message) => heard.push([from, kind, range, message]))
+    into.attach(kind, (from, range, message) => notifications.push([from, kind, range, message]))
   }
-  return { a, b, out, into, heard }
+  return { a, b, out, into, notifications }
 }
 
 test('messages of all kinds arrive, in one frame per loop iteration', async () => {
-  const { a, b, out, heard } = await pair()
+  const { a, b, out, notifications } = await pair()
   const frames: Uint8Array[] = []
   const { send } = a.peers
   a.peers.send = (to, channel, message) => {
@@ -40,8 +40,8 @@ test('messages of all kinds arrive, in one frame per loop iteration', async () =
     out.send(b.id, 'match', 'r1', message)
     out.send(b.id, 'node', 'range ü', message)
   }
-  await until(() => heard.length === 12, 'all arrive')
-  expect(heard).toEqual(
+  await until(() => notifications.length === 12, 'all arrive')
+  expect(notifications).toEqual(
     MESSAGES.flatMap((message) => [
       ['a', 'match', 'r1', message],
       ['a', 'node', 'range ü', message],
@@ -51,7 +51,7 @@ test('messages of all kinds arrive, in one frame per loop iteration', async () =
 })
 
 test('rejected messages and undecodable frames are counted', async () => {
-  const { a, b, out, into, heard } = await pair()
+  const { a, b, out, into, notifications } = await pair()
   out.send('nobody' as typeof b.id, 'match', 'r1', MESSAGES[0]!)
   await until(() => out.refused === 1, 'it is counted')
   const frames: Buffer[] = []
@@ -61,7 +61,7 @@ test('rejected messages and undecodable frames are counted', async () => {
     return send.call(a.peers, to, channel, message)
   }
   for (const message of MESSAGES) out.send(b.id, 'match', 'r1', message)
-  await until(() => heard.length === 6, 'all arrive')
+  await until(() => notifications.length === 6, 'all arrive')
   const raw = { type: 'message', number: CHANNEL.lease, name: 'lease', kind: 'raft', message: bytesCodec } as const
   const [good] = frames
   const random = seededRandom(1)
@@ -75,5 +75,5 @@ test('rejected messages and undecodable frames are counted', async () => {
     send.call(a.peers, b.id, raw, changed)
   }
   out.send(b.id, 'node', 'last', MESSAGES[0]!)
-  await until(() => heard.some((line) => (line as string[])[2] === 'last'), 'the last arrives')
+  await until(() => notifications.some((line) => (line as string[])[2] === 'last'), 'the last arrives')
 })

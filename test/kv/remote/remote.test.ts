@@ -69,8 +69,8 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   const stores = founders.includes(name) ? founders : []
   const local = store.open(toy, observer, { splits: [bytes('km')], stores })
   const codec = { encode: toy.encode, decode: toy.decode, values: RESPONSE_CODEC }
-  const told = () => open.flatMap((node) => node.store.ranges().map(({ descriptor }) => descriptor))
-  const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, told)
+  const descriptors = () => open.flatMap((node) => node.store.ranges().map(({ descriptor }) => descriptor))
+  const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, descriptors)
   const client: Client = new RoutedClient({ service: 'inbox', transport, incarnation: `${name}-1`, ...common })
   const node = { name: name as HostId, rpc, store, observer, transport, client }
   for (const other of open) {
@@ -131,24 +131,24 @@ test('a packet that older versions cannot decode is sent only when its feature g
 })
 
 test('a node that sends undecodable frames is logged once a minute', () => {
-  let hear = (_from: string, _frame: Uint8Array) => {}
+  let onFrame = (_from: string, _frame: Uint8Array) => {}
   const peers = {
-    handleMessages: (_channel: unknown, { received }: { received: typeof hear }) => {
-      hear = received
+    handleMessages: (_channel: unknown, { received }: { received: typeof onFrame }) => {
+      onFrame = received
     },
     watchLinks: () => {},
   }
-  const told: unknown[] = []
+  const descriptors: unknown[] = []
   let nowMs = 0
-  const log = { ...silentLogger, warn: (fields: object) => told.push(fields) }
+  const log = { ...silentLogger, warn: (fields: object) => descriptors.push(fields) }
   const links = new StoreLinks(peers as never, { clock: { monotonic: () => nowMs }, log, isOpen: () => true })
   links.attach({ receive: () => {} } as never)
   const ofAnotherVersion = new Uint8Array([99])
-  for (const from of ['n2', 'n2', 'n3']) hear(from, ofAnotherVersion)
-  expect(told).toMatchObject([{ peer: 'n2', error: expect.stringContaining('version 99') }, { peer: 'n3' }])
+  for (const from of ['n2', 'n2', 'n3']) onFrame(from, ofAnotherVersion)
+  expect(descriptors).toMatchObject([{ peer: 'n2', error: expect.stringContaining('version 99') }, { peer: 'n3' }])
   nowMs = 60_000
-  hear('n2', ofAnotherVersion)
-  expect(told).toHaveLength(3)
+  onFrame('n2', ofAnotherVersion)
+  expect(descriptors).toHaveLength(3)
   expect(links.malformed).toBe(4)
 })
 
@@ -170,17 +170,17 @@ test('a batch can get an early acknowledgement and then its response', async () 
   const [one, two] = ends
   one!.rpc.peers.join({ node: 'n2' as HostId, address: `127.0.0.1:${two!.rpc.port}` })
   two!.rpc.peers.join({ node: 'n1' as HostId, address: `127.0.0.1:${one!.rpc.port}` })
-  const heard: unknown[] = []
+  const delivered: unknown[] = []
   const run = { stream: 'c', previous: 0, first: 1, count: 1, answered: 0 }
   const commands: ToyCommand[] = [{ type: 'append', key: 'a', word: 'x' }]
   const batch = { range: 'r', epochVersion: 1, run, keys: [bytes('ka')], commands, bytes: 10 }
-  one!.transport.propose('n2', { ...batch, early: true }, (_error, responses) => heard.push(responses))
+  one!.transport.propose('n2', { ...batch, early: true }, (_error, responses) => delivered.push(responses))
   await until(() => answers.length === 1)
   answers[0]!(null, null)
-  await until(() => heard.length === 1)
+  await until(() => delivered.length === 1)
   answers[0]!(null, ['ok'])
-  await until(() => heard.length === 2)
-  expect(heard).toEqual([null, ['ok']])
+  await until(() => delivered.length === 2)
+  expect(delivered).toEqual([null, ['ok']])
   for (const { rpc } of ends) rpc.close()
 })
 
@@ -235,19 +235,19 @@ describe('stores on real links', () => {
     const other = await start('s2', ['s1'])
     await append(other.client, 'a', 'x')
     const [range] = node.store.ranges()
-    const ask = () =>
+    const sendQuery = () =>
       new Promise<string>((resolve) => {
         const query = { range: range!.descriptor.id, epochVersion: 1, key: bytes('ka'), query: { key: 'a' } }
         other.transport.query('s1', { ...query, linearizable: true }, (error) => resolve(error?.code ?? 'ok'))
       })
-    expect(await ask()).toBe('ok')
+    expect(await sendQuery()).toBe('ok')
     // The store stops responding while its connection stays open.
     node.store.abandon()
-    const asked = ask()
+    const pendingQuery = sendQuery()
     await new Promise((resolve) => setImmediate(resolve))
     node.rpc.close()
-    expect(await asked).toBe('UNAVAILABLE')
-    expect(await ask()).toBe('UNAVAILABLE')
+    expect(await pendingQuery).toBe('UNAVAILABLE')
+    expect(await sendQuery()).toBe('UNAVAILABLE')
   })
 
   test('a call to a node that serves no ranges yet is retried', async () => {

@@ -81,12 +81,12 @@ export class Clients {
     this.#clients.push(one)
     let left = LISTS.length
     // An error, for example from a failed disk, is retried.
-    const ask = (key: string) =>
+    const readKey = (key: string) =>
       this.#send(one, key, (error) => {
-        if (error !== null) this.#options.after(PROBE_AGAIN_MS, () => ask(key))
+        if (error !== null) this.#options.after(PROBE_AGAIN_MS, () => readKey(key))
         else if (--left === 0) done()
       })
-    for (const key of LISTS) ask(key)
+    for (const key of LISTS) readKey(key)
   }
 
   /** Throws if the client history is inconsistent with the final state. */
@@ -159,8 +159,8 @@ export class Clients {
       again()
     }
     if (kind === 'read') {
-      const asked = client.query(bytes(key), { key }, { deadlineMs, linearizable: !this.#options.staleReads })
-      asked.then(
+      const pendingQuery = client.query(bytes(key), { key }, { deadlineMs, linearizable: !this.#options.staleReads })
+      pendingQuery.then(
         (result) => end(result, true),
         () => end(null, true),
       )
@@ -172,11 +172,11 @@ export class Clients {
         : kind === 'put'
           ? { type: 'put', key, value }
           : { type: 'cas', key, expect, value }
-    const told = (error: Error | null, response: Response | null) => {
+    const onDone = (error: Error | null, response: Response | null) => {
       if (error === null) end(response!.value, response!.done)
       else end(null, false)
     }
-    client.mutateWith(bytes(key), command, told, { deadlineMs })
+    client.mutateWith(bytes(key), command, onDone, { deadlineMs })
   }
 
   /** Issues bursts of list appends without waiting for responses. */
@@ -208,13 +208,13 @@ export class Clients {
     this.#sent.set(name, sent)
     sent.push(word)
     one.underWay++
-    const told = (error: Error | null, response: Response | null) => {
+    const onDone = (error: Error | null, response: Response | null) => {
       one.underWay--
       if (error === null) Object.assign(call, { end: ++this.#now, length: Number(response!.value) })
       this.#count(error === null, false)
       done(error)
     }
-    one.client.mutateWith(bytes(key), { type: 'append', key, word }, told, { deadlineMs: 120_000 })
+    one.client.mutateWith(bytes(key), { type: 'append', key, word }, onDone, { deadlineMs: 120_000 })
   }
 
   #readList(at: number): void {
@@ -230,8 +230,8 @@ export class Clients {
       length: null,
       words: [],
     }
-    const asked = this.#clients[at]!.client.query(bytes(key), { key }, { deadlineMs: 5_000, linearizable })
-    asked.then((value) => {
+    const pendingQuery = this.#clients[at]!.client.query(bytes(key), { key }, { deadlineMs: 5_000, linearizable })
+    pendingQuery.then((value) => {
       const words = wordsOf(value)
       Object.assign(call, { end: ++this.#now, length: words.length, words })
       // A non-linearizable read may return any earlier prefix of the list.
@@ -255,12 +255,12 @@ export class Clients {
     known.push(alarm)
     const command: Command = { type: 'arm', key, word: alarm.word, dueMs: nowMs() + random.below(3_000) }
     one.underWay++
-    const told = (error: Error | null) => {
+    const onDone = (error: Error | null) => {
       one.underWay--
       if (error === null) alarm.armed = true
       this.#count(error === null, false)
     }
-    one.client.mutateWith(bytes(key), command, told, { deadlineMs: 120_000 })
+    one.client.mutateWith(bytes(key), command, onDone, { deadlineMs: 120_000 })
   }
 
   #callsOf(key: string): ListCall[] {

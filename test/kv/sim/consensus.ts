@@ -303,7 +303,7 @@ function holds(disk: DiskView | undefined, range: string, { index, term }: Entry
 function endOf(disk: DiskView | undefined, range: string): { index: number; term: number; emptied: boolean } | null {
   const found = disk?.ranges.get(range)
   if (disk === undefined || found === undefined || found.hardState === null) return null
-  const floor = found.newcomer?.emptiedFor ?? null
+  const floor = found.uninitialized?.emptiedFor ?? null
   if (floor !== null) return { ...floor, emptied: true }
   return { index: found.last, term: disk.term(range, found.last) ?? 0, emptied: false }
 }

@@ -29,7 +29,7 @@ export interface DiskRange {
   last: number
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
-  newcomer: UninitializedRecord | null
+  uninitialized: UninitializedRecord | null
   installing: boolean
   gone: number
   /** Whether the disk records the range as merged into another. */
@@ -42,7 +42,7 @@ const EMPTY: Omit<DiskRange, 'terms'> = {
   last: 0,
   descriptor: null,
   applied: null,
-  newcomer: null,
+  uninitialized: null,
   installing: false,
   gone: 0,
   absorbed: false,
@@ -98,13 +98,13 @@ export class DiskView {
     const { range: name, kind } = recordOf(key, SERVICE)
     const range = this.#of(name)
     if (write.type === 'deleteRange') {
-      Object.assign(range, { descriptor: null, applied: null, newcomer: null, installing: false })
+      Object.assign(range, { descriptor: null, applied: null, uninitialized: null, installing: false })
       return name
     }
     const value = write.type === 'put' ? write.value : null
     if (kind === 'd') range.descriptor = value === null ? null : decodeDescriptor(value)
     else if (kind === 'a') range.applied = value === null ? null : decodeApplied(value)
-    else if (kind === 'n') range.newcomer = value === null ? null : decodeUninitialized(value)
+    else if (kind === 'n') range.uninitialized = value === null ? null : decodeUninitialized(value)
     else if (kind === 'i') range.installing = value !== null
     else return null
     return name

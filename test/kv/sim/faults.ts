@@ -170,11 +170,11 @@ export class Faults {
     if (!retired.has(store) && !this.#dead.includes(store)) cluster.start(store)
   }
 
-  #dies(store: string, awayMs: number): boolean {
+  #dies(store: string, downMs: number): boolean {
     const { cluster, world } = this.#it
     if (!cluster.up.includes(store)) return false
     cluster.crash(store)
-    world.clock.after(this.#random.float() * awayMs * 2, () => this.#start(store))
+    world.clock.after(this.#random.float() * downMs * 2, () => this.#start(store))
     return true
   }
 

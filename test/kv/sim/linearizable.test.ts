@@ -75,7 +75,7 @@ const append = (word: string, start: number, end = NEVER, length: number | null 
   length,
   words: [],
 })
-const look = (words: string[], start: number, end: number): ListCall => ({
+const readCall = (words: string[], start: number, end: number): ListCall => ({
   kind: 'read',
   word: '',
   words,
@@ -86,7 +86,13 @@ const look = (words: string[], start: number, end: number): ListCall => ({
 
 describe('the list checker', () => {
   test('accepts calls that are consistent with the final list', () => {
-    const calls = [append('a', 1, 2, 1), append('b', 3), look(['a'], 4, 5), look(['a', 'b'], 6, 7), append('c', 8)]
+    const calls = [
+      append('a', 1, 2, 1),
+      append('b', 3),
+      readCall(['a'], 4, 5),
+      readCall(['a', 'b'], 6, 7),
+      append('c', 8),
+    ]
     expect(checkList(calls, ['a', 'b'])).toBeNull()
   })
 
@@ -94,12 +100,12 @@ describe('the list checker', () => {
     expect(checkList([append('a', 1, 2)], [])).toContain('is lost')
     expect(checkList([], ['a', 'a'])).toContain('twice')
     expect(checkList([append('a', 1, 2, 2)], ['a'])).toContain('place 2')
-    expect(checkList([look(['b'], 1, 2)], ['a', 'b'])).toContain('found "b"')
+    expect(checkList([readCall(['b'], 1, 2)], ['a', 'b'])).toContain('found "b"')
   })
 
   test('requires a call to see everything acknowledged before it started', () => {
-    expect(checkList([append('a', 1, 2, 1), look([], 3, 4)], ['a'])).toContain('did not see')
+    expect(checkList([append('a', 1, 2, 1), readCall([], 3, 4)], ['a'])).toContain('did not see')
     expect(checkList([append('a', 1, 2, 2), append('b', 3, 4, 1)], ['b', 'a'])).toContain('did not see')
-    expect(checkList([look(['a'], 2, 3), look([], 4, 5), append('a', 1)], ['a'])).toContain('did not see')
+    expect(checkList([readCall(['a'], 2, 3), readCall([], 4, 5), append('a', 1)], ['a'])).toContain('did not see')
   })
 })

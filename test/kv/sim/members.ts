@@ -44,11 +44,11 @@ export function repair(
 ): ReplicaChange[] | null {
   const dead = replicas.find(({ store }) => lost.has(store))
   if (dead === undefined) return null
-  const away: ReplicaChange = { store: dead.store, role: 'none' }
-  if (dead.role === 'learner') return [away]
+  const removal: ReplicaChange = { store: dead.store, role: 'none' }
+  if (dead.role === 'learner') return [removal]
   const learner = replicas.find(({ store, role }) => role === 'learner' && !lost.has(store))
-  if (learner !== undefined) return [{ store: learner.store, role: 'voter' }, away]
+  if (learner !== undefined) return [{ store: learner.store, role: 'voter' }, removal]
   const free = stores.find((store) => !replicas.some((each) => each.store === store))
   if (free !== undefined) return [{ store: free, role: 'learner' }]
-  return replicas.filter(({ role }) => role === 'voter').length > 1 ? [away] : null
+  return replicas.filter(({ role }) => role === 'voter').length > 1 ? [removal] : null
 }

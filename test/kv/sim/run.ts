@@ -85,7 +85,7 @@ export async function converge(it: StoreWorld): Promise<void> {
   it.clients.check((key) => keys.get(key) ?? '')
 }
 
-const LOOK_MS = 100
+const POLL_MS = 100
 /** Time for applied entries to reach a healthy disk. */
 const PERSIST_MS = 200
 
@@ -94,7 +94,7 @@ async function within(it: StoreWorld, ms: number, promise: string, missing: () =
   const { world } = it
   const endMs = world.elapsedMs + ms
   for (;;) {
-    await world.run(LOOK_MS)
+    await world.run(POLL_MS)
     const what = missing()
     if (what === null) return
     if (world.elapsedMs > endMs) throw new Violation(`${promise} within ${ms} ms: ${what}`)

@@ -26,7 +26,7 @@ interface Disk {
   /** The state that survives a crash. */
   durable: DiskView
   /** The readable state. */
-  landed: DiskView
+  persisted: DiskView
   /** The batches written since the last sync. */
   unsynced: Batch[]
   /** The hard state last submitted to the engine, by range. */
@@ -269,7 +269,7 @@ export class StoreWorld {
           (start === undefined || key >= text(start)) && (end === undefined || key < text(end)),
       )
     for (const key of (this.cluster.observer(store) as Observer).state.keys()) {
-      if (!inside(key)) throw new Violation(`The observer of ${store} was not told that ${key} has gone`)
+      if (!inside(key)) throw new Violation(`The observer of ${store} was not notified that ${key} was deleted`)
     }
     const cursor = this.cluster.engine(store).cursor(SERVICE, {})
     while (cursor.next()) {
@@ -281,8 +281,8 @@ export class StoreWorld {
   /** Returns a description of a replica that should have been destroyed, or null. */
   #leftovers(): string | null {
     for (const store of this.stores) {
-      for (const [id, { descriptor, newcomer }] of this.#disks.get(store)!.landed.ranges) {
-        if (descriptor === null && newcomer === null) continue
+      for (const [id, { descriptor, uninitialized }] of this.#disks.get(store)!.persisted.ranges) {
+        if (descriptor === null && uninitialized === null) continue
         const latest = this.descriptors.latest.find((each) => each.id === id)
         if (latest?.replicas.some((each) => each.store === store) !== true) return `${store} keeps a replica of ${id}`
       }
@@ -330,12 +330,12 @@ export class StoreWorld {
     this.#engines.set(store, engine)
     const disk: Disk = {
       durable: new DiskView(['raft', 'meta']),
-      landed: new DiskView(['meta']),
+      persisted: new DiskView(['meta']),
       unsynced: [],
       hardStates: new Map(),
     }
     disk.durable.load(engine)
-    disk.landed.load(engine)
+    disk.persisted.load(engine)
     for (const [range, { hardState }] of disk.durable.ranges) {
       if (hardState !== null) disk.hardStates.set(range, hardState)
     }
@@ -343,7 +343,7 @@ export class StoreWorld {
     this.descriptors.restarted(store)
     const watched = new WatchedEngine(engine, {
       submitted: (batch) => this.#guard(() => this.#submitted(store, disk, batch)),
-      landed: (batch) => this.#guard(() => this.#onPersisted(store, disk, batch)),
+      persisted: (batch) => this.#guard(() => this.#onPersisted(store, disk, batch)),
       freeBytes: () => (this.full.has(store) ? 0 : Number.POSITIVE_INFINITY),
     })
     watchReadys(watched, {
@@ -373,6 +373,6 @@ export class StoreWorld {
     if (this.#disks.get(store) !== disk) return
     disk.unsynced.push(batch)
     if (batch.sync) for (const each of disk.unsynced.splice(0)) disk.durable.apply(each)
-    this.descriptors.persisted(store, disk.landed, disk.landed.apply(batch))
+    this.descriptors.persisted(store, disk.persisted, disk.persisted.apply(batch))
   }
 }

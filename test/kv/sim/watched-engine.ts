@@ -4,7 +4,7 @@ export interface EngineWatcher {
   /** Called when a batch is submitted to the engine. */
   submitted(batch: Batch): void
   /** Called when a batch is readable. If it was synced, it and all earlier batches are durable. */
-  landed(batch: Batch): void
+  persisted(batch: Batch): void
   /** Returns the simulated free disk space. */
   freeBytes(): number
 }
@@ -33,7 +33,7 @@ export class WatchedEngine implements Engine {
 
   write(batch: Batch): Promise<void> {
     this.#watcher.submitted(batch)
-    return this.#engine.write(batch).then(() => this.#watcher.landed(batch))
+    return this.#engine.write(batch).then(() => this.#watcher.persisted(batch))
   }
 
   durable(): number {

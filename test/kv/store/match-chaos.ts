@@ -82,7 +82,7 @@ export class MatchRig {
   }
 
   /** Whether the store may match the key's routes now. */
-  isSure(store: string, key: string): boolean {
+  hasLease(store: string, key: string): boolean {
     const leases = this.cluster.leases(store)
     const nowMs = leases.now()
     const spans = leases.spans().map(({ start, end, untilMs }) => ({ start, end, held: untilMs > nowMs }))
@@ -96,7 +96,7 @@ export class MatchRig {
   }
 
   match(store: string, key: string): void {
-    if (!this.isSure(store, key)) {
+    if (!this.hasLease(store, key)) {
       this.refused++
       this.cluster.leases(store).want()
       return
@@ -114,19 +114,19 @@ export class MatchRig {
   pause(store: string, forMs: number, asleep: boolean): void {
     const machine = this.cluster.machine(store)
     if (!this.cluster.up.includes(store) || machine.paused) return
-    const life = this.cluster.store(store)
+    const instance = this.cluster.store(store)
     machine.pause()
     // These publishes are the first thing that the store handles when it resumes.
     for (const key of KEYS) this.publish(store, key)
     this.world.clock.after(forMs, () => {
-      if (!this.#isSame(store, life) || !machine.paused) return
+      if (!this.#isSame(store, instance) || !machine.paused) return
       if (asleep) this.#slept.set(store, (this.#slept.get(store) ?? 0) + forMs)
       machine.resume()
     })
   }
 
-  #isSame(store: string, life: Store): boolean {
-    return this.cluster.up.includes(store) && this.cluster.store(store) === life
+  #isSame(store: string, instance: Store): boolean {
+    return this.cluster.up.includes(store) && this.cluster.store(store) === instance
   }
 
   /** Whether every store has a valid match lease for each range that the leader places on it. */
@@ -134,7 +134,7 @@ export class MatchRig {
     return KEYS.every((key) => {
       const led = this.cluster.up.flatMap((store) => this.cluster.store(store).ranges()).filter(({ leads }) => leads)
       const range = led.find(({ descriptor }) => within(bytes(`k${key}`), descriptor))
-      return range?.descriptor.replicas.every(({ store }) => this.isSure(store, key)) ?? false
+      return range?.descriptor.replicas.every(({ store }) => this.hasLease(store, key)) ?? false
     })
   }
 }

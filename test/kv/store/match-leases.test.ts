@@ -34,12 +34,12 @@ test('a single replica matches and responds immediately, without a timer, until 
   // The lease expires and is granted again on demand.
   for (let i = 0; i < 3; i++) {
     await world.run(5_000)
-    expect(rig.isSure('s1', 'a')).toBe(false)
+    expect(rig.hasLease('s1', 'a')).toBe(false)
     cluster.leases('s1').want()
-    expect(rig.isSure('s1', 'a')).toBe(true)
+    expect(rig.hasLease('s1', 'a')).toBe(true)
   }
   await world.resolve(cluster.store('s1').change('inbox-1', [{ store: 's2', role: 'learner' }]))
-  await world.runUntil(() => rig.isSure('s2', 'a'))
+  await world.runUntil(() => rig.hasLease('s2', 'a'))
   await world.resolve(rig.add('a'))
   for (const store of rig.stores) rig.match(store, 'a')
   // From now on responses are held back, because the other replica is unreachable.
@@ -47,7 +47,7 @@ test('a single replica matches and responds immediately, without a timer, until 
   rig.waits.length = 0
   await world.resolve(rig.add('a'))
   expect(rig.waits[0]).toBeGreaterThan(1_000)
-  expect(rig.isSure('s2', 'a')).toBe(false)
+  expect(rig.hasLease('s2', 'a')).toBe(false)
 })
 
 test('a partitioned leader fails its held responses, and the next leader responds', async () => {
@@ -88,7 +88,7 @@ async function leaderBehind(rig: MatchRig): Promise<void> {
   const { world } = rig
   await ledBy(rig, 'inbox-1', 's1')
   await world.resolve(rig.add('a'))
-  await world.runUntil(() => rig.isSure('s3', 'a'))
+  await world.runUntil(() => rig.hasLease('s3', 'a'))
   world.network.partition(['s1', 's2', 'client-1', 'client-2'], ['s3'])
   await ledBy(rig, 'inbox-1', 's2')
   const added = rig.add('a')
@@ -109,7 +109,7 @@ async function mergeBehind(rig: MatchRig): Promise<void> {
   rig.loses = { range: 'inbox-1', store: 's3' }
   await world.resolve(rig.add('p'))
   await world.run(3_000)
-  expect([rig.isSure('s3', 'a'), rig.isSure('s3', 'p')]).toEqual([false, true])
+  expect([rig.hasLease('s3', 'a'), rig.hasLease('s3', 'p')]).toEqual([false, true])
   const right = () =>
     cluster
       .store('s3')

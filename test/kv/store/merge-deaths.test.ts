@@ -2,15 +2,15 @@ import { describe, expect, test } from 'vitest'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { converged, type Held, LEFT, RIGHT, STORES, setup } from './merge-setup.ts'
 
-const isAsk = (packet: Packet) => packet.type === 'merge-ask' && !packet.thaw
+const isFreezeRequest = (packet: Packet) => packet.type === 'merge-ask' && !packet.thaw
 const isFrozen = (packet: Packet) => packet.type === 'merge-answer' && packet.state === 'frozen'
 /**
  * The moments at which to inject a failure: a packet, plus a delay in ms during which its effects are being written or
  * replicated.
  */
 const MOMENTS: [string, (packet: Packet) => boolean, number][] = [
-  ['when the right range is asked to freeze', isAsk, 0],
-  ['while it freezes', isAsk, 3],
+  ['when the right range is asked to freeze', isFreezeRequest, 0],
+  ['while it freezes', isFreezeRequest, 3],
   ['when it is frozen', isFrozen, 0],
   ['while the commit is in flight', isFrozen, 3],
   ['when some have committed', isFrozen, 8],
@@ -118,7 +118,7 @@ test('a snapshot of the merged range replaces both replicas on a store that was 
   await world.resolve(
     new Promise<void>((resolve) => {
       held.watchers.push((_from, _to, packets) => {
-        if (!packets.some(isFrozen) && !packets.some(isAsk)) return
+        if (!packets.some(isFrozen) && !packets.some(isFreezeRequest)) return
         resolve()
       })
       void merge().catch(() => {})

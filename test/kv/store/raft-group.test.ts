@@ -89,12 +89,12 @@ describe('a group of three', () => {
     expect(Math.max(...logBytes())).toBeLessThan(700_000)
 
     const leader = cluster.leader('inbox-1')!
-    const away = STORES.find((store) => store !== leader)!
-    cluster.crash(away)
+    const offline = STORES.find((store) => store !== leader)!
+    cluster.crash(offline)
     await write('two')
     expect(Math.min(...logBytes())).toBeGreaterThan(2_000_000)
 
-    cluster.start(away)
+    cluster.start(offline)
     await converged(held)
     await write('again')
     expect(Math.max(...logBytes())).toBeLessThan(700_000)
@@ -295,18 +295,18 @@ describe('adding and removing replicas', () => {
       const { world, cluster, append } = setup(1 + 10 * afterMs, [], FOUR, 3)
       await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
       const leader = cluster.leader('inbox-1')!
-      const away = STORES.find((each) => each !== leader)!
+      const offline = STORES.find((each) => each !== leader)!
       // While a split is being written, later entries do not complete.
       const split = cluster.store(leader).split('inbox', bytes('km'))
       await world.run(0.01)
-      await world.resolve(cluster.store(leader).change('inbox-1', [{ store: away, role: 'none' }]))
+      await world.resolve(cluster.store(leader).change('inbox-1', [{ store: offline, role: 'none' }]))
       await world.run(afterMs)
-      cluster.crash(away)
-      cluster.start(away)
+      cluster.crash(offline)
+      cluster.start(offline)
       await world.resolve(split)
       const served = () =>
         cluster
-          .store(away)
+          .store(offline)
           .ranges()
           .map(({ descriptor }) => descriptor.id)
       await world.runUntil(() => served().length === 1 && served()[0] !== 'inbox-1')
@@ -350,12 +350,12 @@ describe('adding and removing replicas', () => {
     const held = setup(1)
     const { world, cluster, append, observed } = held
     await world.resolve(append('a', 'x'))
-    const away = STORES.find((each) => each !== cluster.leader('inbox-1'))!
-    cluster.crash(away)
+    const offline = STORES.find((each) => each !== cluster.leader('inbox-1'))!
+    cluster.crash(offline)
     for (let i = 0; i < 80; i++) await world.resolve(append(`${i}`, 'w'.repeat(1_000_000)))
-    cluster.start(away)
+    cluster.start(offline)
     await converged(held)
-    expect(observed(away).size).toBe(81)
+    expect(observed(offline).size).toBe(81)
     expect(cluster.health()).toEqual([])
   })
 
@@ -430,11 +430,11 @@ describe('adding and removing replicas', () => {
     const append = (key: string, word: string) => client.mutate(bytes(`k${key}`), { type: 'append', key, word })
     await world.resolve(append('a', 'x'))
     const leader = cluster.leader('inbox-1')!
-    const [away, dead] = STORES.filter((each) => each !== leader)
-    cluster.crash(away!)
+    const [offline, dead] = STORES.filter((each) => each !== leader)
+    cluster.crash(offline!)
     for (let i = 0; i < 40; i++) await world.resolve(append(`${i}`, 'w'.repeat(100_000)))
     cluster.crash(dead!)
-    cluster.start(away!)
+    cluster.start(offline!)
     expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   })
 

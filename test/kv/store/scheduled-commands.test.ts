@@ -16,19 +16,19 @@ test('scheduled commands use the latest applied epoch, even before it is publish
 })
 
 test('an entry that schedules nothing causes one delayed poll', () => {
-  let looks = 0
+  let polls = 0
   const nothing = () => {
-    looks++
+    polls++
     return null
   }
   const due = () => {
-    looks++
+    polls++
     return []
   }
   const work = new ScheduledCommands({ due, nextDueMs: nothing } as never, { leads: true } as never)
   work.schedule(100)
   work.scheduleSoon(101)
-  expect([looks, work.dueMs]).toEqual([1, 120])
+  expect([polls, work.dueMs]).toEqual([1, 120])
   expect(work.take(120, 10)).toBeNull()
-  expect([looks, work.dueMs]).toEqual([2, Number.POSITIVE_INFINITY])
+  expect([polls, work.dueMs]).toEqual([2, Number.POSITIVE_INFINITY])
 })

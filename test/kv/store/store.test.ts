@@ -227,16 +227,16 @@ describe('store', () => {
 
   test('a service that reports a deadline but has no commands is not polled in a busy loop', async () => {
     const toy = new Toy()
-    let asked = 0
+    let requests = 0
     toy.due = () => {
-      asked++
+      requests++
       return []
     }
     const { world, append } = setup({ toy })
     await world.resolve(append('a', 'x', 1))
     await world.run(10_000)
-    expect(asked).toBeGreaterThan(5)
-    expect(asked).toBeLessThan(15)
+    expect(requests).toBeGreaterThan(5)
+    expect(requests).toBeLessThan(15)
   })
 
   test('a range whose coprocessor throws is halted and reported, and the others keep serving', async () => {

@@ -90,10 +90,10 @@ test('a replica that is installing a snapshot votes when the sender dies', async
   const append = (key: string, word: string) => client.mutate(bytes(`k${key}`), { type: 'append', key, word })
   await world.resolve(append('a', 'x'))
   const leader = cluster.leader('inbox-1')!
-  const away = stores.find((each) => each !== leader)!
-  cluster.crash(away)
+  const offline = stores.find((each) => each !== leader)!
+  cluster.crash(offline)
   for (let i = 0; i < 20; i++) await world.resolve(append(`${i}`, 'w'.repeat(100_000)))
-  cluster.start(away)
+  cluster.start(offline)
   await world.runUntil(() => chunks > 5)
   cluster.crash(leader)
   const deadMs = world.clock.monotonic()
