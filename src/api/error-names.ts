@@ -4,16 +4,16 @@ import type { ApiRoute } from './index.ts'
 
 /** Wraps routes so that their error messages show node names instead of node ids. */
 export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<NodeNames, 'replaceIds'>): ApiRoute[] {
-  const withNames = async <Answer>(answer: () => Answer | Promise<Answer>): Promise<Answer> => {
+  const withNames = async <Result>(handle: () => Result | Promise<Result>): Promise<Result> => {
     try {
-      return await answer()
+      return await handle()
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       throw new BrokerError(error.code, names.replaceIds(error.message), { cause: error })
     }
   }
   return routes.map((route) => {
-    if ('answer' in route) return { ...route, answer: (request) => withNames(() => route.answer(request)) }
+    if ('handle' in route) return { ...route, handle: (request) => withNames(() => route.handle(request)) }
     return { ...route, stream: (request, sink) => withNames(() => route.stream(request, sink)) }
   })
 }

@@ -76,7 +76,7 @@ interface JsonRoute extends RouteMetadata {
   /**
    * Handles the request. A thrown BrokerError becomes a problem response with its message, code and matching status.
    */
-  answer(request: ApiRequest): object | Promise<object>
+  handle(request: ApiRequest): object | Promise<object>
 }
 
 /** A route that streams server-sent events. Its `result` describes the data of each event, by event name. */

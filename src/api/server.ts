@@ -103,7 +103,7 @@ function addRoute(server: FastifyInstance, route: ApiRoute, streams: Streams): v
     handler: async (request, reply) => {
       const apiRequest = toApiRequest(request)
       await validation.check(apiRequest)
-      if ('answer' in route) return await route.answer(apiRequest)
+      if ('handle' in route) return await route.handle(apiRequest)
       await streams.serve(reply.raw, apiRequest.params.tenant ?? '', (sink) => route.stream(apiRequest, sink))
       return reply.hijack()
     },

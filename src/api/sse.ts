@@ -12,7 +12,7 @@ export interface EventSink {
    */
   send(event: string, data: object): boolean
   /** Resolves when the send buffer has drained or the client has disconnected. */
-  room(): Promise<void>
+  waitForDrain(): Promise<void>
   /** Ends the stream. */
   end(): void
 }
@@ -159,7 +159,7 @@ class Stream implements EventSink {
     return true
   }
 
-  async room(): Promise<void> {
+  async waitForDrain(): Promise<void> {
     const response = this.#response
     if (!response.writableNeedDrain || response.destroyed) return
     await new Promise<void>((resolve) => {

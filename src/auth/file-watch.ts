@@ -7,7 +7,7 @@ import type { Clock } from '../base/clock.ts'
 const SETTLE_MS = 50
 
 /**
- * Calls `onHint` when one of the files may have changed: on every file system notification, and also every `pollMs`,
+ * Calls `onPossibleChange` when one of the files may have changed: on every file system notification, and also every `pollMs`,
  * because network and container file systems often send none. Use {@link fingerprint} to detect an actual change.
  *
  * It watches the directories rather than the files, because editors and Kubernetes replace a file by renaming a new one
@@ -16,16 +16,16 @@ const SETTLE_MS = 50
 export class FileWatch {
   readonly #watchers: FSWatcher[] = []
   readonly #clock: Clock
-  readonly #onHint: () => void
+  readonly #onPossibleChange: () => void
   #cancelPoll: () => void = () => {}
-  #cancelHint: (() => void) | null = null
+  #cancelDebounce: (() => void) | null = null
 
-  constructor(files: readonly string[], clock: Clock, pollMs: number, onHint: () => void) {
+  constructor(files: readonly string[], clock: Clock, pollMs: number, onPossibleChange: () => void) {
     this.#clock = clock
-    this.#onHint = onHint
-    for (const folder of new Set(files.map((file) => dirname(file)))) {
+    this.#onPossibleChange = onPossibleChange
+    for (const directory of new Set(files.map((file) => dirname(file)))) {
       try {
-        const watcher = watch(folder, { persistent: false }, () => this.#hint())
+        const watcher = watch(directory, { persistent: false }, () => this.#hint())
         watcher.on('error', () => watcher.close())
         this.#watchers.push(watcher)
       } catch {
@@ -44,14 +44,14 @@ export class FileWatch {
 
   close(): void {
     this.#cancelPoll()
-    this.#cancelHint?.()
+    this.#cancelDebounce?.()
     for (const watcher of this.#watchers) watcher.close()
   }
 
   #hint(): void {
-    this.#cancelHint ??= this.#clock.after(SETTLE_MS, () => {
-      this.#cancelHint = null
-      this.#onHint()
+    this.#cancelDebounce ??= this.#clock.after(SETTLE_MS, () => {
+      this.#cancelDebounce = null
+      this.#onPossibleChange()
     })
   }
 }

@@ -70,8 +70,8 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
    * a will.
    */
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean {
-    const ask = () => this.#plugin.mayPublishWill?.(client, will) !== false
-    return this.#guard.callSync('mayPublishWill', client, ask, true)
+    const invoke = () => this.#plugin.mayPublishWill?.(client, will) !== false
+    return this.#guard.callSync('mayPublishWill', client, invoke, true)
   }
 
   async start(): Promise<void> {
@@ -102,8 +102,8 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
   #guarded<Result extends AuthResult | ExtendedAuthResult>(request: AuthRequest, result: Result): Result {
     if (result.result !== 'accepted') return result
     const { identity } = result
-    const asker = { tenant: identity.tenant, clientId: request.clientId, user: identity.user }
-    const permissions = new GuardedPermissions(identity.permissions, this.#guard, asker)
+    const caller = { tenant: identity.tenant, clientId: request.clientId, user: identity.user }
+    const permissions = new GuardedPermissions(identity.permissions, this.#guard, caller)
     return { ...result, identity: { ...identity, permissions } }
   }
 }
@@ -111,20 +111,20 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
 class GuardedPermissions implements Permissions {
   readonly #permissions: Permissions
   readonly #guard: PluginGuard
-  readonly #asker: PluginCaller
+  readonly #caller: PluginCaller
 
-  constructor(permissions: Permissions, guard: PluginGuard, asker: PluginCaller) {
+  constructor(permissions: Permissions, guard: PluginGuard, caller: PluginCaller) {
     this.#permissions = permissions
     this.#guard = guard
-    this.#asker = asker
+    this.#caller = caller
   }
 
   get all(): boolean {
-    return this.#guard.callSync('all', this.#asker, () => this.#permissions.all === true, false)
+    return this.#guard.callSync('all', this.#caller, () => this.#permissions.all === true, false)
   }
 
   get atHand(): boolean {
-    return this.#guard.callSync('atHand', this.#asker, () => this.#permissions.atHand === true, false)
+    return this.#guard.callSync('atHand', this.#caller, () => this.#permissions.atHand === true, false)
   }
 
   /**
@@ -132,27 +132,27 @@ class GuardedPermissions implements Permissions {
    * disconnect clients.
    */
   get revoked(): boolean {
-    return this.#guard.callSync('revoked', this.#asker, () => this.#permissions.revoked === true, false)
+    return this.#guard.callSync('revoked', this.#caller, () => this.#permissions.revoked === true, false)
   }
 
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
-    const ask = () => this.#permissions.publish(topic, qos, retain)
-    return this.#guard.call<PublishDecision>('publish', this.#asker, ask, isPublishDecision, () => null)
+    const invoke = () => this.#permissions.publish(topic, qos, retain)
+    return this.#guard.call<PublishDecision>('publish', this.#caller, invoke, isPublishDecision, () => null)
   }
 
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision> {
-    const ask = () => this.#permissions.subscribe(filter, qos)
+    const invoke = () => this.#permissions.subscribe(filter, qos)
     return this.#guard.call<SubscribeDecision>(
       'subscribe',
-      this.#asker,
-      ask,
+      this.#caller,
+      invoke,
       isSubscribeDecision,
       () => UNAVAILABLE.reasonCode,
     )
   }
 
   receive(topic: string): boolean {
-    return this.#guard.callSync('receive', this.#asker, () => this.#permissions.receive(topic) === true, false)
+    return this.#guard.callSync('receive', this.#caller, () => this.#permissions.receive(topic) === true, false)
   }
 }
 

@@ -152,8 +152,8 @@ async function editAlone(
  * since it was read.
  */
 async function replace(target: string, text: string, before: string): Promise<boolean> {
-  const folder = dirname(target)
-  const temporary = join(folder, `.users-${randomBytes(6).toString('hex')}.tmp`)
+  const directory = dirname(target)
+  const temporary = join(directory, `.users-${randomBytes(6).toString('hex')}.tmp`)
   try {
     const old = before === 'missing' ? null : await stat(target)
     const handle = await open(temporary, 'wx', 0o600)
@@ -170,7 +170,7 @@ async function replace(target: string, text: string, before: string): Promise<bo
     }
     if ((await fingerprint(target)) !== before) return false
     await rename(temporary, target)
-    syncDirectory(folder)
+    syncDirectory(directory)
     return true
   } finally {
     await rm(temporary, { force: true })

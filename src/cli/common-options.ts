@@ -1,4 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { DEFAULT_TENANT } from '../base/ids.ts'
+import type { ShowFlags } from './output.ts'
 
 /** Adds the options that select and override the configuration. */
 export function withConfig(command: Command): Command {
@@ -41,4 +43,32 @@ export function integerFrom(min: number): (text: string) => number {
 
 export function examples(...lines: string[]): string {
   return `\nExamples:\n${lines.map((line) => `  $ ${line}`).join('\n')}`
+}
+
+/** The flags of commands that operate on one tenant. */
+export interface TenantFlags extends ShowFlags {
+  tenant: string
+}
+
+/** Adds `--tenant` and `--json`. @param description help text of `--tenant` */
+export function withTenant(command: Command, description: string): Command {
+  return withNode(command).option('--tenant <tenant>', description, DEFAULT_TENANT).option('--json', 'print JSON')
+}
+
+/** Returns the API path prefix of a tenant. */
+export function tenantPath(tenant: string): string {
+  return `/tenants/${encodeURIComponent(tenant)}`
+}
+
+export function clientPath(client: string, { tenant }: TenantFlags): string {
+  return `${tenantPath(tenant)}/sessions/${encodeURIComponent(client)}`
+}
+
+/** Prefixes formatted output with the tenant's name, because an empty result often means the wrong tenant. */
+export function withTenantTitle<Result>(
+  { tenant }: TenantFlags,
+  format: (result: Result) => string,
+): (result: Result) => string {
+  const hint = tenant === DEFAULT_TENANT ? ' (select another with --tenant)' : ''
+  return (result) => `tenant ${tenant}${hint}\n${format(result)}`
 }

@@ -18,16 +18,16 @@ const START_SECONDS_MAX = 120
 export async function startDaemon(flags: ConfigFlags): Promise<number> {
   // Check the configuration and the lock first, so that these errors appear on the terminal before anything is spawned.
   const { config } = loadFlags(flags)
-  const folder = prepareDataDirectory(config.node.data)
-  const holder = findHolder(folder)
+  const directory = prepareDataDirectory(config.node.data)
+  const holder = findHolder(directory)
   if (holder) {
     throw new BrokerError(
       'CONFLICT',
-      `Cannot use the data directory "${folder}": it is in use by process ${holder.pid}; stop that process, or choose another directory with --data`,
+      `Cannot use the data directory "${directory}": it is in use by process ${holder.pid}; stop that process, or choose another directory with --data`,
     )
   }
-  const logFile = join(folder, LOG_FILE)
-  const child = spawnDetached(flags, folder, logFile)
+  const logFile = join(directory, LOG_FILE)
+  const child = spawnDetached(flags, directory, logFile)
   const message = await waitForMessage(child, logFile)
   child.disconnect()
   child.unref()
@@ -36,7 +36,7 @@ export async function startDaemon(flags: ConfigFlags): Promise<number> {
   return EXIT.ok
 }
 
-function spawnDetached(flags: ConfigFlags, folder: string, logFile: string): ChildProcess {
+function spawnDetached(flags: ConfigFlags, directory: string, logFile: string): ChildProcess {
   const args = ['start', ...(flags.config === undefined ? [] : ['--config', flags.config])]
   for (const setting of flags.set ?? []) args.push('--set', setting)
   if (flags.data !== undefined) args.push('--data', flags.data)
@@ -46,7 +46,7 @@ function spawnDetached(flags: ConfigFlags, folder: string, logFile: string): Chi
   try {
     log = openSync(logFile, 'a', 0o640)
   } catch (error) {
-    throw dataDirectoryError(folder, error)
+    throw dataDirectoryError(directory, error)
   }
   const child = spawn(process.execPath, [...process.execArgv, process.argv[1]!, ...args], {
     detached: true,

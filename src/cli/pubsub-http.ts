@@ -5,10 +5,10 @@ import type { PublishResult } from '../admin/messages/publisher.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import { apiRequestTo, openApiStream } from './api-client.ts'
 import type { ClientFlags } from './client/connect.ts'
+import { tenantPath } from './common-options.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { apiUrlOf, type Target } from './target.ts'
-import { tenantPath } from './tenant-option.ts'
 
 const MQTT_ONLY_FLAGS = [
   ...['url', 'user', 'password', 'passwordFile', 'session', 'cert', 'key', 'insecure'],

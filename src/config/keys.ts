@@ -126,15 +126,15 @@ function nearestKey(root: GroupOption, table: OptionTable, place: Path, word: st
   const below = named(listKeys(table, place))
   const own = below.find((path) => path.length === place.length + 1)
   if (own !== undefined || below.length === 1) return join(own ?? below[0]!)
-  const everywhere = named(listKeys(root.options))
-  const above = everywhere.find((path) => {
+  const sameName = named(listKeys(root.options))
+  const above = sameName.find((path) => {
     const isSame = (part: string, index: number) => part === place[index] || part.startsWith('<')
     return path.length === place.length && path.slice(0, -1).every(isSame)
   })
   if (above !== undefined) return join([...place.slice(0, -1), above.at(-1)!])
   const sibling = nearest(word, Object.keys(table))
   if (sibling !== null) return join([...place, sibling])
-  return everywhere.length === 1 ? join(everywhere[0]!) : null
+  return sameName.length === 1 ? join(sameName[0]!) : null
 }
 
 function listKeys(table: OptionTable, path: Path = []): Path[] {

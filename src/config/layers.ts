@@ -91,7 +91,7 @@ export class Layers {
   addSetting(text: string): void {
     const equals = text.indexOf('=')
     if (equals <= 0) {
-      // The error quotes the `--set` argument only if it starts with a known key: anything else may be a secret.
+      // The error quotes only a known key from the `--set` argument, because anything else may be a secret.
       const key = /^[\w.-]*/.exec(text)![0]
       const shown = Object.hasOwn(this.#root.options, key.split('.')[0]!) ? ` ${key}` : ''
       this.#problems.push(`--set${shown}: must be KEY=VALUE, such as --set api.port=8091`)

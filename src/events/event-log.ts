@@ -198,7 +198,7 @@ function typesFrom(level: EventLevel): EventType[] {
   const types = Object.keys(EVENTS) as EventType[]
   return types.filter((type) => {
     if (type === 'message.dropped' || 'perMessage' in EVENTS[type]) return false
-    // A disconnect is logged at `info` if the broker caused it, and otherwise at `debug`.
+    // Always listen for disconnects, because their log level depends on whether the broker caused them.
     return type === 'client.disconnected' || LEVELS.indexOf(EVENTS[type].level) >= least
   })
 }

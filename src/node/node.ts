@@ -132,7 +132,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const desk = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
   const parts = { config, cluster, ranges, desk, services, plugins, mqtt, clock, log }
-  const logAndDrain = maintenanceApiRoutes({ ...parts, log, placesFor: rebalance.placesFor })
+  const logAndDrain = maintenanceApiRoutes({ ...parts, log, redirectTargetsFor: rebalance.redirectTargetsFor })
   const routes = withNodeNamesInErrors(
     [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...rebalance.routes, ...trafficRoutes, ...logAndDrain],
     new NodeNames(() => cluster.memberList.list().members),

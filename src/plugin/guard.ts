@@ -60,39 +60,39 @@ export class PluginGuard implements MetricSource {
   }
 
   /** Calls the plugin and returns its result, or that of `onFailure`. Returns a promise only if the plugin did. */
-  call<Answer>(
+  call<Result>(
     call: string,
-    asker: PluginCaller,
-    ask: () => Answer | PromiseLike<Answer>,
-    valid: (answer: Answer) => boolean,
-    onFailure: (failure: PluginFailure, error?: unknown) => Answer,
-  ): Answer | Promise<Answer> {
+    caller: PluginCaller,
+    invoke: () => Result | PromiseLike<Result>,
+    valid: (result: Result) => boolean,
+    onFailure: (failure: PluginFailure, error?: unknown) => Result,
+  ): Result | Promise<Result> {
     const { clock } = this.#options
     this.#callsTotal++
-    const fail = (failure: PluginFailure, error?: unknown): Answer => {
-      this.#count(failure, call, asker, error)
+    const fail = (failure: PluginFailure, error?: unknown): Result => {
+      this.#count(failure, call, caller, error)
       return onFailure(failure, error)
     }
     if (this.#pending >= (this.#options.pendingMax ?? PENDING_MAX)) return fail('overload')
-    if (this.breaker.open && !this.breaker.allows(clock.monotonic(), subjectOf(asker))) return fail('circuit-open')
+    if (this.breaker.open && !this.breaker.allows(clock.monotonic(), subjectOf(caller))) return fail('circuit-open')
     try {
-      const answer = ask()
-      if (isPromise(answer)) return this.#wait(answer, valid, fail)
-      if (!valid(answer)) return fail('shape')
+      const result = invoke()
+      if (isPromise(result)) return this.#wait(result, valid, fail)
+      if (!valid(result)) return fail('shape')
       this.breaker.succeeded()
-      return answer
+      return result
     } catch (error) {
       return fail('throw', error)
     }
   }
 
   /** Like {@link call}, for plugin functions that must be synchronous. Returns `onFailure` if the plugin throws. */
-  callSync<Answer>(call: string, asker: PluginCaller, ask: () => Answer, onFailure: Answer): Answer {
+  callSync<Result>(call: string, caller: PluginCaller, invoke: () => Result, onFailure: Result): Result {
     this.#callsTotal++
     try {
-      return ask()
+      return invoke()
     } catch (error) {
-      this.#count('throw', call, asker, error)
+      this.#count('throw', call, caller, error)
       return onFailure
     }
   }
@@ -101,9 +101,9 @@ export class PluginGuard implements MetricSource {
    * Records a plugin call that was made and validated outside this guard.
    * @param failure null if the call succeeded
    */
-  record(call: string, asker: PluginCaller, failure: { reason: PluginFailure; message: string } | null): void {
+  record(call: string, caller: PluginCaller, failure: { reason: PluginFailure; message: string } | null): void {
     this.#callsTotal++
-    if (failure !== null) this.#reportFailure(failure.reason, call, asker, failure.message)
+    if (failure !== null) this.#reportFailure(failure.reason, call, caller, failure.message)
   }
 
   collect(sink: MetricSink): void {
@@ -121,42 +121,42 @@ export class PluginGuard implements MetricSource {
     }
   }
 
-  #wait<Answer>(
-    promise: PromiseLike<Answer>,
-    valid: (answer: Answer) => boolean,
-    fail: (failure: PluginFailure, error?: unknown) => Answer,
-  ): Promise<Answer> {
+  #wait<Result>(
+    promise: PromiseLike<Result>,
+    valid: (result: Result) => boolean,
+    fail: (failure: PluginFailure, error?: unknown) => Result,
+  ): Promise<Result> {
     this.#pending++
     return new Promise((resolve) => {
       let settled = false
-      const settle = (answer: () => Answer): void => {
+      const settle = (result: () => Result): void => {
         if (settled) return
         settled = true
         this.#pending--
         cancel()
-        resolve(answer())
+        resolve(result())
       }
       const deadlineMs = this.#options.deadlineMs ?? DEADLINE_MS
       const cancel = this.#options.clock.after(deadlineMs, () => settle(() => fail('timeout')))
       promise.then(
-        (answer) =>
+        (result) =>
           settle(() => {
-            if (!valid(answer)) return fail('shape')
+            if (!valid(result)) return fail('shape')
             this.breaker.succeeded()
-            return answer
+            return result
           }),
         (error: unknown) => settle(() => fail('throw', error)),
       )
     })
   }
 
-  #count(reason: PluginFailure, call: string, asker: PluginCaller, error: unknown): void {
+  #count(reason: PluginFailure, call: string, caller: PluginCaller, error: unknown): void {
     const { clock, logger } = this.#options
     if (error instanceof InvalidPluginResponse || error instanceof RequestDeclined) this.breaker.succeeded()
     else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') {
-      this.breaker.failed(clock.monotonic(), subjectOf(asker))
+      this.breaker.failed(clock.monotonic(), subjectOf(caller))
     }
-    const count = this.#reportFailure(reason, call, asker, error instanceof Error ? error.message : '')
+    const count = this.#reportFailure(reason, call, caller, error instanceof Error ? error.message : '')
     // Logs the stack trace for the plugin's author, but only when the failure count is a power of two.
     if (error !== undefined && (count & (count - 1)) === 0) {
       logger.warn({ plugin: this.#plugin, call, count, err: error }, 'Plugin threw an exception')

@@ -16,21 +16,21 @@ export const SUB_BROKER_SHAPE: PluginShape = ['start', 'deliver', 'stop?']
 export const USER_PROPERTIES_SHAPE: PluginShape = ['userProperties']
 
 /**
- * Loads a plugin module, given as a path relative to `folder` or as a package installed there. Its default export is
+ * Loads a plugin module, given as a path relative to `directory` or as a package installed there. Its default export is
  * the plugin, or a factory function that takes a {@link PluginContext}. Throws PLUGIN_FAILED.
  */
 export async function loadPlugin<Plugin>(
   kind: string,
   specifier: string,
   shape: PluginShape,
-  folder: string,
+  directory: string,
   context: PluginContext,
 ): Promise<Plugin> {
   const fail = (problem: string, cause?: unknown) =>
     new BrokerError('PLUGIN_FAILED', `Cannot load ${kind} plugin "${specifier}": ${problem}`, { cause })
   let exported: unknown
   try {
-    const module = (await import(locate(specifier, folder))) as { default?: unknown }
+    const module = (await import(locate(specifier, directory))) as { default?: unknown }
     // CommonJS modules that were compiled from ES modules hold their default export one level deeper.
     const inner = module.default as { __esModule?: boolean; default?: unknown } | undefined
     exported = inner?.__esModule === true ? inner.default : module.default
@@ -56,7 +56,7 @@ function named(plugin: { name?: unknown }, specifier: string): object {
   return Object.defineProperty(plugin, 'name', { value: specifier })
 }
 
-function locate(specifier: string, folder: string): string {
-  if (specifier.startsWith('.') || isAbsolute(specifier)) return pathToFileURL(resolve(folder, specifier)).href
-  return pathToFileURL(createRequire(`${resolve(folder)}/`).resolve(specifier)).href
+function locate(specifier: string, directory: string): string {
+  if (specifier.startsWith('.') || isAbsolute(specifier)) return pathToFileURL(resolve(directory, specifier)).href
+  return pathToFileURL(createRequire(`${resolve(directory)}/`).resolve(specifier)).href
 }

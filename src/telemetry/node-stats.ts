@@ -93,8 +93,8 @@ export function parseNodeStats(response: object): NodeStats {
 
 /** Sums the statistics of all nodes. The cluster's uptime is that of its longest-running node. */
 export function sumOf(nodes: readonly NodeStats[]): NodeStats {
-  const sums = NAMES.map((name) => [name, nodes.reduce((sum, figures) => sum + figures[name], 0)])
-  const uptimeSeconds = Math.max(0, ...nodes.map((figures) => figures.uptimeSeconds))
+  const sums = NAMES.map((name) => [name, nodes.reduce((sum, nodeStats) => sum + nodeStats[name], 0)])
+  const uptimeSeconds = Math.max(0, ...nodes.map((nodeStats) => nodeStats.uptimeSeconds))
   return { ...(Object.fromEntries(sums) as NodeStats), uptimeSeconds }
 }
 

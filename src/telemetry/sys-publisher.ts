@@ -18,7 +18,7 @@ export interface SysOptions {
 export interface SysParts {
   options: SysOptions
   version: string
-  figures(): NodeStats
+  localStats(): NodeStats
   members(): readonly Member[]
   control: AdminRpc
   router: Pick<Router, 'publishMessage'>
@@ -44,8 +44,8 @@ export class SysPublisher {
 
   constructor(parts: SysParts) {
     this.#parts = parts
-    const { options, control, figures } = parts
-    control.handle(STATS_REQUEST, () => ({ ...figures(), publishes: options.enabled }))
+    const { options, control, localStats } = parts
+    control.handle(STATS_REQUEST, () => ({ ...localStats(), publishes: options.enabled }))
   }
 
   start(): void {
@@ -95,7 +95,7 @@ export class SysPublisher {
     const later: Member[] = []
     const self = alive.find((member) => member.self)
     for (const member of alive.toSorted((a, b) => (a.id < b.id ? -1 : 1))) {
-      if (member.self) stats.set(member.id, this.#parts.figures())
+      if (member.self) stats.set(member.id, this.#parts.localStats())
       else if (self !== undefined && member.id > self.id) later.push(member)
       else if (await this.#queryNode(member, stats)) return null
     }

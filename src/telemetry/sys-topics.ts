@@ -16,8 +16,8 @@ const LOADS: readonly (readonly [string, keyof NodeStats])[] = [
 ]
 
 /** Returns the traffic topics and their values, under Mosquitto's names. */
-export function trafficTopics(figures: NodeStats): Record<string, string> {
-  const { uptimeSeconds, ...counts } = figures
+export function trafficTopics(nodeStats: NodeStats): Record<string, string> {
+  const { uptimeSeconds, ...counts } = nodeStats
   const values = {
     'clients/connected': counts.connections,
     'bytes/received': counts.bytesReceived,
@@ -99,9 +99,10 @@ export class SysTopics {
    */
   #increase(stats: ReadonlyMap<string, NodeStats>, name: keyof NodeStats): number {
     let increase = 0
-    for (const [node, figures] of stats) {
+    for (const [node, nodeStats] of stats) {
       const before = this.#before.get(node)
-      if (before !== undefined) increase += figures[name] < before[name] ? figures[name] : figures[name] - before[name]
+      if (before !== undefined)
+        increase += nodeStats[name] < before[name] ? nodeStats[name] : nodeStats[name] - before[name]
     }
     return increase
   }

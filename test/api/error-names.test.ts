@@ -14,14 +14,14 @@ test('error messages show node names instead of ids', async () => {
   const place = { method: 'GET', path: '/things', role: 'read', tag: 'things', summary: 'Fails.' } as const
   const routes = withNodeNamesInErrors(
     [
-      { ...place, answer: fail },
+      { ...place, handle: fail },
       { ...place, stream: fail },
     ],
     new NodeNames(() => members),
   )
-  const [first, second] = routes as [Extract<ApiRoute, { answer: unknown }>, Extract<ApiRoute, { stream: unknown }>]
+  const [first, second] = routes as [Extract<ApiRoute, { handle: unknown }>, Extract<ApiRoute, { stream: unknown }>]
   const problem = { code: 'TIMEOUT', message: 'No answer from node "n3" in time' }
-  await expect(first.answer({} as ApiRequest)).rejects.toMatchObject(problem)
+  await expect(first.handle({} as ApiRequest)).rejects.toMatchObject(problem)
   await expect(second.stream({} as ApiRequest, {} as EventSink)).rejects.toMatchObject(problem)
   const { silent } = await new ClusterBroadcast({ request: fail } as unknown as AdminRpc, () => members, null).request({
     ask: 'x',

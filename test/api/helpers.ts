@@ -23,14 +23,14 @@ export function token(name: string, role: ApiToken['role'], of: string | null = 
 }
 
 /** A route that echoes its request. */
-export function echo(route: Partial<Extract<ApiRoute, { answer: unknown }>>): ApiRoute {
+export function echo(route: Partial<Extract<ApiRoute, { handle: unknown }>>): ApiRoute {
   return {
     method: 'GET',
     path: '/things',
     role: 'read',
     tag: 'things',
     summary: 'Echoes.',
-    answer: ({ params, query, body }) => ({ params, query, body }),
+    handle: ({ params, query, body }) => ({ params, query, body }),
     ...route,
   }
 }

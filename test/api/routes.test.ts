@@ -90,7 +90,7 @@ test('other content types and larger bodies are accepted only by routes that dec
     path: '/bytes',
     body: 'bytes',
     bodyBytesMax: 200_000,
-    answer: ({ body }) => ({ bytes: (body as Buffer).length, first: (body as Buffer)[0] }),
+    handle: ({ body }) => ({ bytes: (body as Buffer).length, first: (body as Buffer)[0] }),
   })
   const big = echo({ method: 'POST', path: '/big', body: { type: 'object', additionalProperties: true } })
   api = await openTestApi({ routes: [bytes, big, { ...big, path: '/bigger', bodyBytesMax: 200_000 }] })
@@ -151,12 +151,12 @@ test('each error code has its status, and an unexpected error reveals no details
     QUOTA_EXCEEDED: 429,
   }
   const routes = Object.keys(statuses).map((code): ApiRoute => {
-    return echo({ path: `/${code}`, answer: () => Promise.reject(new BrokerError(code as ErrorCode, `It is ${code}`)) })
+    return echo({ path: `/${code}`, handle: () => Promise.reject(new BrokerError(code as ErrorCode, `It is ${code}`)) })
   })
   const bug = () => {
     throw new Error('password=hush')
   }
-  api = await openTestApi({ log, routes: [...routes, echo({ path: '/bug/:id', answer: bug })] })
+  api = await openTestApi({ log, routes: [...routes, echo({ path: '/bug/:id', handle: bug })] })
   for (const [code, status] of Object.entries(statuses))
     expect(await refused(`/${code}`)).toBe(`${status} It is ${code}`)
   expect(log.lines).toEqual([])
@@ -177,7 +177,7 @@ test('a malformed HTTP request also gets a problem response', async () => {
 
 test('concurrent large bodies are rejected until earlier requests finish', async () => {
   const route = { method: 'POST', path: '/big', body: { type: 'string' }, bodyBytesMax: 1 << 26 } as const
-  api = await openTestApi({ routes: [echo({ ...route, answer: () => ({}) })] })
+  api = await openTestApi({ routes: [echo({ ...route, handle: () => ({}) })] })
   const { hostname, port } = new URL(api.address)
   const slow = connect(Number(port), hostname).on('error', () => {})
   const head = [

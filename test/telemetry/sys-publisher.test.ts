@@ -29,7 +29,7 @@ function clusterOf(names: string, enabled: string) {
     const publisher = new SysPublisher({
       options: { enabled: enabled.includes(id), periodSeconds: 10, tenant: 'ops' },
       version: '1',
-      figures: () => parseNodeStats({ connections: 1 }),
+      localStats: () => parseNodeStats({ connections: 1 }),
 
       members,
       control: control as unknown as AdminRpc,

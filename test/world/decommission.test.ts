@@ -17,7 +17,7 @@ function departureOf(it: BrokerWorld, machine: Machine): Decommissioner {
     state: () => ranges.meta.state,
     self: machine.hostId,
     names: new NodeNames(() => members),
-    landscape: () => ranges.balanceController.clusterState(null),
+    clusterState: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),
     held: () => ranges.store.ranges().length,
     leadsMeta: () => ranges.led('cluster').length > 0,

@@ -56,7 +56,7 @@ test('an inbox range is split once, near the key that a rule names', async () =>
     state: () => ranges.meta.state,
 
     rules: () => ranges.rules(),
-    landscape: () => ranges.balanceController.clusterState(null),
+    clusterState: () => ranges.balanceController.clusterState(null),
     names: new NodeNames(() => []),
   })
   const cuts: string[] = []

@@ -20,7 +20,7 @@ export function balancerAdminOf({ ranges }: Node): BalancerAdmin {
     state: () => ranges.meta.state,
 
     rules: () => ranges.rules(),
-    landscape: () => ranges.balanceController.clusterState(null),
+    clusterState: () => ranges.balanceController.clusterState(null),
     names: new NodeNames(() => []),
   })
 }

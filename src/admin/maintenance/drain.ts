@@ -21,15 +21,15 @@ export interface DrainInfo {
 export interface DrainOptions {
   control: AdminRpc
   names: NodeNames
-  keeper: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
+  balanceController: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
-  mover: Redirector | null
+  redirector: Redirector | null
   connections(): number
   quorumAtRisk?(): string[]
   /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
   /** Returns the redirect targets for all clients of a node, or null if no other node can take them. */
-  placesFor(node: HostId): Promise<RedirectRequest['to'] | null>
+  redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null>
   /** The default number of clients that a draining node disconnects per second. */
   perSecond: number
   log: Logger
@@ -61,9 +61,9 @@ export class Drain {
 
   /** @param perSecond clients to disconnect per second, or null for the configured rate */
   async begin(node: string, perSecond: number | null): Promise<DrainInfo> {
-    const { names, placesFor } = this.#options
+    const { names, redirectTargetsFor } = this.#options
     const id = names.find(node)
-    const to = await placesFor(id)
+    const to = await redirectTargetsFor(id)
     if (to === null) {
       const why = 'no other node is ready to serve its clients'
       throw new BrokerError('CONFLICT', `Cannot drain ${names.of(id)}: ${why}`)
@@ -90,23 +90,23 @@ export class Drain {
   // --- Request handler on the drained node
 
   #handleRequest({ order }: AdminRequest): DrainStatus {
-    const { keeper, mover, connections, quorumAtRisk, announce, log } = this.#options
-    if (order === null && keeper.draining) {
-      keeper.endDrain()
-      mover?.reopen()
+    const { balanceController, redirector, connections, quorumAtRisk, announce, log } = this.#options
+    if (order === null && balanceController.draining) {
+      balanceController.endDrain()
+      redirector?.reopen()
       announce(false)
       log.info({}, 'Drain cancelled: accepting clients again')
     } else if (order !== undefined && order !== null) {
       const parsed = this.#parseOrder(order)
-      void keeper.drain(HAND_OVER_MS_MAX)
+      void balanceController.drain(HAND_OVER_MS_MAX)
       announce(true)
-      mover?.drain(parsed)
+      redirector?.drain(parsed)
       log.info({ perSecond: parsed.perSecond }, 'Drain started: moving range leaderships and clients to other nodes')
     }
     return {
-      draining: keeper.draining,
+      draining: balanceController.draining,
       connections: connections(),
-      leaders: keeper.leadersToTransfer,
+      leaders: balanceController.leadersToTransfer,
       quorumAtRisk: quorumAtRisk?.(),
     }
   }

@@ -19,7 +19,7 @@ export interface LogLevelChange {
 
 export interface LogLevelOptions {
   control: AdminRpc
-  everywhere: ClusterBroadcast
+  broadcast: ClusterBroadcast
   names: NodeNames
   log: LeveledLogger
   configured: LogLevel
@@ -47,10 +47,10 @@ export class LogLevels {
   }
 
   async #request(more: { set?: LogLevel | null }, node: string | null): Promise<LogLevelList> {
-    const { everywhere, names } = this.#options
+    const { broadcast, names } = this.#options
     const only = node === null ? null : names.find(node)
     const request = { ask: LOG_LEVEL_REQUEST, ...more }
-    const { answers, silent } = await everywhere.request<{ level: LogLevel; configured: LogLevel }>(request, { only })
+    const { answers, silent } = await broadcast.request<{ level: LogLevel; configured: LogLevel }>(request, { only })
     const nodes = answers.map(({ node: { id }, answer: { level, configured } }) => ({
       node: names.of(id),
       level,

@@ -30,7 +30,7 @@ export interface BalancerAdminOptions {
   /** Returns the effective balancer rules. */
   rules(): Rules
   /** Returns the state of all nodes and ranges, from which a dry run of the balancers computes its plan. */
-  landscape(): ClusterState
+  clusterState(): ClusterState
   names: NodeNames
   /** Returns the wall-clock time in milliseconds. */
   now(): number
@@ -84,19 +84,21 @@ export class BalancerAdmin {
   }
 
   list(): BalancerList {
-    const { rules, landscape, names, now } = this.#options
+    const { rules, clusterState, names, now } = this.#options
     const effective = rules()
     const infos = this.rules()
-    const plan = balance(landscape(), now(), effective).map(({ balancer, range, store, action, reason }): PlanItem => {
-      return {
-        balancer,
-        range,
-        node: names.of(store),
-        id: store,
-        action: action.type,
-        reason: names.replaceIds(reason),
-      }
-    })
+    const plan = balance(clusterState(), now(), effective).map(
+      ({ balancer, range, store, action, reason }): PlanItem => {
+        return {
+          balancer,
+          range,
+          node: names.of(store),
+          id: store,
+          action: action.type,
+          reason: names.replaceIds(reason),
+        }
+      },
+    )
     const balancers = BALANCERS.map((name): BalancerInfo => {
       const source = infos.find((rule) => rule.name === `enabled.${name}`)!.source
       return { name, enabled: isEnabled(effective, name), source }

@@ -19,7 +19,7 @@ export interface DecommissionerOptions {
   state(): MetaState
   self: HostId
   names: NodeNames
-  landscape(): ClusterState
+  clusterState(): ClusterState
   /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
   unreachable?(): Promise<readonly string[]>
   rules(): Rules
@@ -156,7 +156,7 @@ export class Decommissioner {
     await this.#waitWhile(() => {
       const { plan } = this.info(nameOrId, unreachable)
       if (plan === null || plan.refused.length === 0 || plan.restart.length > 0) return false
-      return this.#options.landscape().ranges.some(({ leaderStore }) => leaderStore === null)
+      return this.#options.clusterState().ranges.some(({ leaderStore }) => leaderStore === null)
     })
     return this.info(nameOrId, unreachable)
   }
@@ -200,7 +200,7 @@ export class Decommissioner {
   /** Finds a member that has no replicas and has been dead for a long time. */
   #findDeadMember(): HostId | null {
     const { members } = this.#options.state()
-    const { stores, ranges, gaps = [] } = this.#options.landscape()
+    const { stores, ranges, gaps = [] } = this.#options.clusterState()
     if (gaps.length > 0) return null
     const holding = new Set(ranges.flatMap(({ descriptor }) => descriptor.replicas.map(({ store }) => store)))
     const known = new Map(stores.map((store) => [store.id, store]))
@@ -216,9 +216,9 @@ export class Decommissioner {
   }
 
   #isResponsibleFor(host: HostId): boolean {
-    const { self, leadsMeta, landscape } = this.#options
+    const { self, leadsMeta, clusterState } = this.#options
     if (host === self) return true
-    return leadsMeta() && landscape().stores.every(({ id, alive }) => id !== host || !alive)
+    return leadsMeta() && clusterState().stores.every(({ id, alive }) => id !== host || !alive)
   }
 
   /**
@@ -226,8 +226,8 @@ export class Decommissioner {
    * incomplete.
    */
   #isEmpty(): boolean {
-    const { held, landscape } = this.#options
-    return held() === 0 && landscape().ranges.length > 0
+    const { held, clusterState } = this.#options
+    return held() === 0 && clusterState().ranges.length > 0
   }
 
   async #finish(host: HostId): Promise<void> {
@@ -253,14 +253,14 @@ export class Decommissioner {
 
   #plan(host: HostId, unreachable: readonly string[] = []): DecommissionPlan {
     const { rules, state, clock } = this.#options
-    const landscape = this.#options.landscape()
-    const stores = landscape.stores.map((store) =>
+    const clusterState = this.#options.clusterState()
+    const stores = clusterState.stores.map((store) =>
       unreachable.includes(store.id) ? { ...store, alive: false } : store,
     )
     // After `flockmq recover`, a lost node is still listed in the cluster metadata, but no longer in gossip or in any
     // replica set.
     if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
-    return decommissionPlan({ ...landscape, stores }, clock.now(), rules(), host)
+    return decommissionPlan({ ...clusterState, stores }, clock.now(), rules(), host)
   }
 
   #named(plan: DecommissionPlan): DecommissionPlan {

@@ -12,12 +12,12 @@ import type { RangeCollector } from './range-collector.ts'
 
 export interface RangeAdminOptions {
   control: AdminRpc
-  gather: RangeCollector
+  collector: RangeCollector
   names: NodeNames
   store: Pick<Store, 'ranges' | 'split' | 'transfer' | 'change' | 'merge'>
   self: HostId
   /** Returns a valid split key near the given key, or null if there is none. */
-  cutNear(range: RangeDescriptor, key: Uint8Array): Uint8Array | null
+  splitKeyNear(range: RangeDescriptor, key: Uint8Array): Uint8Array | null
   /** Returns a split key that divides the range's bytes about evenly, or null if there is none. */
   middleOf(range: RangeDescriptor): Promise<Uint8Array | null>
   /**
@@ -70,8 +70,8 @@ export class RangeAdmin {
 
   /** Runs the operation, forwarding it to the range's leader if that is another node. */
   async act(range: string, act: RangeOperation): Promise<RangeOperationResult> {
-    const { gather, control, self } = this.#options
-    const { range: found } = await gather.range(range)
+    const { collector, control, self } = this.#options
+    const { range: found } = await collector.range(range)
     if (found.leader === null)
       throw new BrokerError('NO_QUORUM', `Range "${range}" has no leader: retry once it has a quorum`)
     if (act.type === 'move') await this.#checkTarget(range, act.to)
@@ -112,7 +112,7 @@ export class RangeAdmin {
   }
 
   async #split(descriptor: RangeDescriptor, hex: string | null): Promise<RangeOperationResult> {
-    const { store, cutNear, middleOf } = this.#options
+    const { store, splitKeyNear, middleOf } = this.#options
     const { id, service, start } = descriptor
     const key = hex === null ? await middleOf(descriptor) : new Uint8Array(Buffer.from(hex, 'hex'))
     if (key === null)
@@ -124,7 +124,7 @@ export class RangeAdmin {
         `Key ${hexOf(key)} is not inside range "${id}": a split key must be after the range's start and before its end`,
       )
     }
-    const cut = cutNear(descriptor, key)
+    const cut = splitKeyNear(descriptor, key)
     if (cut === null || compareBytes(cut, key) !== 0) {
       const near = cut === null ? '' : `; the nearest valid key is ${hexOf(cut)}`
       throw invalidArgument(
@@ -136,10 +136,10 @@ export class RangeAdmin {
   }
 
   async #merge({ id, end }: RangeDescriptor): Promise<RangeOperationResult> {
-    const { store, gather } = this.#options
+    const { store, collector } = this.#options
     if (end === undefined) throw invalidArgument(`Range "${id}" has no right neighbour: it is the last one`)
     const service = this.#leaderStats(id).descriptor.service
-    const right = await this.#rightOf(service, hexOf(end), gather)
+    const right = await this.#rightOf(service, hexOf(end), collector)
     if (right === null)
       throw new BrokerError(
         'NOT_FOUND',
@@ -149,10 +149,10 @@ export class RangeAdmin {
     return { done: true, message: `Merged range "${right}" into range "${id}"` }
   }
 
-  async #rightOf(service: string, start: string, gather: RangeCollector): Promise<string | null> {
+  async #rightOf(service: string, start: string, collector: RangeCollector): Promise<string | null> {
     let after: string | null = ''
     while (after !== null) {
-      const page = await gather.list({ service, id: null, after, limit: 1_000 })
+      const page = await collector.list({ service, id: null, after, limit: 1_000 })
       const found = page.ranges.find((range) => range.start === start)
       if (found !== undefined) return found.id
       after = page.next

@@ -25,9 +25,9 @@ export interface RangeCollectorOptions {
   names: NodeNames
   /** Returns the statistics of this store's replicas. */
   ranges(): RangeStats[]
-  heard(): ReportedRange[]
+  gossiped(): ReportedRange[]
   /** Returns the view of the whole cluster that the balancers use. */
-  landscape(): ClusterState
+  clusterState(): ClusterState
   rules(): Rules
   clock: Clock
 }
@@ -52,11 +52,11 @@ export class RangeCollector {
   }
 
   async list(query: RangeQuery): Promise<RangeList> {
-    const { members, names, heard } = this.#options
+    const { members, names, gossiped } = this.#options
     const targets = members().filter(({ state }) => state !== 'left')
     const pages = new Map<string, ReplicaReportPage>()
     const nodes = await Promise.all(targets.map((member) => this.#queryNode(member, query, pages)))
-    const { groups, next } = mergePages(pages, heard(), query)
+    const { groups, next } = mergePages(pages, gossiped(), query)
     const nameOf = (store: string) => names.of(store)
     return { nodes, ranges: groups.map((group) => rangeOf(group, nameOf, (store) => pages.has(store))), next }
   }
@@ -74,9 +74,9 @@ export class RangeCollector {
   }
 
   async explain(id: string): Promise<RangeExplanation> {
-    const { names, landscape, rules, clock } = this.#options
+    const { names, clusterState, rules, clock } = this.#options
     const { range, nodes } = await this.range(id)
-    const sentences = explain(landscape(), clock.now(), rules(), id)
+    const sentences = explain(clusterState(), clock.now(), rules(), id)
     for (const { node, note } of range.replicas) if (note !== 'ok') sentences.push(`The replica on ${node}: ${note}`)
     return { range, nodes, sentences: sentences.map((sentence) => names.replaceIds(sentence)) }
   }

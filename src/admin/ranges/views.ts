@@ -106,17 +106,17 @@ export function pageOf(stats: readonly RangeStats[], query: RangeQuery): Replica
 
 /**
  * Merges the pages of replica reports from all nodes. The result ends at the earliest end of any page that has a
- * successor, so that no range is shown without a replica that is merely on its node's next page. `heard` holds the
+ * successor, so that no range is shown without a replica that is merely on its node's next page. `gossiped` holds the
  * leaders' gossiped reports, which also cover ranges whose nodes do not respond.
  */
 export function mergePages(
   pages: ReadonlyMap<string, ReplicaReportPage>,
-  heard: readonly ReportedRange[],
+  gossiped: readonly ReportedRange[],
   query: RangeQuery,
 ): { groups: CollectedRange[]; next: string | null } {
   const groups = new Map<string, CollectedRange>()
   const groupOf = (id: string): CollectedRange => {
-    const group = groups.get(id) ?? { id, reports: new Map(), heard: null }
+    const group = groups.get(id) ?? { id, reports: new Map(), gossiped: null }
     groups.set(id, group)
     return group
   }
@@ -126,11 +126,11 @@ export function mergePages(
     const last = ranges.at(-1)?.id
     if (more && last !== undefined && (until === null || last < until)) until = last
   }
-  for (const report of heard) {
-    if (matches(report.descriptor, query)) groupOf(report.descriptor.id).heard = report
+  for (const report of gossiped) {
+    if (matches(report.descriptor, query)) groupOf(report.descriptor.id).gossiped = report
   }
   // A gossiped report is stale if all of the range's nodes responded and none has it: the range has been merged away.
-  const exists = ({ reports, heard: hint }: CollectedRange) =>
+  const exists = ({ reports, gossiped: hint }: CollectedRange) =>
     reports.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
   const all = [...groups.values()].filter(exists).sort((a, b) => compare(a.id, b.id))
   const whole = until === null ? all : all.filter(({ id }) => id <= until)
@@ -143,7 +143,7 @@ export interface CollectedRange {
   id: string
   /** The replicas' own reports, by store id. */
   reports: Map<string, ReplicaReport>
-  heard: ReportedRange | null
+  gossiped: ReportedRange | null
 }
 
 type Shape = Pick<ReplicaReport, 'service' | 'start' | 'end' | 'epoch' | 'replicas' | 'term'>
@@ -159,11 +159,11 @@ export function rangeOf(
   const reports = [...group.reports.entries()]
   const shape = newest(group)
   const leading = reports.filter(([, { leads }]) => leads).sort(([, a], [, b]) => b.term - a.term)[0]
-  const leader = leading?.[0] ?? group.heard?.leader ?? null
-  const { id, heard } = group
+  const leader = leading?.[0] ?? group.gossiped?.leader ?? null
+  const { id, gossiped } = group
   const replicas = shape.replicas.map(({ store, replica, role: kind }): ReplicaInfo => {
     const own = group.reports.get(store)
-    const lag = store === leader ? 0 : (leading?.[1].lag[store] ?? heard?.lag[store] ?? null)
+    const lag = store === leader ? 0 : (leading?.[1].lag[store] ?? gossiped?.lag[store] ?? null)
     const { role = null, commit = null, applied = null, logBytes = null, halted = null } = own ?? {}
     const known = { role, commit, applied, lag, logBytes, halted }
     const note = halted ?? noteOf(own, answered(store), lag)
@@ -180,9 +180,9 @@ export function rangeOf(
     term,
     leader: leader === null ? null : { node: nameOf(leader), id: leader },
     joint: reports.some(([, { joint }]) => joint),
-    sizeBytes: heard?.sizeBytes ?? null,
-    writeLoad: heard?.writeLoad ?? null,
-    queryLoad: heard?.queryLoad ?? null,
+    sizeBytes: gossiped?.sizeBytes ?? null,
+    writeLoad: gossiped?.writeLoad ?? null,
+    queryLoad: gossiped?.queryLoad ?? null,
     replicas,
   }
 }
@@ -196,10 +196,10 @@ function noteOf(own: ReplicaReport | undefined, answered: boolean, lag: number |
 }
 
 /** Returns the boundaries and replica set with the newest epoch, and the highest term reported. */
-function newest({ reports, heard }: CollectedRange): Shape {
+function newest({ reports, gossiped }: CollectedRange): Shape {
   let best: Shape | null = null
-  let term = heard?.term ?? 0
-  const hinted = heard === null ? [] : [shapeOf(heard)]
+  let term = gossiped?.term ?? 0
+  const hinted = gossiped === null ? [] : [shapeOf(gossiped)]
   for (const shape of [...hinted, ...reports.values()]) {
     term = Math.max(term, shape.term)
     if (best === null || isNewer(shape.epoch, best.epoch)) best = shape

@@ -14,7 +14,7 @@ export interface RebalanceOptions {
   connections(): number
   health(): Health
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
-  mover: Redirector | null
+  redirector: Redirector | null
   /** This node's `mqtt.rebalance` configuration. */
   settings: RebalanceSettings
   clock: Clock
@@ -85,7 +85,7 @@ export class Rebalance {
 
   /** Starts the periodic check if automatic rebalancing is enabled. */
   start(): void {
-    if (this.#options.settings.automatic && this.#options.mover !== null) this.#scheduleCheck()
+    if (this.#options.settings.automatic && this.#options.redirector !== null) this.#scheduleCheck()
   }
 
   stop(): void {
@@ -127,7 +127,7 @@ export class Rebalance {
   }
 
   /** Returns the redirect targets for all clients of a node, or null if no other node accepts clients now. */
-  async placesFor(node: HostId): Promise<RedirectRequest['to'] | null> {
+  async redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null> {
     return planDrainTargets((await this.#loads()).loads, node)
   }
 
@@ -197,30 +197,30 @@ export class Rebalance {
   // --- Request handlers and automatic rebalancing on this node
 
   #localReport(): LoadReport {
-    const { connections, health, mover, settings } = this.#options
+    const { connections, health, redirector, settings } = this.#options
     const { ready, reasons } = health()
     return {
       connections: connections(),
       reference: settings.reference,
-      moving: mover?.progress ?? NOTHING_MOVES,
+      moving: redirector?.progress ?? NOTHING_MOVES,
       unready: ready ? null : `it is not ready: ${reasons[0]?.message ?? 'it is starting'}`,
     }
   }
 
   #handleMove({ order }: AdminRequest): Pick<LoadReport, 'moving'> {
-    const { mover, log } = this.#options
+    const { redirector, log } = this.#options
     const given = parseOrder(order)
-    if (mover === null)
+    if (redirector === null)
       throw new BrokerError('INVALID_ARGUMENT', 'Cannot move connections: this node serves no MQTT clients')
-    if (given.count === 0) mover.stop()
+    if (given.count === 0) redirector.stop()
     else {
-      mover.begin(given)
+      redirector.begin(given)
       log.info(
         { count: given.count, perSecond: given.perSecond },
         'Rebalancing: moving connections to less loaded nodes',
       )
     }
-    return { moving: mover.progress }
+    return { moving: redirector.progress }
   }
 
   #scheduleCheck(): void {
@@ -231,9 +231,9 @@ export class Rebalance {
    * Runs one automatic rebalance check. If this node has too many connections, it moves its own excess to other nodes.
    */
   async #autoRebalance(): Promise<void> {
-    const { mover, log, settings } = this.#options
+    const { redirector, log, settings } = this.#options
     try {
-      if (mover!.progress.left > 0) return
+      if (redirector!.progress.left > 0) return
       const { moves } = await this.#plan({ spreadPercent: null, perSecond: null })
       const self = this.#options.members().find(({ self }) => self)!.id
       const own = moves.find(({ from }) => from === self)

@@ -12,13 +12,13 @@ import type { SessionRpcResponses } from './rpc-handlers.ts'
 export interface ExplainOptions {
   control: AdminRpc
   /** Broadcasts to the nodes with the `mqtt` role. */
-  everywhere: ClusterBroadcast
+  broadcast: ClusterBroadcast
   names: NodeNames
   /** Null if this node has no route table. Requests are then forwarded to a node that has one. */
   dist: Dist | null
   inbox: Inbox
   /** Returns the gossiped reports of the leaders of the ranges that store persistent sessions. */
-  heard(): readonly ReportedRange[]
+  gossiped(): readonly ReportedRange[]
 }
 
 /** The data needed to describe each subscriber that matches the explained topic. */
@@ -100,10 +100,10 @@ export class Explain {
   }
 
   async #explainLocally(dist: Dist, tenant: TenantId, topic: string): Promise<Explanation> {
-    const { names, everywhere } = this.#options
+    const { names, broadcast } = this.#options
     const complete = dist.hasMatchLease(tenant)
     const { nodes, inboxes, groups, plugins } = dist.match(tenant, topic)
-    const ranges = this.#options.heard()
+    const ranges = this.#options.gossiped()
     const silent: UnreachableNode[] = []
     let more = 0
     const truncated = <Item>(items: readonly Item[]) => {
@@ -120,13 +120,13 @@ export class Explain {
         ({ broker, receiver, filter }): Receiver => ({ kind: 'plugin', broker, receiver, filter }),
       ),
     ])
-    return { topic, node: names.of(everywhere.self), complete, receivers: receivers.flat(), more, silent }
+    return { topic, node: names.of(broadcast.self), complete, receivers: receivers.flat(), more, silent }
   }
 
   async #forward(tenant: TenantId, topic: string): Promise<Explanation> {
-    const { everywhere } = this.#options
-    for (const only of everywhere.alive()) {
-      const { answers } = await everywhere.request<Explanation>(
+    const { broadcast } = this.#options
+    for (const only of broadcast.alive()) {
+      const { answers } = await broadcast.request<Explanation>(
         { ask: 'explain', tenant, topic },
         { only, deadlineMs: FORWARD_TIMEOUT_MS },
       )
@@ -139,9 +139,9 @@ export class Explain {
   }
 
   async #clients(tenant: TenantId, { node, filters }: MatchedNode, silent: UnreachableNode[]): Promise<Receiver[]> {
-    const { everywhere, names } = this.#options
+    const { broadcast, names } = this.#options
     const request = { ask: 'subscribers', tenant, filters, limit: CLIENTS_MAX }
-    const found = await everywhere.request<SessionRpcResponses['subscribers']>(request, { only: node as HostId })
+    const found = await broadcast.request<SessionRpcResponses['subscribers']>(request, { only: node as HostId })
     silent.push(...found.silent)
     const subscribers = found.answers[0]?.answer.subscribers
     return filters.map((filter, index) => {

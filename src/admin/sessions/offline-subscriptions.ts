@@ -19,18 +19,18 @@ export function offlineSubscriptions(
   control: AdminRpc,
   withClients: ClusterBroadcast,
 ): OfflineSubscriptions {
-  control.handle(SUBSCRIBE_REQUEST, async ({ head, wish }) => {
-    return { reasonCode: await local.subscribe(head as StoredSession, wish as AdminSubscription) }
+  control.handle(SUBSCRIBE_REQUEST, async ({ head, wish: subscription }) => {
+    return { reasonCode: await local.subscribe(head as StoredSession, subscription as AdminSubscription) }
   })
   return {
     unsubscribe: (head, filter) => local.unsubscribe(head, filter),
-    subscribe: async (head, wish) => {
+    subscribe: async (head, subscription) => {
       const nodes = withClients.alive()
-      if (nodes.length === 0 || nodes.includes(withClients.self)) return await local.subscribe(head, wish)
+      if (nodes.length === 0 || nodes.includes(withClients.self)) return await local.subscribe(head, subscription)
       const { tenant, inbox, incarnation } = head
       const response = await control.request(
         nodes[0]!,
-        { ask: SUBSCRIBE_REQUEST, head: { tenant, inbox, incarnation }, wish },
+        { ask: SUBSCRIBE_REQUEST, head: { tenant, inbox, incarnation }, wish: subscription },
         TIMEOUT_MS,
       )
       return (response as { reasonCode: number }).reasonCode

@@ -46,17 +46,17 @@ export interface FilterPage {
 
 /** Registers this node's handlers for session requests. `sessions` is null if the node serves no MQTT clients. */
 export function handleSessionRequests(control: AdminRpc, sessions: OpenSessions | null): void {
-  const on = <Ask extends SessionRpcRequest['ask']>(
-    ask: Ask,
+  const on = <RequestType extends SessionRpcRequest['ask']>(
+    ask: RequestType,
     handler: (
-      question: Extract<SessionRpcRequest, { ask: Ask }>,
+      request: Extract<SessionRpcRequest, { ask: RequestType }>,
       sessions: OpenSessions,
-    ) => Reply<SessionRpcResponses[Ask]>,
+    ) => Reply<SessionRpcResponses[RequestType]>,
   ) => {
-    control.handle(ask, (question) => {
+    control.handle(ask, (request) => {
       if (sessions === null)
         throw new BrokerError('INVALID_ARGUMENT', 'Cannot query sessions: this node serves no MQTT clients')
-      return handler(validated(question) as Extract<SessionRpcRequest, { ask: Ask }>, sessions)
+      return handler(validated(request) as Extract<SessionRpcRequest, { ask: RequestType }>, sessions)
     })
   }
   on('tenants', (page, open) => open.tenants(page))
@@ -69,8 +69,8 @@ export function handleSessionRequests(control: AdminRpc, sessions: OpenSessions 
     const subscriptions = open.subscriptions(tenant, client)
     return { page: subscriptions === null ? null : pageOfFilters(subscriptions, after, limit) }
   })
-  on('session-subscribe', async ({ tenant, client, wish }, open) => ({
-    reasonCode: await open.subscribe(tenant, client, wish),
+  on('session-subscribe', async ({ tenant, client, wish: subscription }, open) => ({
+    reasonCode: await open.subscribe(tenant, client, subscription),
   }))
   on('subscribers', ({ tenant, filters, limit }, open) => ({
     subscribers: filters.map((filter) => open.subscribers(tenant, filter, limit)),
@@ -91,10 +91,10 @@ export function pageOfFilters(subscriptions: readonly Subscribed[], after: strin
 }
 
 /** Validates the fields of another node's request that could cause harm: the strings and the page size. */
-function validated(question: AdminRequest): AdminRequest {
-  const { tenant = '', client = '', after = '', prefix = '', filter = '', limit = 1 } = question
+function validated(request: AdminRequest): AdminRequest {
+  const { tenant = '', client = '', after = '', prefix = '', filter = '', limit = 1 } = request
   const texts = [tenant, client, after, prefix, filter].every((text) => typeof text === 'string')
   const validLimit = Number.isInteger(limit) && (limit as number) >= 1 && (limit as number) <= PAGE_MAX
-  if (texts && validLimit) return question
-  throw new BrokerError('INVALID_ARGUMENT', `Invalid "${question.ask}" request from another node`)
+  if (texts && validLimit) return request
+  throw new BrokerError('INVALID_ARGUMENT', `Invalid "${request.ask}" request from another node`)
 }

@@ -9,7 +9,7 @@ import type { SessionRpcRequest, SessionRpcResponses } from './rpc-handlers.ts'
 import { addOpen, type CollectedSession, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
 export interface SessionAdminOptions {
-  everywhere: ClusterBroadcast
+  broadcast: ClusterBroadcast
   names: NodeNames
   inbox: Inbox
   clock: Clock
@@ -80,7 +80,7 @@ export class SessionAdmin {
   /** Returns one session. Throws NOT_FOUND if the client is not connected and has no persistent session. */
   async one(tenant: TenantId, client: string): Promise<SessionInfo> {
     const { names, inbox } = this.#options
-    const { answers, silent } = await this.ask({ ask: 'session', tenant, client })
+    const { answers, silent } = await this.requestAll({ ask: 'session', tenant, client })
     const known: CollectedSession = { client, open: null, node: null, head: null }
     for (const { node, answer } of answers) if (answer.session !== null) addOpen(known, answer.session, node.name)
     if (known.open !== null) await this.#addHeads(tenant, [known])
@@ -125,26 +125,29 @@ export class SessionAdmin {
   }
 
   /** Sends a request to all nodes with the `mqtt` role. */
-  ask<Ask extends SessionRpcRequest['ask']>(
-    request: Extract<SessionRpcRequest, { ask: Ask }>,
+  requestAll<RequestType extends SessionRpcRequest['ask']>(
+    request: Extract<SessionRpcRequest, { ask: RequestType }>,
     options?: BroadcastOptions,
-  ): Promise<BroadcastResult<SessionRpcResponses[Ask]>> {
-    return this.#options.everywhere.request<SessionRpcResponses[Ask]>(request, options)
+  ): Promise<BroadcastResult<SessionRpcResponses[RequestType]>> {
+    return this.#options.broadcast.request<SessionRpcResponses[RequestType]>(request, options)
   }
 
   /**
    * Sends a request to the node that a client is connected to. `answer` is null if no responding node has the client.
    */
-  async callClientNode<Ask extends SessionRpcRequest['ask']>(
-    request: Extract<SessionRpcRequest, { ask: Ask }> & OfClient,
-  ): Promise<{ answer: SessionRpcResponses[Ask] | null; silent: UnreachableNode[] }> {
+  async callClientNode<RequestType extends SessionRpcRequest['ask']>(
+    request: Extract<SessionRpcRequest, { ask: RequestType }> & OfClient,
+  ): Promise<{ answer: SessionRpcResponses[RequestType] | null; silent: UnreachableNode[] }> {
     const { tenant, client } = request
-    const { answers: all, silent } = await this.ask({ ask: 'session', tenant, client })
+    const { answers: all, silent } = await this.requestAll({ ask: 'session', tenant, client })
     const since = ({ answer }: (typeof all)[number]) => answer.session?.connectedAtMs ?? 0
     const [found] = all.filter(({ answer }) => answer.session !== null).sort((a, b) => since(b) - since(a))
     if (found === undefined) return { answer: null, silent }
     const { id, name } = found.node
-    const { answers, silent: failed } = await this.ask<Ask>(request, { only: id, deadlineMs: WORK_MS_MAX })
+    const { answers, silent: failed } = await this.requestAll<RequestType>(request, {
+      only: id,
+      deadlineMs: WORK_MS_MAX,
+    })
     if (failed.length === 0) return { answer: answers[0]?.answer ?? null, silent }
     const text = `The request to node ${name}, where client "${client}" is connected, failed and may still take effect: ${failed[0]!.error}`
     throw new BrokerError('UNAVAILABLE', text)
@@ -155,7 +158,7 @@ export class SessionAdmin {
     { node, after, prefix, limit }: SessionQuery,
   ): Promise<{ open: { node: string; page: OpenPage }[]; silent: UnreachableNode[] }> {
     const only = node === null ? null : this.#options.names.find(node)
-    const { answers, silent } = await this.ask({ ask: 'sessions', tenant, after, prefix, limit }, { only })
+    const { answers, silent } = await this.requestAll({ ask: 'sessions', tenant, after, prefix, limit }, { only })
     return { open: answers.map((each) => ({ node: each.node.name, page: each.answer })), silent }
   }
 

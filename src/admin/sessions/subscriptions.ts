@@ -75,21 +75,26 @@ export class SessionSubscriptions {
   }
 
   /** Subscribes as if the client had sent a SUBSCRIBE. Resolves with the granted subscription. */
-  async add(tenant: TenantId, client: string, wish: AdminSubscription): Promise<SubscriptionInfo> {
+  async add(tenant: TenantId, client: string, subscription: AdminSubscription): Promise<SubscriptionInfo> {
     const { sessions, stored } = this.#options
     const reasonCode = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
-        const { answer, silent } = await sessions.callClientNode({ ask: 'session-subscribe', tenant, client, wish })
+        const { answer, silent } = await sessions.callClientNode({
+          ask: 'session-subscribe',
+          tenant,
+          client,
+          wish: subscription,
+        })
         return { result: answer?.reasonCode ?? null, silent }
       },
-      (head) => stored.subscribe(head, wish),
+      (head) => stored.subscribe(head, subscription),
     )
     if (reasonCode >= 0x80) {
-      const message = `Cannot subscribe client "${client}" to "${wish.filter}": ${reasonName(reasonCode)}`
+      const message = `Cannot subscribe client "${client}" to "${subscription.filter}": ${reasonName(reasonCode)}`
       throw new BrokerError(CODES[reasonCode] ?? 'INVALID_ARGUMENT', message)
     }
-    const { filter, noLocal, retainAsPublished, subscriptionId } = wish
+    const { filter, noLocal, retainAsPublished, subscriptionId } = subscription
     return { filter, qos: reasonCode, noLocal, retainAsPublished, subscriptionId }
   }
 

@@ -9,13 +9,13 @@ import { PAGE_MAX } from './rpc-handlers.ts'
 import type { SessionAdmin } from './sessions.ts'
 import { mergeTenants, type TenantList, type TenantParts } from './views.ts'
 
-const ASK = 'tenants-stored'
+const STORED_TENANTS_REQUEST = 'tenants-stored'
 
 export interface TenantListerOptions {
   control: Pick<AdminRpc, 'handle'>
   /** Broadcasts to all nodes, since any of them may lead ranges. */
-  everywhere: ClusterBroadcast
-  sessions: Pick<SessionAdmin, 'ask'>
+  broadcast: ClusterBroadcast
+  sessions: Pick<SessionAdmin, 'requestAll'>
   services: {
     storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   }
@@ -33,18 +33,18 @@ export class TenantLister {
 
   constructor(options: TenantListerOptions) {
     this.#options = options
-    options.control.handle(ASK, ({ after, limit }) => {
+    options.control.handle(STORED_TENANTS_REQUEST, ({ after, limit }) => {
       const validLimit = typeof limit === 'number' && Number.isInteger(limit) && limit >= 1 && limit <= PAGE_MAX
       if (validLimit && typeof after === 'string') return this.#localTenants({ after, limit })
-      throw new BrokerError('INVALID_ARGUMENT', `Invalid "${ASK}" request from another node`)
+      throw new BrokerError('INVALID_ARGUMENT', `Invalid "${STORED_TENANTS_REQUEST}" request from another node`)
     })
   }
 
   async list(page: Page): Promise<TenantList> {
-    const { sessions, everywhere } = this.#options
+    const { sessions, broadcast } = this.#options
     const [open, stored] = await Promise.all([
-      sessions.ask({ ask: 'tenants', ...page }),
-      everywhere.request<TenantParts>({ ask: ASK, ...page }),
+      sessions.requestAll({ ask: 'tenants', ...page }),
+      broadcast.request<TenantParts>({ ask: STORED_TENANTS_REQUEST, ...page }),
     ])
     const pages = [...open.answers, ...stored.answers].map(({ answer }) => answer)
     const silent = new Map([...open.silent, ...stored.silent].map((each) => [each.node, each]))

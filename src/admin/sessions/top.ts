@@ -20,11 +20,11 @@ const SAMPLE_MS = 1_000
 
 /** Finds the busiest and slowest clients. All nodes sample their own clients at the same time. */
 export class TopClients {
-  readonly #everywhere: ClusterBroadcast
+  readonly #broadcast: ClusterBroadcast
 
   /** @param sessions null if this node serves no MQTT clients */
-  constructor(control: AdminRpc, everywhere: ClusterBroadcast, sessions: OpenSessions | null) {
-    this.#everywhere = everywhere
+  constructor(control: AdminRpc, broadcast: ClusterBroadcast, sessions: OpenSessions | null) {
+    this.#broadcast = broadcast
     control.handle('busiest', async ({ tenant, limit }) => {
       const query = { tenant: tenant as TenantId | null, limit: Number(limit), ms: SAMPLE_MS }
       return (await sessions?.busiest(query)) ?? { clients: [], slow: [], tenants: [] }
@@ -34,7 +34,7 @@ export class TopClients {
   /** Samples the clients of one tenant, or of all if `tenant` is null. Takes one second. */
   async sample(tenant: TenantId | null, limit: number): Promise<Top> {
     const request = { ask: 'busiest', tenant, limit }
-    const { answers, silent } = await this.#everywhere.request<Busy>(request, { deadlineMs: SAMPLE_MS + 2_000 })
+    const { answers, silent } = await this.#broadcast.request<Busy>(request, { deadlineMs: SAMPLE_MS + 2_000 })
     const all = (pick: (busy: Busy) => BusyClient[]) =>
       answers.flatMap(({ node, answer }) => pick(answer).map((client) => ({ node: node.name, ...client })))
     const tenants = new Map<string, BusyTenant>()

@@ -12,7 +12,7 @@ import { CLIENTS_MAX, Trace, type TracedEvent, type TraceFilter } from './trace.
 
 export interface TracesOptions {
   control: AdminRpc
-  everywhere: ClusterBroadcast
+  broadcast: ClusterBroadcast
   /** The connected clients of this node, or null if it serves no MQTT clients. */
   sessions: OpenSessions | null
   events: EventBus
@@ -77,7 +77,7 @@ const TRACES_MAX = 16
 export const TRACE_SECONDS_MAX = 3_600
 /** How long a trace remains readable after it ends. */
 const KEPT_MS = 300_000
-const ID_LETTERS = 12
+const ID_LENGTH = 12
 
 /**
  * Manages cluster-wide traces. Each node records the events of its own clients, and the node that handles a read merges
@@ -102,16 +102,16 @@ export class Traces {
     filter: TraceFilter,
     seconds: number,
   ): Promise<TraceInfo & { silent: UnreachableNode[] }> {
-    const { clock, random, everywhere } = this.#options
+    const { clock, random, broadcast } = this.#options
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
-    const info: TraceInfo = { id: randomName(random, ID_LETTERS), until, ...filter }
-    const { answers, silent } = await everywhere.request({ ask: 'trace-begin', tenant, info })
+    const info: TraceInfo = { id: randomName(random, ID_LENGTH), until, ...filter }
+    const { answers, silent } = await broadcast.request({ ask: 'trace-begin', tenant, info })
     if (answers.length > 0) return { ...this.#withWallClock(info), silent }
     throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
   }
 
   async list(tenant: TenantId): Promise<TraceList> {
-    const { answers, silent } = await this.#options.everywhere.request<{ traces: TraceInfo[] }>({
+    const { answers, silent } = await this.#options.broadcast.request<{ traces: TraceInfo[] }>({
       ask: 'trace-list',
       tenant,
     })
@@ -122,9 +122,9 @@ export class Traces {
 
   /** Returns a page of events from all nodes, ordered by cluster time. */
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
-    const { everywhere, clock } = this.#options
+    const { broadcast, clock } = this.#options
     const read = readCursor(after)
-    const { answers, silent } = await everywhere.request<NodeEvents>({
+    const { answers, silent } = await broadcast.request<NodeEvents>({
       ask: 'trace-read',
       tenant,
       id,
@@ -138,7 +138,7 @@ export class Traces {
     const late = answers.filter(({ answer }) => answer.info === null)
     if (!isOver) {
       await Promise.all(
-        late.map(({ node }) => everywhere.request({ ask: 'trace-begin', tenant, info }, { only: node.id })),
+        late.map(({ node }) => broadcast.request({ ask: 'trace-begin', tenant, info }, { only: node.id })),
       )
     }
     const merged = answers.flatMap(({ node, answer }) => answer.events.map((event) => ({ node, event })))
@@ -156,7 +156,7 @@ export class Traces {
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
     const request = { ask: 'trace-end', tenant, id }
-    const { answers, silent } = await this.#options.everywhere.request<{ ended: boolean }>(request)
+    const { answers, silent } = await this.#options.broadcast.request<{ ended: boolean }>(request)
     if (answers.some(({ answer }) => answer.ended)) return { id, silent }
     throw noTrace(id, silent)
   }
@@ -214,7 +214,7 @@ export class Traces {
   #readLocal({ tenant, id, after, limit }: AdminRequest): NodeEvents {
     const running = this.#running.get(String(id))
     if (running === undefined || running.tenant !== tenant) return { info: null, events: [], lost: 0 }
-    const self = this.#options.everywhere.self
+    const self = this.#options.broadcast.self
     return { info: running.info, ...running.trace.read((after as Cursor)[self] ?? 0, Number(limit)) }
   }
 

@@ -25,7 +25,7 @@ export interface QuotaList {
 }
 
 export interface QuotaAdminOptions {
-  everywhere: ClusterBroadcast
+  broadcast: ClusterBroadcast
   settings: Pick<SettingsSource, 'of'>
   retain: Pick<Retain, 'usage'>
 }
@@ -49,9 +49,9 @@ export class QuotaAdmin {
   }
 
   async list(tenant: TenantId): Promise<QuotaList> {
-    const { everywhere, settings, retain } = this.#options
+    const { broadcast, settings, retain } = this.#options
     const [{ answers, silent }, retained] = await Promise.all([
-      everywhere.request<Usage>({ ask: 'quotas', tenant }),
+      broadcast.request<Usage>({ ask: 'quotas', tenant }),
       retain.usage(tenant).catch(unknownUsage),
     ])
     const limits = settings.of(tenant)

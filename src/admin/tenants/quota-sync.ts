@@ -37,13 +37,13 @@ export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchange
       if (message !== null) quotas.receiveReport(from, message.report, message.whole)
     },
   })
-  const tell = (report: QuotaReport, whole: boolean) => {
+  const send = (report: QuotaReport, whole: boolean) => {
     const messages = encodeUsageMessages(report, whole)
     // A failed send needs no retry, because the next report follows in 250 ms.
     for (const node of others()) for (const message of messages) peers.send(node as HostId, QUOTAS, message)
   }
   quotas.connect(
-    { send: tell },
+    { send },
     {
       changes: () => stored.changes(led().map(({ id }) => id)),
       of: (tenant: TenantId) => {

@@ -53,7 +53,7 @@ export function diagnosticRoutes(parts: {
       summary: 'Show which subscriptions match a topic, and where their messages are queued.',
       query: { topic: { type: 'string' } },
       needs: ['topic'],
-      answer: ({ params, query: { topic = '' } }) => {
+      handle: ({ params, query: { topic = '' } }) => {
         if (!isValidTopicName(topic)) throw invalid('topic', 'a topic without wildcards')
         return explain.topic(tenantOf(params), topic)
       },
@@ -64,7 +64,7 @@ export function diagnosticRoutes(parts: {
       role: 'operate',
       tag,
       summary: 'List the traces of a tenant.',
-      answer: ({ params }) => traces.list(tenantOf(params)),
+      handle: ({ params }) => traces.list(tenantOf(params)),
     },
     {
       method: 'POST',
@@ -73,7 +73,7 @@ export function diagnosticRoutes(parts: {
       tag,
       body: TRACE,
       summary: 'Start a time-limited trace of a client, topic or address on all nodes.',
-      answer: ({ params, body }) => traces.begin(tenantOf(params), ...traceOf(body)),
+      handle: ({ params, body }) => traces.begin(tenantOf(params), ...traceOf(body)),
     },
     {
       method: 'GET',
@@ -82,7 +82,7 @@ export function diagnosticRoutes(parts: {
       tag,
       query: PAGE,
       summary: "Return a page of a trace's events. `next` is null once the trace has ended and all events were read.",
-      answer: ({ params, query }) => traces.read(tenantOf(params), params.id!, pageOf(query)),
+      handle: ({ params, query }) => traces.read(tenantOf(params), params.id!, pageOf(query)),
     },
     {
       method: 'GET',
@@ -98,7 +98,7 @@ export function diagnosticRoutes(parts: {
       role: 'operate',
       tag,
       summary: 'Stop a trace and discard its events.',
-      answer: ({ params }) => traces.end(tenantOf(params), params.id!),
+      handle: ({ params }) => traces.end(tenantOf(params), params.id!),
     },
     {
       method: 'GET',
@@ -107,7 +107,7 @@ export function diagnosticRoutes(parts: {
       tag: 'sessions',
       query: TOP,
       summary: "Sample a tenant's clients for one second and list the busiest and the slowest.",
-      answer: ({ params, query }) => top.sample(tenantOf(params), limitOf(query)),
+      handle: ({ params, query }) => top.sample(tenantOf(params), limitOf(query)),
     },
     {
       method: 'GET',
@@ -117,7 +117,7 @@ export function diagnosticRoutes(parts: {
       query: TOP,
       summary:
         'Sample traffic for one second, and list the busiest clients, the slowest clients and the busiest tenants.',
-      answer: ({ query }) => top.sample(null, limitOf(query)),
+      handle: ({ query }) => top.sample(null, limitOf(query)),
     },
   ]
 }
@@ -141,7 +141,7 @@ async function streamTrace(
       missing = names.join()
       if (lost > 0) sink.send('lost', { count: lost })
       for (const event of events) sink.send('event', event)
-      await sink.room()
+      await sink.waitForDrain()
       if (next === null) sink.end()
       else if (!stopped) cancel = clock.after(events.length === PAGE_MAX ? 0 : POLL_MS, () => void poll(next))
     } catch (error) {

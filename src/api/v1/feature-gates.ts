@@ -31,20 +31,20 @@ export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
       summary:
         'List the feature gates (features that are enabled once all nodes support them), and the nodes that lack each feature.',
       result: { type: 'object', properties: { held, gates: { type: 'array', items: gate } } },
-      answer: () => gates.list(),
+      handle: () => gates.list(),
     },
     {
       ...hold,
       method: 'PUT',
       summary: 'Keep new features disabled during an upgrade, so that it can be rolled back.',
-      answer: () => gates.hold(true),
+      handle: () => gates.hold(true),
     },
     {
       ...hold,
       method: 'DELETE',
       summary:
         'Stop holding the feature gates closed. Each new feature is enabled permanently once all nodes support it.',
-      answer: () => gates.hold(false),
+      handle: () => gates.hold(false),
     },
   ]
 }

@@ -40,7 +40,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       method: 'GET',
       role: 'read',
       summary: 'Show the log level of each node.',
-      answer: () => levels.list(),
+      handle: () => levels.list(),
     },
     {
       ...log,
@@ -55,7 +55,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
           node: { type: 'string', description: 'Node name or id (default: all nodes).' },
         },
       },
-      answer: ({ body }) => {
+      handle: ({ body }) => {
         const { level, node = null } = body as { level: LogLevel | null; node?: string }
         return levels.set({ level, node })
       },
@@ -65,7 +65,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       method: 'GET',
       role: 'read',
       summary: 'Show the drain progress of a node: its remaining clients and range leaderships.',
-      answer: ({ params }) => drain.info(params.node!),
+      handle: ({ params }) => drain.info(params.node!),
     },
     {
       ...node,
@@ -76,7 +76,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
         type: 'object',
         properties: { perSecond: { type: 'integer', minimum: 1, description: 'Clients to disconnect per second.' } },
       },
-      answer: ({ params, body }) => {
+      handle: ({ params, body }) => {
         return drain.begin(params.node!, (body as { perSecond?: number } | null)?.perSecond ?? null)
       },
     },
@@ -85,7 +85,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       method: 'DELETE',
       role: 'operate',
       summary: 'Cancel a drain, so that the node accepts clients again.',
-      answer: ({ params }) => drain.cancel(params.node!),
+      handle: ({ params }) => drain.cancel(params.node!),
     },
   ]
 }

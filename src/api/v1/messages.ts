@@ -36,7 +36,7 @@ export function publishRoutes(
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
       result: { type: 'object', properties: PUBLISHED },
-      answer: (request) => publisher.publish(tenantOf(request), request.body as MessageInput),
+      handle: (request) => publisher.publish(tenantOf(request), request.body as MessageInput),
     },
     {
       ...place,
@@ -57,7 +57,7 @@ export function publishRoutes(
           outcomes: { type: 'array', items: { type: 'object', properties: OUTCOME } },
         },
       },
-      answer: async (request) => {
+      handle: async (request) => {
         const { messages } = request.body as { messages: MessageInput[] }
         const outcomes = await publisher.publishAll(tenantOf(request), messages)
         return { failed: outcomes.filter(({ error }) => error !== undefined).length, outcomes }

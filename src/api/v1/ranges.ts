@@ -73,7 +73,7 @@ export function rangeRoutes({
         after: { type: 'string' },
         limit: limitSchema,
       },
-      answer: ({ query }) => collector.list(pageQuery(query)),
+      handle: ({ query }) => collector.list(pageQuery(query)),
     },
     {
       ...ranges,
@@ -81,7 +81,7 @@ export function rangeRoutes({
       method: 'GET',
       path: '/ranges/:id',
       summary: "Show a range's leader, the lag of its replicas, and what the balancers will do next.",
-      answer: ({ params }) => collector.explain(params.id!),
+      handle: ({ params }) => collector.explain(params.id!),
     },
     {
       method: 'POST',
@@ -90,7 +90,7 @@ export function rangeRoutes({
       tag: 'ranges',
       summary: 'Run a manual operation on a range: `act` is split, transfer, move or merge.',
       body: operationSchema,
-      answer: ({ params, body }) => rangeAdmin.act(params.id!, parseOperation(params.act!, body, names)),
+      handle: ({ params, body }) => rangeAdmin.act(params.id!, parseOperation(params.act!, body, names)),
     },
     {
       ...ranges,
@@ -98,14 +98,14 @@ export function rangeRoutes({
       path: '/stores',
       summary: "List each node's store with its replica count, size and free disk space.",
       result: { type: 'object', properties: { stores: { type: 'array', items: storeSchema } } },
-      answer: () => ({ stores: stores() }),
+      handle: () => ({ stores: stores() }),
     },
     {
       ...nodes,
       method: 'GET',
       role: 'read',
       summary: "Show the progress of a node's decommission, or what starting one would involve.",
-      answer: ({ params }) => decommissioner.info(params.node!),
+      handle: ({ params }) => decommissioner.info(params.node!),
     },
     {
       ...nodes,
@@ -113,7 +113,7 @@ export function rangeRoutes({
       role: 'admin',
       summary: 'Move all replicas off a node and remove it from the cluster permanently.',
       body: { type: 'object', properties: { yes: { type: 'boolean' } } },
-      answer: ({ params, body }) =>
+      handle: ({ params, body }) =>
         decommissioner.begin(params.node!, (body as { yes?: unknown } | null)?.yes === true),
     },
     {
@@ -121,7 +121,7 @@ export function rangeRoutes({
       method: 'DELETE',
       role: 'admin',
       summary: 'Cancel a decommission that has not finished.',
-      answer: ({ params }) => decommissioner.cancel(params.node!),
+      handle: ({ params }) => decommissioner.cancel(params.node!),
     },
     {
       method: 'GET',
@@ -129,7 +129,7 @@ export function rangeRoutes({
       role: 'read',
       tag: 'balancers',
       summary: 'List the balancers, their planned actions and the effective rules.',
-      answer: () => balancerAdmin.list(),
+      handle: () => balancerAdmin.list(),
     },
     {
       ...balancers,
@@ -137,14 +137,14 @@ export function rangeRoutes({
       path: '/balancers/rules/:name',
       summary: 'Set a balancer rule for the whole cluster.',
       body: { type: 'object', required: ['value'], properties: { value: { type: ['string', 'number', 'boolean'] } } },
-      answer: (request) => setRule(balancerAdmin, request),
+      handle: (request) => setRule(balancerAdmin, request),
     },
     {
       ...balancers,
       method: 'DELETE',
       path: '/balancers/rules/:name',
       summary: 'Reset a balancer rule to its configured or default value.',
-      answer: ({ params }) => balancerAdmin.unset(params.name!),
+      handle: ({ params }) => balancerAdmin.unset(params.name!),
     },
     ...gateRoutes(gates),
   ]
@@ -158,7 +158,7 @@ function pageQuery({ service, after, limit }: ApiRequest['query']) {
   return { service: service ?? null, id: null, after: after ?? '', limit: most }
 }
 
-function setRule(steering: BalancerAdmin, { params, body }: ApiRequest) {
+function setRule(balancerAdmin: BalancerAdmin, { params, body }: ApiRequest) {
   const { value } = (body ?? {}) as { value?: unknown }
   if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean') {
     throw new BrokerError(
@@ -166,7 +166,7 @@ function setRule(steering: BalancerAdmin, { params, body }: ApiRequest) {
       'The body must be JSON with the rule\'s "value", such as {"value":"true"}',
     )
   }
-  return steering.set(params.name!, String(value))
+  return balancerAdmin.set(params.name!, String(value))
 }
 
 /** Parses a range operation from the request. Nodes may be given by name or id. */

@@ -20,7 +20,7 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
       role: 'read',
       summary: "Show each node's connection count and how many connections a rebalance would move.",
       query: PARAMETERS,
-      answer: ({ query }) => rebalance.info(parseParameters(numbersIn(query))),
+      handle: ({ query }) => rebalance.info(parseParameters(numbersIn(query))),
     },
     {
       ...place,
@@ -28,14 +28,14 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
       role: 'operate',
       summary: 'Start moving clients from nodes with too many connections to the other nodes.',
       body: { type: 'object', properties: PARAMETERS },
-      answer: ({ body }) => rebalance.begin(parseParameters(body)),
+      handle: ({ body }) => rebalance.begin(parseParameters(body)),
     },
     {
       ...place,
       method: 'DELETE',
       role: 'operate',
       summary: 'Cancel a running rebalance.',
-      answer: () => rebalance.cancel(),
+      handle: () => rebalance.cancel(),
     },
   ]
 }

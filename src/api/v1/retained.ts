@@ -30,7 +30,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       summary: 'List retained messages in topic order. Payloads require the role `publish`.',
       query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'Include payloads and properties.' } },
       result: { type: 'object', properties: { messages: { type: 'array', items: RETAINED_MESSAGE }, next: NEXT } },
-      answer: (request) => retained.list(tenantOf(request), pageOf(request), withPayload(request)),
+      handle: (request) => retained.list(tenantOf(request), pageOf(request), withPayload(request)),
     },
     {
       ...all,
@@ -39,7 +39,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       query: { ...PAGE, filter: { type: 'string', description: 'Topic filter.' } },
       needs: ['filter'],
       result: { type: 'object', properties: { cleared: CLEARED, next: NEXT } },
-      answer: (request) => {
+      handle: (request) => {
         if (request.query.filter !== undefined) return retained.clearMatching(tenantOf(request), pageOf(request))
         throw new BrokerError(
           'INVALID_ARGUMENT',
@@ -65,7 +65,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
         },
       },
       result: { type: 'object', properties: { cleared: CLEARED } },
-      answer: (request) =>
+      handle: (request) =>
         retained.expire(tenantOf(request), (request.body as { olderThanSeconds: number }).olderThanSeconds),
     },
     {
@@ -75,7 +75,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       result: RETAINED_MESSAGE,
       query: TOPIC,
       needs: ['topic'],
-      answer: (request) => retained.get(tenantOf(request), topicOf(request)),
+      handle: (request) => retained.get(tenantOf(request), topicOf(request)),
     },
     {
       ...one,
@@ -84,7 +84,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       summary: 'Set a retained message without delivering it to current subscribers. An empty payload deletes it.',
       body: MESSAGE,
       result: { type: 'object', properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } } },
-      answer: (request) => retained.set(tenantOf(request), request.body as MessageInput),
+      handle: (request) => retained.set(tenantOf(request), request.body as MessageInput),
     },
     {
       ...one,
@@ -93,7 +93,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       query: TOPIC,
       needs: ['topic'],
       result: { type: 'object', properties: { cleared: CLEARED } },
-      answer: (request) => retained.clear(tenantOf(request), topicOf(request)),
+      handle: (request) => retained.clear(tenantOf(request), topicOf(request)),
     },
   ]
 }

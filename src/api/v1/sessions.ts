@@ -82,7 +82,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       query: LIST_QUERY,
       result: SESSIONS,
       summary: "List a tenant's online and offline sessions, ordered by client id.",
-      answer: ({ params, query }) => {
+      handle: ({ params, query }) => {
         const { prefix = '', node = null } = query
         const state = (query.state ?? null) as SessionQuery['state']
         if (state === 'offline' && node !== null)
@@ -98,7 +98,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       body: EXPIRE,
       result: EXPIRED,
       summary: 'Delete persistent sessions that have been offline for a given time. Repeat until `next` is null.',
-      answer: ({ params, body }) => {
+      handle: ({ params, body }) => {
         const { idleSeconds, after = '' } = body as { idleSeconds: number; after?: string }
         return sessions.expire(tenantOf(params), { idleSeconds, after })
       },
@@ -110,7 +110,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       tag,
       result: SESSION,
       summary: 'Show one session.',
-      answer: ({ params }) => sessions.one(tenantOf(params), params.client!),
+      handle: ({ params }) => sessions.one(tenantOf(params), params.client!),
     },
     {
       method: 'DELETE',
@@ -120,7 +120,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       query: END_QUERY,
       result: ENDED,
       summary: 'Disconnect a client. With `remove=true`, also delete its persistent session.',
-      answer: ({ params, query }) => {
+      handle: ({ params, query }) => {
         const remove = query.remove === 'true'
         return sessions.end(tenantOf(params), params.client!, { remove, elsewhere: parseRedirect(query) })
       },
@@ -133,7 +133,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       query: PAGE,
       result: SUBSCRIPTIONS,
       summary: 'List the subscriptions of a client.',
-      answer: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
+      handle: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
     },
     {
       method: 'POST',
@@ -143,7 +143,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       body: SUBSCRIBE_BODY,
       result: SUBSCRIPTION,
       summary: 'Add a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
-      answer: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, parseSubscribe(body)),
+      handle: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, parseSubscribe(body)),
     },
     {
       method: 'DELETE',
@@ -154,7 +154,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       query: { filter: { type: 'string' } },
       needs: ['filter'],
       summary: 'Remove a subscription from a session.',
-      answer: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
+      handle: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
     },
   ]
 }
@@ -168,7 +168,7 @@ export function tenantsRoute(tenants: TenantLister): ApiRoute {
     query: PAGE,
     result: TENANTS,
     summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
-    answer: ({ query }) => tenants.list(pageOf(query)),
+    handle: ({ query }) => tenants.list(pageOf(query)),
   }
 }
 
@@ -188,8 +188,8 @@ function parseRedirect({ reference, permanent }: ApiRequest['query']): RedirectT
 
 function parseSubscribe(body: unknown): AdminSubscription {
   const defaults = { qos: 0, noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
-  const wish = { ...defaults, ...(body as Partial<AdminSubscription>) }
-  return { ...wish, filter: filterOf(wish.filter) }
+  const subscription = { ...defaults, ...(body as Partial<AdminSubscription>) }
+  return { ...subscription, filter: filterOf(subscription.filter) }
 }
 
 function filterOf(filter = ''): string {

@@ -83,7 +83,7 @@ export class LiveMessages {
         for await (const message of this.#retainedOf(tenant, filter, sink)) {
           if (reader.gone) return
           if (earlier.some((other) => topicMatches(other, message.topic))) continue
-          if (reader.tellRetained(message)) count++
+          if (reader.sendRetainedMessage(message)) count++
         }
       }
       sink.send('retained-end', { count })
@@ -98,7 +98,7 @@ export class LiveMessages {
   async *#retainedOf(tenant: TenantId, filter: string, sink: EventSink): AsyncGenerator<Message> {
     let after: Uint8Array | null = null
     do {
-      await sink.room()
+      await sink.waitForDrain()
       const page: RetainPage = await this.#parts.retain.match(tenant, filter, { after, ...PAGE })
       yield* page.messages
       after = page.next
@@ -131,7 +131,7 @@ class Reader {
    * Sends a retained message. Returns false if it was dropped, or if a newer live message on its topic was already
    * sent.
    */
-  tellRetained(message: Message): boolean {
+  sendRetainedMessage(message: Message): boolean {
     if ((this.live?.get(message.topic) ?? 0) > message.timestamp) return false
     return this.#sink.send('retained', showMessage(message, this.#clock, true))
   }
@@ -153,7 +153,7 @@ class Reader {
 
   async #reportDropped(): Promise<void> {
     // Wait for the send buffer to drain, or the event that reports the dropped messages would be dropped too.
-    await this.#sink.room()
+    await this.#sink.waitForDrain()
     if (!this.gone) this.#sink.send('dropped', { count: this.#dropped })
     this.#dropped = 0
   }

@@ -85,37 +85,37 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
       ...read,
       path: OWN,
       summary: "List a tenant's effective settings, each with its source and allowed values.",
-      answer: ({ params }) => admin.list(tenantIn(params)),
+      handle: ({ params }) => admin.list(tenantIn(params)),
     },
     {
       ...change,
       path: OWN,
       summary: "Change some of a tenant's settings atomically, for the whole cluster.",
-      answer: (request) => admin.change(tenantIn(request.params), changeIn(request)),
+      handle: (request) => admin.change(tenantIn(request.params), changeIn(request)),
     },
     {
       ...remove,
       path: `${OWN}/:name`,
       summary: "Unset one of a tenant's settings, so that the inherited value applies.",
-      answer: (request) => admin.change(tenantIn(request.params), removalIn(request)),
+      handle: (request) => admin.change(tenantIn(request.params), removalIn(request)),
     },
     {
       ...read,
       path: COMMON,
       summary: 'List the default settings for all tenants.',
-      answer: () => admin.list(null),
+      handle: () => admin.list(null),
     },
     {
       ...change,
       path: COMMON,
       summary: 'Change some of the default settings atomically.',
-      answer: (request) => admin.change(null, changeIn(request)),
+      handle: (request) => admin.change(null, changeIn(request)),
     },
     {
       ...remove,
       path: `${COMMON}/:name`,
       summary: 'Unset one default setting, so that the configured or built-in value applies.',
-      answer: (request) => admin.change(null, removalIn(request)),
+      handle: (request) => admin.change(null, removalIn(request)),
     },
   ]
 }
@@ -128,7 +128,7 @@ export function quotaRoute(admin: QuotaAdmin): ApiRoute {
     tag: 'settings',
     result: QUOTAS,
     summary: "Show a tenant's cluster-wide usage and limit for each quota.",
-    answer: ({ params }) => admin.list(tenantIn(params)),
+    handle: ({ params }) => admin.list(tenantIn(params)),
   }
 }
 

@@ -46,7 +46,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       tag: 'traffic',
       summary: 'List the traffic rules. A tenant that matches no rule may use any node.',
       result: { type: 'object', properties: { rules: { type: 'array', items: RULE } } },
-      answer: () => admin.list(),
+      handle: () => admin.list(),
     },
     {
       ...one,
@@ -54,7 +54,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       result: RULE,
       summary: 'Direct tenants whose name starts with the prefix to the nodes with a given tag.',
       body: { type: 'object', required: ['tag'], properties: { tag: TAG, otherwise: OTHERWISE } },
-      answer: ({ params, body, caller }) => {
+      handle: ({ params, body, caller }) => {
         const { tag, otherwise = 'any' } = body as Pick<TrafficRule, 'tag'> & Partial<TrafficRule>
         return admin.set({ prefix: params.prefix!, tag, otherwise }, caller.name)
       },
@@ -63,7 +63,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       ...one,
       method: 'DELETE',
       summary: 'Delete the traffic rule for a prefix.',
-      answer: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
+      handle: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },
   ]
 }

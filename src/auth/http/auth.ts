@@ -91,11 +91,11 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
     const { whenDown, rememberSeconds } = this.#options
     const key = whenDown === 'remember' ? this.#keyOf(request) : ''
-    const asker = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username }
+    const pluginCaller = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username }
     const caller = ['connect', request.username || request.clientId, request.address]
     return this.#guard.call<AuthResult>(
       'connect',
-      asker,
+      pluginCaller,
       async () => {
         const answer = await this.#call(this.#connects, JSON.stringify(connectRequestOf(request)), caller)
         const checks =
@@ -137,7 +137,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   }
 
   #permissionsOf(who: ClientIdentity, clientId: string): Permissions {
-    const ask = (action: string, topic: string, qos: QoS, retain: boolean) =>
+    const authorize = (action: string, topic: string, qos: QoS, retain: boolean) =>
       this.#check({
         action,
         tenant: who.tenant,
@@ -150,9 +150,9 @@ export class HttpAuth implements AuthPlugin, MetricSource {
       })
     return {
       all: false,
-      publish: (topic, qos, retain) => ask('publish', topic, qos, retain),
+      publish: (topic, qos, retain) => authorize('publish', topic, qos, retain),
       subscribe: (filter, qos) => {
-        const decision = ask('subscribe', filter, qos, false)
+        const decision = authorize('subscribe', filter, qos, false)
         return decision instanceof Promise ? decision.then(toSubscribeDecision) : toSubscribeDecision(decision)
       },
       // A client that was allowed to subscribe may receive every matching message.

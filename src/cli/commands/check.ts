@@ -41,24 +41,24 @@ interface Findings {
  * replays its write-ahead log, which changes files but no record.
  */
 export async function check(path: string, flags: { json?: boolean }): Promise<number> {
-  const folder = openExistingDataDirectory(path)
+  const dataDir = openExistingDataDirectory(path)
   try {
-    const found = await readAll(folder)
-    process.stdout.write(flags.json ? escapeJson(formatJson(folder, found)) : escapeLines(formatText(folder, found)))
+    const found = await readAll(dataDir)
+    process.stdout.write(flags.json ? escapeJson(formatJson(dataDir, found)) : escapeLines(formatText(dataDir, found)))
     return found.damaged === 0 ? EXIT.ok : EXIT.failed
   } finally {
-    folder.lock.release()
+    dataDir.lock.release()
   }
 }
 
-async function readAll(folder: DataDirectory): Promise<Findings> {
+async function readAll(dataDir: DataDirectory): Promise<Findings> {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
   // A node with `store.engine: memory` has no store directory.
-  if (!existsSync(storePath(folder.path))) return found
-  const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
+  if (!existsSync(storePath(dataDir.path))) return found
+  const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
   const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
-  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version() }
+  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }
   const engine = await openEngine(config.store, context)
   try {
     await readStore(engine, found)

@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
-import { examples, integerFrom, WATCH, withNode } from '../common-options.ts'
-import { withTenant } from '../tenant-option.ts'
+import { examples, integerFrom, WATCH, withNode, withTenant } from '../common-options.ts'
 import { explain } from './explain.ts'
 import { endSession, expireSessions, listSessions, showSession } from './sessions.ts'
 import { addSubscription, listSubscriptions, removeSubscription } from './subscriptions.ts'

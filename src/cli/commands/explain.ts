@@ -1,10 +1,10 @@
 import type { Explanation, Receiver } from '../../admin/sessions/explain.ts'
 import { apiRequest } from '../api-client.ts'
+import { type TenantFlags, tenantPath, withTenantTitle } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatBytes, formatLine, formatTable } from '../table.ts'
-import { type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.ts'
 
 /** Prints the subscriptions that match a topic. */
 export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {

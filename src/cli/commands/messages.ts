@@ -1,6 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { collect, examples, integerFrom, TOKEN_FILE, withConfig } from '../common-options.ts'
-import { withTenant } from '../tenant-option.ts'
+import { collect, examples, integerFrom, TOKEN_FILE, withConfig, withTenant } from '../common-options.ts'
 import { clearRetained, getRetained, listRetained, setRetained } from './retained.ts'
 
 type Finish = (exitCode: number) => void

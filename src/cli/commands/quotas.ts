@@ -3,11 +3,10 @@ import type { QuotaInfo, QuotaList } from '../../admin/tenants/quota-admin.ts'
 import { formatInteger } from '../../base/option-value.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, withNode } from '../common-options.ts'
+import { examples, tenantPath, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
-import { tenantPath } from '../tenant-option.ts'
 
 /** Adds the `quotas` command. */
 export function addQuotas(program: Command, finish: (exitCode: number) => void): void {

@@ -34,14 +34,14 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
   if (wanted.length === 0 && flags.all !== true) {
     throw new CommandError(EXIT.usage, 'No ranges selected: use --range ID or --all')
   }
-  const folder = openExistingDataDirectory(path)
+  const dataDir = openExistingDataDirectory(path)
   try {
-    const { ranges, done } = await recoverFolder(folder, flags.all === true ? null : wanted, flags)
-    const recovered: Recovered = { path: folder.path, hostId: folder.hostId, ranges, done }
+    const { ranges, done } = await recoverDataDir(dataDir, flags.all === true ? null : wanted, flags)
+    const recovered: Recovered = { path: dataDir.path, hostId: dataDir.hostId, ranges, done }
     process.stdout.write(flags.json ? `${JSON.stringify(recovered, null, 2)}\n` : formatRecovered(recovered))
     return ranges.some(({ refused }) => refused !== null) ? EXIT.failed : EXIT.ok
   } finally {
-    folder.lock.release()
+    dataDir.lock.release()
   }
 }
 
@@ -49,40 +49,40 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
  * Plans the recovery of the ranges in a data directory, and applies it if confirmed.
  * @param wanted range ids, or null for all ranges
  */
-async function recoverFolder(folder: DataDirectory, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
+async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
-  if (!existsSync(storePath(folder.path))) {
+  if (!existsSync(storePath(dataDir.path))) {
     throw new CommandError(
       EXIT.failed,
-      `"${folder.path}" contains no ranges: its node used the memory engine, or never had a replica`,
+      `"${dataDir.path}" contains no ranges: its node used the memory engine, or never had a replica`,
     )
   }
-  const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
+  const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
   const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
-  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version() }
+  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }
   const engine = await openEngine(config.store, context)
   try {
-    const known = planRecovery(engine, folder.hostId)
+    const known = planRecovery(engine, dataDir.hostId)
     const missing = (wanted ?? []).filter((id) => !known.some(({ range }) => range === id))
     if (missing.length > 0) {
       const there = known.map(({ range }) => range).join(', ') || 'none'
       throw new CommandError(
         EXIT.usage,
-        `There is no range "${missing[0]}" in "${folder.path}"; available ranges: ${there}`,
+        `There is no range "${missing[0]}" in "${dataDir.path}"; available ranges: ${there}`,
       )
     }
-    const running = force === true ? new Map<string, string>() : await runningNodes(folder, known)
+    const running = force === true ? new Map<string, string>() : await runningNodes(dataDir, known)
     const ranges = known
       .filter(({ range }) => wanted === null || wanted.includes(range))
       .map((recovery) => {
         if (recovery.refused !== null) return recovery
-        return { ...recovery, refused: objection(votersOf(engine, recovery), folder.hostId, running) }
+        return { ...recovery, refused: objection(votersOf(engine, recovery), dataDir.hostId, running) }
       })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
     // Write all ranges in one atomic batch: a partly recovered range would be worse than an unrecovered one.
-    const writes = todo.flatMap((recovery) => recoveryWrites(engine, folder.hostId, recovery))
+    const writes = todo.flatMap((recovery) => recoveryWrites(engine, dataDir.hostId, recovery))
     await engine.write({ writes, sync: true })
     return { ranges, done: true }
   } finally {
@@ -91,9 +91,9 @@ async function recoverFolder(folder: DataDirectory, wanted: readonly string[] | 
 }
 
 /** Returns the names, by id, of the other replicas' nodes that accept connections. */
-async function runningNodes(folder: DataDirectory, ranges: readonly Recovery[]): Promise<Map<string, string>> {
+async function runningNodes(dataDir: DataDirectory, ranges: readonly Recovery[]): Promise<Map<string, string>> {
   const holders = new Set(ranges.flatMap(({ others }) => others))
-  const nodes = readAddresses(folder.path).filter(({ id }) => holders.has(id))
+  const nodes = readAddresses(dataDir.path).filter(({ id }) => holders.has(id))
   const listening = await Promise.all(nodes.map(isListening))
   return new Map(nodes.filter((_, index) => listening[index]).map(({ id, name }) => [id, name]))
 }

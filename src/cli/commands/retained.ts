@@ -1,9 +1,9 @@
 import type { MessageOutput } from '../../admin/messages/dto.ts'
 import { apiRequest } from '../api-client.ts'
+import { type TenantFlags, tenantPath } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatAge, formatBytes, formatJson, formatLine, formatPayload, formatTable } from '../table.ts'
-import { type TenantFlags, tenantPath } from '../tenant-option.ts'
 
 interface Page {
   messages: MessageOutput[]

@@ -1,11 +1,11 @@
 import type { Expired, SessionEnd } from '../../admin/sessions/sessions.ts'
 import type { SessionInfo, SessionList } from '../../admin/sessions/views.ts'
 import { apiRequest } from '../api-client.ts'
+import { clientPath, type TenantFlags, tenantPath, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
-import { clientPath, type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.ts'
 import { fetchSubscriptions } from './subscriptions.ts'
 
 interface ListFlags extends TenantFlags, WatchFlags {

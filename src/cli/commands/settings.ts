@@ -4,11 +4,10 @@ import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import { nearest } from '../../config/keys.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, integerFrom, withNode } from '../common-options.ts'
+import { examples, integerFrom, tenantPath, withNode } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
-import { tenantPath } from '../tenant-option.ts'
 import { printWarnings } from './config-check.ts'
 
 type ChangeFlags = ShowFlags & { allTenants?: boolean; ifVersion?: number }

@@ -18,23 +18,23 @@ const READY_POLL_MS = 100
 export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
   const loaded = loadFlags(flags)
-  const folder = openDataDirectory(loaded.config.node.data)
+  const dataDir = openDataDirectory(loaded.config.node.data)
   // Hold the data directory lock until the process exits: after a crash or a shutdown timeout, the storage engine may
   // still be writing.
-  process.once('exit', folder.lock.removePidFile)
+  process.once('exit', dataDir.lock.removePidFile)
   try {
-    const exitCode = await runNode(loaded, folder, startedMs)
-    if (exitCode === EXIT.ok) folder.lock.release()
+    const exitCode = await runNode(loaded, dataDir, startedMs)
+    if (exitCode === EXIT.ok) dataDir.lock.release()
     return exitCode
   } catch (error) {
-    folder.lock.release()
+    dataDir.lock.release()
     throw error
   }
 }
 
 async function runNode(
   { config, warnings }: LoadedConfig,
-  folder: ReturnType<typeof openDataDirectory>,
+  dataDir: ReturnType<typeof openDataDirectory>,
   startedMs: number,
 ): Promise<number> {
   const { createLogger } = await import('../../telemetry/logging.ts')
@@ -42,19 +42,19 @@ async function runNode(
   // Standard output is the log, and a failed log write must not stop the node. See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
   // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
-  if (process.send !== undefined) startLogRotation(join(folder.path, LOG_FILE))
+  if (process.send !== undefined) startLogRotation(join(dataDir.path, LOG_FILE))
   watchCrashes(log)
   const stopRequested = watchSignals(log)
-  warnAboutEnvironment(config, folder.lock, log)
+  warnAboutEnvironment(config, dataDir.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../../node/index.ts')
-  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version(), refuse }
+  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version(), refuse }
   const starting = startNode(config, context)
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
-    folder.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
+    dataDir.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {
-      announce(node, config, { log, path: folder.path, startedMs })
+      announce(node, config, { log, path: dataDir.path, startedMs })
       await notifyParent({ type: 'ready', pid: process.pid })
     }
     await Promise.race([stopRequested, node.left])

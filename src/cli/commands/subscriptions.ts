@@ -1,10 +1,10 @@
 import type { SubscriptionInfo, SubscriptionList } from '../../admin/sessions/subscriptions.ts'
 import { apiRequest } from '../api-client.ts'
+import { clientPath, type TenantFlags } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { formatSubscriptions } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
-import { clientPath, type TenantFlags } from '../tenant-option.ts'
 
 const PAGE = '1000'
 

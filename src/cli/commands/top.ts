@@ -1,10 +1,10 @@
 import type { Top } from '../../admin/sessions/top.ts'
 import { apiRequest } from '../api-client.ts'
+import { tenantPath } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatBytes, formatTable } from '../table.ts'
-import { tenantPath } from '../tenant-option.ts'
 
 /** Prints the busiest clients and tenants of the last second. */
 export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {

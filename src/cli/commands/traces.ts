@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { TraceEnd, TraceEventOutput, TraceInfo, TraceList, TracePage } from '../../admin/sessions/traces.ts'
 import { apiRequest } from '../api-client.ts'
+import { type TenantFlags, tenantPath } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatAge, formatJson, formatLine, formatTable } from '../table.ts'
-import { type TenantFlags, tenantPath } from '../tenant-option.ts'
 
 /** Interval between polls for new trace events. */
 const POLL_MS = 500

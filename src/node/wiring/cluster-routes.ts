@@ -26,7 +26,7 @@ export function clusterRoutes({ memberList, registry, control }: ClusterNode, st
       ...common,
       path: '/status',
       summary: 'Show the listeners, cluster and health of the responding node.',
-      answer: status,
+      handle: status,
     },
     {
       ...common,
@@ -36,13 +36,13 @@ export function clusterRoutes({ memberList, registry, control }: ClusterNode, st
         type: 'object',
         properties: { cluster: { type: 'object' }, members: { type: 'array', items: member } },
       },
-      answer: () => memberList.list(),
+      handle: () => memberList.list(),
     },
     {
       ...common,
       path: '/members/:id',
       summary: 'Show one member and the status that it reports.',
-      answer: async ({ params }) => {
+      handle: async ({ params }) => {
         const found = memberList.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
         return { ...found, status: await control.statusOf(found.id) }
@@ -52,7 +52,7 @@ export function clusterRoutes({ memberList, registry, control }: ClusterNode, st
       ...common,
       path: '/services',
       summary: 'List the instances of each service.',
-      answer: () => {
+      handle: () => {
         const names = servicesOf(ROLES)
         return { services: Object.fromEntries(names.map((name) => [name, registry.instances(name)])) }
       },

@@ -19,7 +19,7 @@ export interface MaintenanceParts {
   /** Null if this node has no mqtt role. */
   mqtt: MqttServer | null
   plugins: Plugins
-  placesFor(node: HostId): Promise<RedirectRequest['to'] | null>
+  redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null>
   log: LeveledLogger
 }
 
@@ -30,16 +30,16 @@ export function maintenanceApiRoutes({
   ranges,
   mqtt,
   plugins,
-  placesFor,
+  redirectTargetsFor,
   log,
 }: MaintenanceParts): ApiRoute[] {
   const { control } = cluster
   const members = () => cluster.memberList.list().members
-  const everywhere = new ClusterBroadcast(control, members, null)
+  const broadcast = new ClusterBroadcast(control, members, null)
   const names = new NodeNames(members)
   const levels = new LogLevels({
     control,
-    everywhere,
+    broadcast,
     names,
     log,
     configured: config.log.level,
@@ -48,10 +48,10 @@ export function maintenanceApiRoutes({
   const drain = new Drain({
     control,
     names,
-    placesFor,
+    redirectTargetsFor,
     log,
-    keeper: ranges.balanceController,
-    mover: mqtt?.redirector ?? null,
+    balanceController: ranges.balanceController,
+    redirector: mqtt?.redirector ?? null,
     quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
     connections: () => mqtt?.connections ?? 0,

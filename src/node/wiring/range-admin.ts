@@ -27,38 +27,38 @@ export function createRangeAdminServices(
 ): RangeAdminServices {
   const members = () => cluster.memberList.list().members
   const names = new NodeNames(members)
-  const gather = new RangeCollector({
+  const collector = new RangeCollector({
     control: cluster.control,
     members,
     names,
     clock,
     ranges: () => ranges.store.ranges(),
-    heard: () => ranges.storeReports.ranges(),
-    landscape: () => ranges.balanceController.clusterState(null),
+    gossiped: () => ranges.storeReports.ranges(),
+    clusterState: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),
   })
   const unreachable = async () => {
-    const { nodes } = await gather.list({ service: 'cluster', id: null, after: '', limit: 1 })
+    const { nodes } = await collector.list({ service: 'cluster', id: null, after: '', limit: 1 })
     return nodes.filter(({ error }) => error !== null).map(({ id }) => id)
   }
-  const steering = new BalancerAdmin({
+  const balancerAdmin = new BalancerAdmin({
     meta: ranges.metaRanges,
     replication: ranges.replication,
     names,
     state: () => ranges.meta.state,
     rules: () => ranges.rules(),
-    landscape: () => ranges.balanceController.clusterState(null),
+    clusterState: () => ranges.balanceController.clusterState(null),
     now: () => clock.now(),
   })
   const byHand = new RangeAdmin({
     control: cluster.control,
-    gather,
+    collector,
     names,
     store: ranges.store,
     self: cluster.underlay.self.id,
     clock,
     log,
-    cutNear: ({ service }, key) => ranges.splitKeyNear(service, key),
+    splitKeyNear: ({ service }, key) => ranges.splitKeyNear(service, key),
     middleOf: (range) => ranges.middleOf(range),
     needsCopy: ({ id }, store) =>
       isWanted(ranges.balanceController.clusterState(null), ranges.rules(), { range: id, store }),
@@ -74,7 +74,7 @@ export function createRangeAdminServices(
     log,
     depart,
     state: () => ranges.meta.state,
-    landscape: () => ranges.balanceController.clusterState(null),
+    clusterState: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),
     unreachable,
     held: () => ranges.store.ranges().length,
@@ -85,8 +85,8 @@ export function createRangeAdminServices(
   const stores = () => storesOf(ranges.balanceController.clusterState(null), (store) => names.of(store), isStopped)
   const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, state: () => ranges.meta.state, names })
   return {
-    collector: gather,
-    balancerAdmin: steering,
+    collector,
+    balancerAdmin,
     rangeAdmin: byHand,
     decommissioner: departure,
     gates,

@@ -20,11 +20,11 @@ export interface RebalanceParts {
 /** Starts connection rebalancing on this node. It is triggered by the API, by other nodes, or automatically. */
 export function startRebalance(
   parts: RebalanceParts,
-): Pick<Rebalance, 'placesFor'> & { routes: ApiRoute[]; stop(): void } {
+): Pick<Rebalance, 'redirectTargetsFor'> & { routes: ApiRoute[]; stop(): void } {
   const { cluster, mqtt, health, settings, clock, log } = parts
   const rebalance = new Rebalance({
     control: cluster.control,
-    mover: mqtt?.redirector ?? null,
+    redirector: mqtt?.redirector ?? null,
     health,
     settings,
     clock,
@@ -35,7 +35,7 @@ export function startRebalance(
   rebalance.start()
   return {
     routes: rebalanceRoutes(rebalance),
-    placesFor: (node) => rebalance.placesFor(node),
+    redirectTargetsFor: (node) => rebalance.redirectTargetsFor(node),
     stop: () => rebalance.stop(),
   }
 }

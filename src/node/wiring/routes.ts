@@ -58,7 +58,7 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
       events,
       clock,
       roles: config.node.roles,
-      heard: () => ranges.storeReports.ranges(),
+      gossiped: () => ranges.storeReports.ranges(),
     }),
   ]
 }

@@ -27,7 +27,7 @@ export interface SessionParts {
   mqtt: MqttServer | null
   services: Services
   /** The ranges as their leaders last reported them. */
-  heard(): readonly ReportedRange[]
+  gossiped(): readonly ReportedRange[]
   /** `node.roles` of this node. */
   roles: readonly string[]
   settings: SettingsSource
@@ -37,30 +37,30 @@ export interface SessionParts {
 
 /** Wires the admin services for sessions, subscriptions and traces, and returns their API routes. */
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
-  const { cluster, mqtt, services, heard, roles, settings, events, clock } = parts
+  const { cluster, mqtt, services, gossiped, roles, settings, events, clock } = parts
   const { control, memberList } = cluster
   const { dist, inbox, routes, table } = services.parts
   const open = mqtt?.sessions ?? null
   const members = () => memberList.list().members
   const names = new NodeNames(members)
-  const everywhere = new ClusterBroadcast(control, members, 'mqtt')
+  const broadcast = new ClusterBroadcast(control, members, 'mqtt')
   handleSessionRequests(control, open)
-  const sessions = new SessionAdmin({ everywhere, names, inbox, clock })
+  const sessions = new SessionAdmin({ broadcast, names, inbox, clock })
   const here = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
-  const stored = offlineSubscriptions(here, control, everywhere)
+  const stored = offlineSubscriptions(here, control, broadcast)
   const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
   const explain = new Explain({
     control,
-    everywhere,
+    broadcast,
     names,
     inbox,
     dist: hasMatchingRole(roles) ? dist : null,
-    heard: () => heard().filter(({ descriptor }) => descriptor.service === 'inbox'),
+    gossiped: () => gossiped().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
   const all = new ClusterBroadcast(control, members, null)
-  const traces = new Traces({ control, everywhere: all, sessions: open, events, clock, random: systemRandom })
-  const top = new TopClients(control, everywhere, open)
-  const tenants = new TenantLister({ control, everywhere: all, sessions, services, settings })
+  const traces = new Traces({ control, broadcast: all, sessions: open, events, clock, random: systemRandom })
+  const top = new TopClients(control, broadcast, open)
+  const tenants = new TenantLister({ control, broadcast: all, sessions, services, settings })
   return [
     tenantsRoute(tenants),
     ...clientRoutes(sessions, subscriptions),

@@ -31,7 +31,7 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
   const { config, version, cluster, services, clock, log } = parts
   const { router, hlc, traffic } = services.parts
   const startedMs = clock.monotonic()
-  const figures = () => {
+  const localStats = () => {
     return collectNodeStats(
       { traffic, stored: services.stored, events: parts.events },
       (clock.monotonic() - startedMs) / 1_000,
@@ -40,7 +40,7 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
   const sys = new SysPublisher({
     options: config.mqtt.sys,
     version,
-    figures,
+    localStats,
     control: cluster.control,
     router,
     hlc,

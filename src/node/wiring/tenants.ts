@@ -27,9 +27,9 @@ export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits
   const { metaRanges: meta, meta: observer } = ranges
   const { control, memberList } = cluster
   handleQuotaRequests(control, quotas)
-  const everywhere = new ClusterBroadcast(control, () => memberList.list().members, null)
+  const broadcast = new ClusterBroadcast(control, () => memberList.list().members, null)
   return [
     ...settingsRoutes(new SettingsAdmin({ meta, state: () => observer.state, settings, limits, log })),
-    quotaRoute(new QuotaAdmin({ everywhere, settings, retain })),
+    quotaRoute(new QuotaAdmin({ broadcast, settings, retain })),
   ]
 }

@@ -31,7 +31,7 @@ export const TICK_MS = 50
  * The shorter interval at which token buckets are refilled while clients wait for quota. Smaller refills release
  * smaller bursts, which delay other tenants less.
  */
-export const DRIP_MS = 10
+export const WAITING_REFILL_MS = 10
 /** The interval at which each node's share of a tenant's quotas is recomputed. */
 const REALLOCATE_MS = 250
 /**
@@ -73,7 +73,7 @@ export class QuotaAllocator {
   #others: readonly string[] = []
   /** The tenants that had waiting clients at the last tick, and the time up to which their buckets are refilled. */
   readonly #waiting = new Set<TenantQuotaUsage>()
-  #dripAtMs = 0
+  #refilledAtMs = 0
   #nowMs = 0
   #reallocatedAtMs = 0
   #scanAtMs = 0
@@ -145,27 +145,27 @@ export class QuotaAllocator {
       this.#polledAtMs = nowMs
       for (const use of this.#uses.values()) use.check(nowMs)
     }
-    const beats = nowMs - this.#reallocatedAtMs >= REALLOCATE_MS
-    if (beats) this.#reallocate(nowMs)
+    const reportDue = nowMs - this.#reallocatedAtMs >= REALLOCATE_MS
+    if (reportDue) this.#reallocate(nowMs)
     for (const use of this.#uses.values()) {
       use.tick()
-      use.fill(this.#waiting.delete(use) ? nowMs - this.#dripAtMs : elapsedMs, nowMs)
+      use.fill(this.#waiting.delete(use) ? nowMs - this.#refilledAtMs : elapsedMs, nowMs)
       if (use.waits) this.#waiting.add(use)
     }
-    this.#dripAtMs = nowMs
+    this.#refilledAtMs = nowMs
     this.#scanSome(nowMs)
-    return beats
+    return reportDue
   }
 
-  /** True if clients are waiting for quota, so that {@link drip} should be called before the next tick. */
-  get drips(): boolean {
+  /** True if clients are waiting for quota, so that {@link refillWaiting} should be called before the next tick. */
+  get hasWaiters(): boolean {
     return this.#waiting.size > 0
   }
 
   /** Refills the buckets of tenants with waiting clients, for the time elapsed since the last refill. */
-  drip(nowMs: number): void {
-    for (const use of this.#waiting) use.fill(nowMs - this.#dripAtMs, nowMs)
-    this.#dripAtMs = nowMs
+  refillWaiting(nowMs: number): void {
+    for (const use of this.#waiting) use.fill(nowMs - this.#refilledAtMs, nowMs)
+    this.#refilledAtMs = nowMs
   }
 
   /** Returns this node's usage and demand, omitting amounts that are negligible compared with the limit. */

@@ -27,8 +27,8 @@ export class GaugeQuota {
   readonly #allows: () => boolean
 
   /** @param allows returns the throttle plugin's decision */
-  constructor(hurry: () => void, allows: () => boolean) {
-    this.#reportNow = hurry
+  constructor(reportNow: () => void, allows: () => boolean) {
+    this.#reportNow = reportNow
     this.#allows = allows
   }
 

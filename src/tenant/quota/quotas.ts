@@ -6,7 +6,7 @@ import type { EventBus } from '../../events/event-bus.ts'
 import type { ThrottlePlugin } from '../../plugin/contract.ts'
 import { unlimited } from '../../plugin/defaults.ts'
 import type { SettingsSource } from '../settings-source.ts'
-import { DRIP_MS, QuotaAllocator, type Report, TICK_MS } from './allocator.ts'
+import { QuotaAllocator, type Report, TICK_MS, WAITING_REFILL_MS } from './allocator.ts'
 import { RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
 import type { QuotaIndex, TenantQuotaUsage } from './tenant-usage.ts'
 
@@ -48,7 +48,7 @@ const TENANTS_MAX = 1_000
  */
 export class Quotas implements QuotaIndex, MetricSource {
   readonly #options: QuotasOptions
-  readonly #ledger: QuotaAllocator
+  readonly #allocator: QuotaAllocator
   readonly #reported = new Set<string>()
   #reportedSinceMs = 0
   /** Seconds in which a quota was exceeded, by tenant and resource. */
@@ -61,14 +61,14 @@ export class Quotas implements QuotaIndex, MetricSource {
   constructor(options: QuotasOptions) {
     this.#options = options
     const { settings, throttle = unlimited } = options
-    this.#ledger = new QuotaAllocator({
+    this.#allocator = new QuotaAllocator({
       limitsOf: (tenant) => settings.of(tenant),
       allows: throttle === unlimited ? null : (tenant, resource) => throttle.hasResource(tenant, resource),
       exceeded: (tenant, resource, limit) => this.#noteExceeded(tenant, resource, limit),
       reportNow: (tenant) => this.#reportNow(tenant),
       storedOf: (tenant) => this.#stored?.of(tenant) ?? NOTHING_STORED,
     })
-    settings.onChange((tenant) => this.#ledger.storedChanged(tenant))
+    settings.onChange((tenant) => this.#allocator.storedChanged(tenant))
   }
 
   start(): void {
@@ -80,12 +80,12 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   of(tenant: TenantId): TenantQuotaUsage {
-    return this.#ledger.of(tenant)
+    return this.#allocator.of(tenant)
   }
 
   /** Returns the tenant's usage on this node: the current amount of each total, and each rate per second. */
   usage(tenant: TenantId): Record<Resource, number> {
-    const { totals, rates } = this.#ledger.of(tenant)
+    const { totals, rates } = this.#allocator.of(tenant)
     const entries = [
       ...TOTALS.map((name) => [name, totals[name].own]),
       ...RATES.map((name) => [name, rates[name].perSecond]),
@@ -100,11 +100,11 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   setOthers(nodes: readonly string[]): void {
-    this.#ledger.setOthers(nodes)
+    this.#allocator.setOthers(nodes)
   }
 
   receiveReport(node: string, report: Report, whole: boolean): void {
-    this.#ledger.receiveReport(node, report, whole, this.#options.clock.monotonic())
+    this.#allocator.receiveReport(node, report, whole, this.#options.clock.monotonic())
   }
 
   collect(sink: MetricSink): void {
@@ -120,15 +120,15 @@ export class Quotas implements QuotaIndex, MetricSource {
   #tickIn(leftMs: number): void {
     const { clock } = this.#options
     const tickAtMs = clock.monotonic() + leftMs
-    const waitMs = this.#ledger.drips ? Math.min(DRIP_MS, leftMs) : leftMs
+    const waitMs = this.#allocator.hasWaiters ? Math.min(WAITING_REFILL_MS, leftMs) : leftMs
     this.#endTicks = clock.after(waitMs, () => {
       const nowMs = clock.monotonic()
       if (waitMs < leftMs && nowMs < tickAtMs) {
-        this.#ledger.drip(nowMs)
+        this.#allocator.refillWaiting(nowMs)
         return this.#tickIn(Math.ceil(tickAtMs - nowMs))
       }
-      for (const tenant of this.#stored?.changes() ?? []) this.#ledger.storedChanged(tenant)
-      if (this.#ledger.tick(nowMs)) this.#exchange?.send(this.#ledger.report(), true)
+      for (const tenant of this.#stored?.changes() ?? []) this.#allocator.storedChanged(tenant)
+      if (this.#allocator.tick(nowMs)) this.#exchange?.send(this.#allocator.report(), true)
       this.#tickIn(TICK_MS)
     })
   }
@@ -139,7 +139,9 @@ export class Quotas implements QuotaIndex, MetricSource {
     this.#urgent.add(tenant)
     if (this.#urgent.size > 1) return
     this.#options.clock.after(0, () => {
-      const report = Object.fromEntries([...this.#urgent].map((each) => [each, this.#ledger.reportOf(this.of(each))]))
+      const report = Object.fromEntries(
+        [...this.#urgent].map((each) => [each, this.#allocator.reportOf(this.of(each))]),
+      )
       this.#urgent.clear()
       this.#exchange?.send(report, false)
     })

@@ -41,9 +41,9 @@ export class TenantQuotaUsage {
   #memoryRound = 0
   #limited: RateQuota[] = []
 
-  constructor(tenant: TenantId, hurry: () => void, allows: (resource: Resource) => () => boolean) {
+  constructor(tenant: TenantId, reportNow: () => void, allows: (resource: Resource) => () => boolean) {
     this.tenant = tenant
-    this.totals = record(TOTALS, (name) => new GaugeQuota(hurry, allows(name)))
+    this.totals = record(TOTALS, (name) => new GaugeQuota(reportNow, allows(name)))
     this.rates = record(RATES, (name) => new RateQuota(allows(name)))
   }
 

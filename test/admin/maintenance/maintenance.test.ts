@@ -24,33 +24,33 @@ function flock() {
       request: async (to: HostId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
     } as unknown as AdminRpc
     const log = { ...recordingLogger(), level: 'info' }
-    const everywhere = new ClusterBroadcast(control, () => MEMBERS, null)
+    const broadcast = new ClusterBroadcast(control, () => MEMBERS, null)
     const done: unknown[] = []
     const levels = new LogLevels({
       control,
-      everywhere,
+      broadcast,
       names,
       log,
       configured: 'info',
       changed: (level) => done.push(level),
     })
-    const keeper = {
+    const balanceController = {
       draining: false,
       leadersToTransfer: 2,
-      drain: async () => void (keeper.draining = true),
-      endDrain: () => void (keeper.draining = false),
+      drain: async () => void (balanceController.draining = true),
+      endDrain: () => void (balanceController.draining = false),
     }
-    const mover = { drain: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
+    const redirector = { drain: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
     const drain = new Drain({
       control,
       names,
-      keeper,
+      balanceController,
       log,
-      mover: mover as never,
+      redirector: redirector as never,
       connections: () => 5,
       perSecond: 50,
       announce: (draining) => void done.push(draining ? 'away' : 'back'),
-      placesFor: async (node) => (node === 'id-n1' ? null : [{ reference: 'n1:1883', count: 5 }]),
+      redirectTargetsFor: async (node) => (node === 'id-n1' ? null : [{ reference: 'n1:1883', count: 5 }]),
     })
     return { levels, log, drain, done }
   })

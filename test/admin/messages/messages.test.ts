@@ -52,9 +52,9 @@ class TestNode {
   /** Returns the route's response, or its error as `CODE: message`. */
   async ask(route: string, request: { body?: unknown; query?: Record<string, unknown>; role?: 'read' } = {}) {
     const found = this.#find(route)
-    if (!('answer' in found)) throw new Error(`${route} is a stream`)
+    if (!('handle' in found)) throw new Error(`${route} is a stream`)
     try {
-      return await found.answer(this.#request(request))
+      return await found.handle(this.#request(request))
     } catch (error) {
       if (error instanceof BrokerError) return `${error.code}: ${error.message}`
       throw error
@@ -96,7 +96,7 @@ class Reader implements EventSink {
     return true
   }
 
-  async room(): Promise<void> {
+  async waitForDrain(): Promise<void> {
     await this.emptied
     this.emptied = null
   }

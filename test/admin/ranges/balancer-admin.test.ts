@@ -35,24 +35,24 @@ function world({ late = false } = {}) {
     return { type: 'setting', setting: state.setting(section, name) }
   }
   const known = late ? new MetaObserver().state : state
-  const steering = new BalancerAdmin({
+  const balancerAdmin = new BalancerAdmin({
     meta: { mutate, query } as unknown as MetaRanges,
     replication: REPLICATION,
     now: () => 0,
     state: () => known,
     rules: () => rulesOf(REPLICATION, state),
-    landscape: () => ({ self: null, stores: [], ranges: [] }),
+    clusterState: () => ({ self: null, stores: [], ranges: [] }),
     names: new NodeNames(() => []),
   })
   const race = () => {
     raced = true
   }
-  return { steering, state, written, race }
+  return { balancerAdmin, state, written, race }
 }
 
 test('every rule is listed with its source, and its text parses back to the effective value', () => {
-  const { steering, state } = world()
-  const rules = steering.rules()
+  const { balancerAdmin, state } = world()
+  const rules = balancerAdmin.rules()
   const find = (name: string) => rules.find((rule) => rule.name === name)
   expect(find('services.inbox.voters')).toEqual({
     name: 'services.inbox.voters',
@@ -71,27 +71,31 @@ test('every rule is listed with its source, and its text parses back to the effe
 })
 
 test('a rule just set through another node can be unset', async () => {
-  const { steering, state } = world({ late: true })
+  const { balancerAdmin, state } = world({ late: true })
   state.apply({
     type: 'setting',
     setting: { section: BALANCER_SECTION, name: 'services.inbox.voters', value: Buffer.from('3'), version: 4 },
   })
-  await steering.unset('services.inbox.voters')
+  await balancerAdmin.unset('services.inbox.voters')
   expect(state.setting(BALANCER_SECTION, 'services.inbox.voters')).toBeNull()
 })
 
 test('a rule is set by compare-and-set, and unsetting restores the configured value', async () => {
-  const { steering, state, written } = world()
-  expect(await steering.set('services.inbox.voters', '3')).toMatchObject({ value: '3', source: 'set', otherwise: '5' })
-  expect(steering.rules().find(({ name }) => name === 'services.inbox.voters')).toMatchObject({ source: 'set' })
-  await steering.set('services.inbox.voters', '7')
-  await steering.set('services.dist.preSplit', '61,6d')
+  const { balancerAdmin, state, written } = world()
+  expect(await balancerAdmin.set('services.inbox.voters', '3')).toMatchObject({
+    value: '3',
+    source: 'set',
+    otherwise: '5',
+  })
+  expect(balancerAdmin.rules().find(({ name }) => name === 'services.inbox.voters')).toMatchObject({ source: 'set' })
+  await balancerAdmin.set('services.inbox.voters', '7')
+  await balancerAdmin.set('services.dist.preSplit', '61,6d')
   expect(written.map((command) => command.type === 'set' && command.changes[0]!.expected)).toEqual([0, 1, 0])
   const expected = { value: '5', source: 'configuration' }
-  expect(await steering.unset('services.inbox.voters')).toMatchObject(expected)
+  expect(await balancerAdmin.unset('services.inbox.voters')).toMatchObject(expected)
   expect(state.setting(BALANCER_SECTION, 'services.inbox.voters')).toBeNull()
   // Unsetting a rule that is not set writes nothing.
-  expect(await steering.unset('services.inbox.voters')).toMatchObject(expected)
+  expect(await balancerAdmin.unset('services.inbox.voters')).toMatchObject(expected)
   expect(written).toHaveLength(4)
 })
 
@@ -103,25 +107,25 @@ test.each([
   ['services.moon.voters', '3', /Unknown rule "services.moon.voters"; the rules are enabled.drain, /],
   ['coolDown', '3', /Unknown rule "coolDown"; the rules are .*coolDownMs/],
 ])('%s = %s is refused before anything is proposed', async (name, value, message) => {
-  const { steering, written } = world()
-  await expect(steering.set(name, value)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
-  await expect(steering.set(name, value)).rejects.toThrow(message)
+  const { balancerAdmin, written } = world()
+  await expect(balancerAdmin.set(name, value)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+  await expect(balancerAdmin.set(name, value)).rejects.toThrow(message)
   expect(written).toEqual([])
 })
 
 test('a concurrent change is reported as a conflict', async () => {
-  const { steering, race } = world()
+  const { balancerAdmin, race } = world()
   race()
-  await expect(steering.set('enabled.merge', 'true')).rejects.toMatchObject({
+  await expect(balancerAdmin.set('enabled.merge', 'true')).rejects.toMatchObject({
     code: 'CONFLICT',
     message: 'Cannot change rule "enabled.merge": it has another version',
   })
 })
 
 test('formats the tables of balancers and rules', async () => {
-  const { steering } = world()
-  await steering.set('enabled.zones', 'false')
-  const list = steering.list()
+  const { balancerAdmin } = world()
+  await balancerAdmin.set('enabled.zones', 'false')
+  const list = balancerAdmin.list()
   expect(list.balancers.map(({ name }) => name)).toEqual([...BALANCERS])
   const plan = [
     { balancer: 'drain', range: 'dist-1', node: 'n1', id: 'A', action: 'transfer', reason: 'n1 pauses' } as const,
@@ -136,7 +140,7 @@ test('formats the tables of balancers and rules', async () => {
 })
 
 test('a value with a unit is stored as a plain number, which older nodes can read', async () => {
-  const { steering, state } = world()
-  expect(await steering.set('coolDownMs', '1m30s')).toMatchObject({ value: '90000' })
+  const { balancerAdmin, state } = world()
+  expect(await balancerAdmin.set('coolDownMs', '1m30s')).toMatchObject({ value: '90000' })
   expect(new TextDecoder().decode(state.setting(BALANCER_SECTION, 'coolDownMs')!.value)).toBe('90000')
 })

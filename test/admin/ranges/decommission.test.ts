@@ -32,10 +32,10 @@ function world(leadsMeta = false) {
     dead: [] as string[],
     deadForMs: 0,
     held: 1,
-    heard: true,
+    gossiped: true,
     led: true,
   }
-  const landscape = (): ClusterState => ({
+  const clusterState = (): ClusterState => ({
     self: null,
     stores: view.hosts.map((id) => ({
       id,
@@ -50,7 +50,7 @@ function world(leadsMeta = false) {
       freeBytes: 2 ** 40,
       diskBytes: 0,
     })),
-    ranges: !view.heard
+    ranges: !view.gossiped
       ? []
       : [
           {
@@ -84,7 +84,7 @@ function world(leadsMeta = false) {
     self: HOSTS[0]!,
     log: silentLogger,
     clock: time.clock,
-    landscape,
+    clusterState,
     rules: () => rulesFromTexts(null, []),
     leadsMeta: () => leadsMeta,
     held: () => view.held,
@@ -111,10 +111,10 @@ test('a leaving node removes itself only once it has no replicas', async () => {
   // First the reports show no replica on it while its own store still has one. Then there are no reports at all.
   Object.assign(view, { on: ['B', 'C', 'D'] })
   await time.run(10_000)
-  Object.assign(view, { held: 0, heard: false })
+  Object.assign(view, { held: 0, gossiped: false })
   await time.run(10_000)
   expect(departed()).toBe(false)
-  Object.assign(view, { heard: true })
+  Object.assign(view, { gossiped: true })
   await time.run(3_000)
   expect(departed()).toBe(false)
   await time.run(3_000)

@@ -45,7 +45,7 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
     self: A,
     log: silentLogger,
     names: new NodeNames(() => []),
-    gather: {
+    collector: {
       range: async () => ({ range, nodes: [] }),
       list: async () => ({ ranges: [], next: null, nodes: [] }),
     } as unknown as RangeCollector,
@@ -56,7 +56,7 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
       change: note('change'),
       merge: note('merge'),
     },
-    cutNear: (_range, key) => (key[0]! % 2 === 0 ? key : null),
+    splitKeyNear: (_range, key) => (key[0]! % 2 === 0 ? key : null),
     middleOf: async () => Uint8Array.of(8),
     needsCopy: (_range, store) => store === needs,
     hold: () => {},

@@ -33,17 +33,20 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
     handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
     request: (to: HostId) => answer(to),
   } as unknown as AdminRpc
-  const gather = new RangeCollector({
+  const collector = new RangeCollector({
     control,
     members: () => members,
     names: new NodeNames(() => members),
     ranges: () => [],
-    heard: () => [],
-    landscape: () => ({ self: null, stores: [], ranges: [] }),
+    gossiped: () => [],
+    clusterState: () => ({ self: null, stores: [], ranges: [] }),
     rules: () => RULES,
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
-  return { gather, answered: (question: AdminRequest) => answerers.get(question.ask)!(question) as ReplicaReportPage }
+  return {
+    collector,
+    answered: (question: AdminRequest) => answerers.get(question.ask)!(question) as ReplicaReportPage,
+  }
 }
 
 test('nodes that do not respond are listed by name, and the query still succeeds', async () => {
@@ -51,11 +54,11 @@ test('nodes that do not respond are listed by name, and the query still succeeds
     ...[member('n1'), member('n2'), member('n3'), member('n4', { state: 'dead' }), member('n5', { state: 'left' })],
     member('n6', { state: 'suspect' }),
   ]
-  const { gather } = gatherOf(members, async (to) => {
+  const { collector } = gatherOf(members, async (to) => {
     if (to === 'id-n2') throw new BrokerError('TIMEOUT', 'No answer from node "id-n2"')
     return to === 'id-n3' ? EMPTY : { more: 'strange' }
   })
-  const { nodes, ranges, next } = await gather.list({ service: null, id: null, after: '', limit: 10 })
+  const { nodes, ranges, next } = await collector.list({ service: null, id: null, after: '', limit: 10 })
   expect(nodes.map(({ name, error }) => [name, error])).toEqual([
     ['n1', null],
     ['n2', 'No answer from node "n2"'],
@@ -64,7 +67,7 @@ test('nodes that do not respond are listed by name, and the query still succeeds
     ['n6', 'The node sent an invalid response'],
   ])
   expect([ranges, next]).toEqual([[], null])
-  await expect(gather.range('dist-1')).rejects.toMatchObject({
+  await expect(collector.range('dist-1')).rejects.toMatchObject({
     code: 'NOT_FOUND',
     message: 'There is no range "dist-1" (no response from n2, n4, n6)',
   })

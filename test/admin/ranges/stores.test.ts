@@ -38,7 +38,7 @@ function range(id: string, leaderStore: string | null, ...holders: string[]): Ra
 }
 
 test('stores are listed by name with their state, replicas and leaders', () => {
-  const landscape: ClusterState = {
+  const clusterState: ClusterState = {
     self: null,
     stores: [
       store('C', { alive: false, freeBytes: 0 }),
@@ -48,7 +48,7 @@ test('stores are listed by name with their state, replicas and leaders', () => {
     // Reports may still name a store that has left.
     ranges: [range('dist-1', 'A', 'A', 'B', 'C'), range('dist-2', null, 'A', 'gone')],
   }
-  const stores = storesOf(landscape, (id) => `n-${id}`)
+  const stores = storesOf(clusterState, (id) => `n-${id}`)
   expect(stores[0]).toEqual({
     node: 'n-A',
     id: 'A',

@@ -45,7 +45,7 @@ function stats(id: string, given: Partial<RangeStats> = {}): RangeStats {
 
 const leading = (id: string) => stats(id, { role: 'leader', leads: true, lag: { B: 7, C: null } })
 
-function heard(id: string): ReportedRange {
+function gossiped(id: string): ReportedRange {
   return {
     descriptor: descriptor(id),
     term: 3,
@@ -78,7 +78,7 @@ test('paging shows every range once, complete and in order', () => {
       ['B', pageOf(onB, query)],
     ])
     expect(pages.get('A')!.ranges.length).toBeLessThanOrEqual(4)
-    const { groups, next } = mergePages(pages, ids.map(heard), query)
+    const { groups, next } = mergePages(pages, ids.map(gossiped), query)
     for (const group of groups) {
       seen.push(group.id)
       const held = onB.some((each) => each.descriptor.id === group.id)
@@ -101,7 +101,7 @@ test("shows the newest descriptor, the leader of the highest term, and each repl
     ['B', pageOf([stats('dist-1', { descriptor: descriptor('dist-1', 3), halted: 'It differs' })], ALL)],
     ['D', pageOf([stats('dist-1', { leads: true, term: 2 })], ALL)],
   ])
-  const { groups } = mergePages(pages, [heard('dist-1')], ALL)
+  const { groups } = mergePages(pages, [gossiped('dist-1')], ALL)
   const range = rangeOf(groups[0]!, nameOf, (store) => store !== 'C')
   expect(range).toMatchObject({ epoch: { confVersion: 4 }, term: 3, leader: { node: 'nA', id: 'A' }, sizeBytes: 2_048 })
   expect(range.replicas).toEqual([
@@ -112,7 +112,7 @@ test("shows the newest descriptor, the leader of the highest term, and each repl
 })
 
 test("a range whose nodes do not respond is shown from its leader's last report", () => {
-  const { groups, next } = mergePages(new Map(), [heard('dist-1')], ALL)
+  const { groups, next } = mergePages(new Map(), [gossiped('dist-1')], ALL)
   const range = rangeOf(groups[0]!, nameOf, () => false)
   expect(range).toMatchObject({ leader: { node: 'nA' }, term: 3, writeLoad: 12 })
   expect(range.replicas.map(({ note }) => note)).toEqual(new Array(3).fill('node does not respond'))
@@ -121,7 +121,7 @@ test("a range whose nodes do not respond is shown from its leader's last report"
 
 test('a stale report of a range that none of its nodes has is not shown', () => {
   const pages = new Map(['A', 'B', 'C'].map((store) => [store, pageOf([], ALL)]))
-  expect(mergePages(pages, [heard('dist-1')], ALL)).toEqual({ groups: [], next: null })
+  expect(mergePages(pages, [gossiped('dist-1')], ALL)).toEqual({ groups: [], next: null })
 })
 
 test('notes an uninitialized replica, and one that does not respond to its leader', () => {
@@ -144,7 +144,7 @@ test('formats the range table and the explanation of one range', () => {
     ['A', pageOf([leading('dist-1')], ALL)],
     ['B', pageOf([stats('dist-1')], ALL)],
   ])
-  const { groups } = mergePages(pages, [heard('dist-1')], ALL)
+  const { groups } = mergePages(pages, [gossiped('dist-1')], ALL)
   const range = rangeOf(groups[0]!, nameOf, (store) => store !== 'C')
   const node = (id: string, error: string | null): QueriedNode => {
     return { name: nameOf(id), id: id as HostId, state: 'alive', error }

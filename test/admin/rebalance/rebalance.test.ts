@@ -47,7 +47,7 @@ function flock(
         members: () => counts.map((_, j) => memberOf(`n${j}`, states[j] ?? 'alive', i === j, serves(j))),
         connections: () => node.connections,
         health: () => ({ ready: node.ready, reasons: [] }),
-        mover: serves(i) ? moverOf(orders) : null,
+        redirector: serves(i) ? moverOf(orders) : null,
         settings: { automatic: options.automatic ?? false, spreadPercent: 20, perSecond: 50, reference: `${own}:1883` },
       }),
     }

@@ -26,7 +26,7 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       return msMax === undefined ? new Promise(() => {}) : Promise.reject(new Error('no leader'))
     },
   } as unknown as Inbox
-  const heard = () =>
+  const gossiped = () =>
     [
       { descriptor: { id: 'inbox-1', end: bytes('acme\0m') }, leader: 'id-n1' },
       { descriptor: { id: 'inbox-2', start: bytes('acme\0m') }, leader: 'id-n2' },
@@ -36,8 +36,8 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       subscribers: (filters as string[]).map(() => ({ total: clients.length, clients: clients.slice(0, 2) })),
     }))
   }
-  const explains = nodes.map(({ control, everywhere, names }, index) => {
-    return new Explain({ control, everywhere, names, inbox, heard, dist: index === 0 ? dist : null })
+  const explains = nodes.map(({ control, broadcast, names }, index) => {
+    return new Explain({ control, broadcast, names, inbox, gossiped, dist: index === 0 ? dist : null })
   })
   return { nodes, explains }
 }

@@ -7,7 +7,7 @@ import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
 
 export interface LocalAdminNode {
   control: AdminRpc
-  everywhere: ClusterBroadcast
+  broadcast: ClusterBroadcast
   names: NodeNames
   /** While false, requests to the node fail. */
   up: boolean
@@ -31,8 +31,8 @@ export function localAdminCluster(...names: string[]): LocalAdminNode[] {
     const answerers = new Map<string, AdminHandler>()
     const handle = (question: string, answerer: AdminHandler) => void answerers.set(question, answerer)
     const control = { handle, request: ask } as unknown as AdminRpc
-    const everywhere = new ClusterBroadcast(control, known, 'mqtt')
-    const node: LocalAdminNode = { control, everywhere, names: new NodeNames(known), up: true, takesMs: {} }
+    const broadcast = new ClusterBroadcast(control, known, 'mqtt')
+    const node: LocalAdminNode = { control, broadcast, names: new NodeNames(known), up: true, takesMs: {} }
     nodes.set(`id-${own}`, { node, answerers })
   }
   return [...nodes.values()].map(({ node }) => node)

@@ -19,9 +19,9 @@ test('without an inbox leader, connected clients are still shown and others are 
     })
   }
   const head = () => Promise.reject(new BrokerError('NO_QUORUM', 'Cannot read in time: no leader'))
-  const { everywhere, names } = nodes[0]!
+  const { broadcast, names } = nodes[0]!
   const { clock } = new World({ seed: 1 })
-  const sessions = new SessionAdmin({ everywhere, names, clock, inbox: { head } as unknown as Inbox })
+  const sessions = new SessionAdmin({ broadcast, names, clock, inbox: { head } as unknown as Inbox })
   expect(await sessions.one(acme, 'here')).toMatchObject({ state: 'online', subscriptions: 2, queuedMessages: null })
   await expect(sessions.one(acme, 'away')).rejects.toMatchObject({ code: 'NO_QUORUM' })
 })
@@ -35,10 +35,10 @@ test("an operation on a client's node may be slow, and a timeout is reported as 
   }
   nodes[1]!.takesMs = { 'session-subscribe': 6_000, 'session-end': 6_000 }
   nodes[2]!.up = false
-  const { everywhere, names } = nodes[0]!
+  const { broadcast, names } = nodes[0]!
   const { clock } = new World({ seed: 1 })
   const inbox = { head: async () => ({ connection: 1 }) } as unknown as Inbox
-  const sessions = new SessionAdmin({ everywhere, names, clock, inbox })
+  const sessions = new SessionAdmin({ broadcast, names, clock, inbox })
   const subscriptions = new SessionSubscriptions({ sessions, inbox, clock, stored: {} as StoredSubscriptions })
   const options = { noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
   const wish = { filter: 'x', qos: 1, ...options } as const

@@ -65,7 +65,7 @@ test('busy clients are ranked by current bytes, slow ones by drops and backlog',
 
 test('merges the busiest clients of all nodes and sums tenants', async () => {
   const nodes = localAdminCluster('n1', 'n2')
-  const tops = nodes.map(({ control, everywhere }, index) => {
+  const tops = nodes.map(({ control, broadcast }, index) => {
     const client = {
       tenant: 'acme',
       client: `c${index}`,
@@ -76,7 +76,7 @@ test('merges the busiest clients of all nodes and sums tenants', async () => {
     }
     const tenants = [{ tenant: 'acme', connections: 5, messagesIn: 10, messagesOut: 0.4 }]
     const sessions = { busiest: async () => ({ clients: [client], slow: [], tenants }) } as unknown as OpenSessions
-    return new TopClients(control, everywhere, sessions)
+    return new TopClients(control, broadcast, sessions)
   })
   expect(formatTop(await tops[0]!.sample(null, 5))).toBe(
     [

@@ -70,8 +70,8 @@ function world(...names: string[]) {
   const nodes = localAdminCluster(...names).map((node) => {
     const events = new EventBus({ clock, logger: silentLogger })
     const sessions = { at: () => ['here'] } as unknown as OpenSessions
-    const { control, everywhere } = node
-    return { node, events, traces: new Traces({ control, everywhere, sessions, events, clock, random }) }
+    const { control, broadcast } = node
+    return { node, events, traces: new Traces({ control, broadcast, sessions, events, clock, random }) }
   })
   const publish = async (index: number, client: string, topic: string) => {
     nodes[index]!.events.report('publish.acknowledged', acme, client, 0, { topic })
@@ -123,7 +123,7 @@ describe('cluster-wide traces', () => {
     const told: string[] = []
     const sink: EventSink = {
       send: (event, data) => told.push(`${event} ${JSON.stringify(data)}`) > 0,
-      room: async () => {},
+      waitForDrain: async () => {},
       end: () => {},
     }
     const stop = await route.stream({ params: { tenant: 'acme', id } } as unknown as ApiRequest, sink)

@@ -36,9 +36,9 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
   } as unknown as AdminRpc
   const member = (id: string, state: string) => ({ id, name: id, state, roles: [] }) as unknown as Member
   const members = [member('n1', 'alive'), member('n2', 'alive'), member('n3', 'dead')]
-  const everywhere = new ClusterBroadcast(control, () => members, null)
+  const broadcast = new ClusterBroadcast(control, () => members, null)
   let usage = async () => ({ topics: 7, bytes: 70 })
-  const desk = new QuotaAdmin({ everywhere, settings, retain: { usage: () => usage() } })
+  const desk = new QuotaAdmin({ broadcast, settings, retain: { usage: () => usage() } })
   const list = await desk.list(acme)
   expect(list.quotas).toHaveLength(22)
   const used = list.quotas.filter((quota) => quota.used !== 0)

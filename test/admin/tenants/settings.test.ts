@@ -43,10 +43,10 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
     const [, tenant] = /^\/tenants\/([^/]+)/.exec(path) ?? []
     const place = `${tenant === undefined ? '' : '/tenants/:tenant'}/settings${name === undefined ? '' : '/:name'}`
     const route = routes.find((each) => each.method === method && each.path === place)!
-    if (!('answer' in route)) throw new Error('Settings are no stream')
+    if (!('handle' in route)) throw new Error('Settings are no stream')
     const params = { ...(tenant && { tenant }), ...(name && { name }) }
     checkAllowed(request.caller ?? owner, route, params as ApiRequest['params'])
-    return (await route.answer({ params, query: {}, body: null, caller: owner, ...request })) as SettingList
+    return (await route.handle({ params, query: {}, body: null, caller: owner, ...request })) as SettingList
   }
   const set = (body: object, path = '/tenants/acme/settings') => ask('PUT', path, { body })
   return { meta, settings, ask, set }

@@ -14,13 +14,13 @@ test.each([
     looks++
     return limits
   }
-  const ledger = new QuotaAllocator({ limitsOf, allows: null, exceeded: () => {}, reportNow: () => {} })
-  const uses = Array.from({ length: count }, (_, i) => ledger.of(tenant(`t${i}`)))
+  const allocator = new QuotaAllocator({ limitsOf, allows: null, exceeded: () => {}, reportNow: () => {} })
+  const uses = Array.from({ length: count }, (_, i) => allocator.of(tenant(`t${i}`)))
   let nowMs = 0
   const run = (ms: number) =>
     Array.from({ length: ms / TICK_MS }, () => {
       looks = 0
-      ledger.tick((nowMs += TICK_MS))
+      allocator.tick((nowMs += TICK_MS))
       return looks
     })
   expect(Math.max(...run(3_300))).toBe(tickMax)

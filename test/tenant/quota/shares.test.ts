@@ -29,7 +29,7 @@ class Cluster {
   nowMs = 1_000
   readonly #random: Random
   readonly #lossPercent: number
-  readonly #nodes: { name: string; ledger: QuotaAllocator; demand: number; owed: number; up: boolean }[]
+  readonly #nodes: { name: string; allocator: QuotaAllocator; demand: number; owed: number; up: boolean }[]
   readonly #wires: { atMs: number; deliver: () => void }[] = []
 
   constructor(random: Random, nodes: number, lossPercent: number) {
@@ -37,14 +37,14 @@ class Cluster {
     this.#lossPercent = lossPercent
     const names = Array.from({ length: nodes }, (_, i) => `n${i}`)
     this.#nodes = names.map((name) => {
-      const ledger = new QuotaAllocator({
+      const allocator = new QuotaAllocator({
         limitsOf: () => SETTINGS,
         allows: null,
         exceeded: () => {},
         reportNow: () => {},
       })
-      ledger.setOthers(names.filter((other) => other !== name))
-      return { name, ledger, demand: 0, owed: 0, up: true }
+      allocator.setOthers(names.filter((other) => other !== name))
+      return { name, allocator, demand: 0, owed: 0, up: true }
     })
   }
 
@@ -62,7 +62,7 @@ class Cluster {
   /** Tells the other nodes that a node is dead. */
   bury(): void {
     const living = this.#nodes.filter(({ up }) => up).map(({ name }) => name)
-    for (const { name, ledger } of this.#nodes) ledger.setOthers(living.filter((other) => other !== name))
+    for (const { name, allocator } of this.#nodes) allocator.setOthers(living.filter((other) => other !== name))
   }
 
   /** Runs the cluster, and returns how much all nodes admitted together. */
@@ -73,26 +73,26 @@ class Cluster {
       for (const [i, node] of this.#nodes.entries()) {
         if (!node.up) continue
         node.owed += node.demand / 100
-        const rate = node.ledger.of(ACME).rates.connectsPerSecond
+        const rate = node.allocator.of(ACME).rates.connectsPerSecond
         for (; node.owed >= 1; node.owed--) rate.take(1)
         // The nodes' ticks are staggered.
-        if ((this.nowMs / 10 + i) % (TICK_MS / 10) === 0 && node.ledger.tick(this.nowMs)) this.#broadcast(node)
+        if ((this.nowMs / 10 + i) % (TICK_MS / 10) === 0 && node.allocator.tick(this.nowMs)) this.#broadcast(node)
       }
     }
     return this.#used() - before
   }
 
-  #broadcast({ name, ledger }: { name: string; ledger: QuotaAllocator }): void {
-    const report = ledger.report()
+  #broadcast({ name, allocator }: { name: string; allocator: QuotaAllocator }): void {
+    const report = allocator.report()
     for (const other of this.#nodes) {
       if (other.name === name || this.#random.below(100) < this.#lossPercent) continue
       const atMs = this.nowMs + 10 * (1 + this.#random.below(5))
-      this.#wires.push({ atMs, deliver: () => other.ledger.receiveReport(name, report, true, atMs) })
+      this.#wires.push({ atMs, deliver: () => other.allocator.receiveReport(name, report, true, atMs) })
     }
   }
 
   #used(): number {
-    return this.#nodes.reduce((sum, { ledger }) => sum + ledger.of(ACME).rates.connectsPerSecond.used, 0)
+    return this.#nodes.reduce((sum, { allocator }) => sum + allocator.of(ACME).rates.connectsPerSecond.used, 0)
   }
 }
 
