@@ -201,7 +201,7 @@ export class ChaosWorkload {
     this.calm()
     for (const peer of this.#all) {
       peer.leave(false)
-      peer.gather()
+      peer.closeAbandoned()
     }
   }
 
@@ -239,7 +239,7 @@ export class ChaosWorkload {
         peer.clientId,
         `${peer.strays} older connections are still open ${STRAYS_MS_MAX} ms after the last fault`,
       )
-      peer.gather()
+      peer.closeAbandoned()
     }
   }
 

@@ -15,12 +15,12 @@ const FILL = 1_200
 const bytes = (text) => new TextEncoder().encode(text)
 const putBytes = (family, key, value) => ({ family, write: { type: 'put', key, value } })
 const put = (family, key, value) => putBytes(family, bytes(key), bytes(value))
-const say = (text) => process.stdout.write(`${text}\n`)
+const print = (text) => process.stdout.write(`${text}\n`)
 
 const engine = await (engines.RocksEngine ?? engines.LmdbEngine).open({
   path,
   tuning: { memtableBytes: 4 * 2 ** 20, cacheBytes: 2 ** 20 },
-  fatal: () => say('failed'),
+  fatal: () => print('failed'),
 })
 let next = Number(from)
 
@@ -41,11 +41,11 @@ async function write() {
   for (;;) {
     const n = next++
     await engine.write(batch(n))
-    say(n)
+    print(n)
   }
 }
 
 await Promise.allSettled(Array.from({ length: WRITERS }, write))
-await engine.write(batch(next)).catch((error) => say(`then ${error.code}`))
+await engine.write(batch(next)).catch((error) => print(`then ${error.code}`))
 await engine.close()
-say('closed')
+print('closed')
