@@ -57,9 +57,9 @@ function anything(random: Random): Message {
   const kind = random.below(5)
   if (kind === 0) {
     const positions = Array.from({ length: random.below(5) }, () => {
-      return { mark: sourceIdOf(host, 1), version: random.below(version), resetTo: [0, 0, 3][random.below(3)]! }
+      return { sourceId: sourceIdOf(host, 1), version: random.below(version), resetTo: [0, 0, 3][random.below(3)]! }
     })
-    return { type: 'digest', asks: random.below(2) === 0, positions, hints: [random.below(9), 0] }
+    return { type: 'digest', wantsReply: random.below(2) === 0, positions, hints: [random.below(9), 0] }
   }
   if (kind === 1) return { type: 'hint-sums', sums: Uint32Array.from({ length: 256 }, () => random.below(2)) }
   if (kind === 2) {
@@ -73,7 +73,7 @@ function anything(random: Random): Message {
         ttlMs: 1 + random.below(3_600_000),
       }
     })
-    const flags = { news: random.below(2) === 0, more: random.below(2) === 0 }
+    const flags = { isGossip: random.below(2) === 0, more: random.below(2) === 0 }
     return { type: 'hints', ...flags, buckets: [random.below(256)], hints }
   }
   const from = random.below(4) === 0 ? version : 0
@@ -85,7 +85,7 @@ function anything(random: Random): Message {
     from,
     to: from + version,
     last: from + version + random.below(3),
-    forgotten: random.below(3) === 0 ? random.below(version) : 0,
+    purgedVersion: random.below(3) === 0 ? random.below(version) : 0,
     entries: [{ key: `k${random.below(50)}`, value, version: from + version }],
   }
 }

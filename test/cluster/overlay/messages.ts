@@ -5,13 +5,13 @@ import { bytes } from './sim-overlay.ts'
 /** One sample of each message, with its encoding: type | length | body. */
 export const MESSAGES: [string, Message, string][] = [
   [
-    'digest: asks, sum over the hints, two positions',
+    'digest: wants a reply, sum over the hints, two positions',
     {
       type: 'digest',
-      asks: true,
+      wantsReply: true,
       positions: [
-        { mark: 5, version: 300, resetTo: 0 },
-        { mark: 6, version: 1, resetTo: 2 },
+        { sourceId: 5, version: 300, resetTo: 0 },
+        { sourceId: 6, version: 1, resetTo: 2 },
       ],
       hints: [1, 0xffff_ffff],
     },
@@ -26,7 +26,7 @@ export const MESSAGES: [string, Message, string][] = [
       from: 3,
       to: 7,
       last: 9,
-      forgotten: 2,
+      purgedVersion: 2,
       entries: [
         { key: 'kx', value: bytes('v'), version: 4 },
         { key: 'am', value: null, version: 7 },
@@ -43,7 +43,7 @@ export const MESSAGES: [string, Message, string][] = [
     'hints: of two buckets, one hint and one deletion',
     {
       type: 'hints',
-      news: true,
+      isGossip: true,
       more: false,
       buckets: [1, 255],
       hints: [

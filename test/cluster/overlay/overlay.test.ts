@@ -97,8 +97,8 @@ describe('members and keys', () => {
     const [a, b, c, d] = wires.nodes
     wires.sent.length = 0
     wires.passes = (from) => from === a!.id || from === c!.id
-    const positions = [{ mark: sourceIdOf(d!.id, 1), version: 1, resetTo: 0 }]
-    const payload = encodePayload([{ type: 'digest', asks: true, positions, hints: null }])
+    const positions = [{ sourceId: sourceIdOf(d!.id, 1), version: 1, resetTo: 0 }]
+    const payload = encodePayload([{ type: 'digest', wantsReply: true, positions, hints: null }])
     for (const { id: from } of [a!, c!, d!]) b!.step({ type: 'payload', from, payload })
     expect(wires.sent.map(({ to }) => to)).toEqual(['h0'])
     wires.run(LAN.requestTimeoutMs + LAN.gossipIntervalMs)
@@ -155,7 +155,7 @@ describe('hosts', () => {
       from: 0,
       to: 1,
       last: 1,
-      forgotten: 0,
+      purgedVersion: 0,
       entries: [{ key: 'kx', value: bytes('1'), version: 1 }],
     }
     a!.step({ type: 'payload', from: c!.id, payload: encodePayload([late]) })
@@ -174,7 +174,7 @@ describe('hosts', () => {
       from: 0,
       to: 1,
       last: 1,
-      forgotten: 0,
+      purgedVersion: 0,
       entries: [{ key: 'kx', value: bytes('1'), version: 1 }],
     }
     a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([delta]) })
@@ -225,7 +225,7 @@ describe('lies', () => {
     from: 0,
     to: 50,
     last: 50,
-    forgotten: 0,
+    purgedVersion: 0,
     entries: [{ key: 'kx', value: bytes('lie'), version: 50 }],
     ...fields,
   })
@@ -249,7 +249,12 @@ describe('lies', () => {
     const { version } = { version: 2 ** 47 }
     for (const message of [
       lie({ from: 1, to: version, last: version }),
-      { type: 'digest', asks: true, positions: [{ mark: sourceIdOf(a!.id, 1), version, resetTo: 0 }], hints: null },
+      {
+        type: 'digest',
+        wantsReply: true,
+        positions: [{ sourceId: sourceIdOf(a!.id, 1), version, resetTo: 0 }],
+        hints: null,
+      },
     ] satisfies Message[]) {
       a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([message]) })
     }
@@ -262,8 +267,8 @@ describe('lies', () => {
     const claim = (version: number): Message => {
       return {
         type: 'digest',
-        asks: true,
-        positions: [{ mark: sourceIdOf(a!.id, 1), version, resetTo: 0 }],
+        wantsReply: true,
+        positions: [{ sourceId: sourceIdOf(a!.id, 1), version, resetTo: 0 }],
         hints: null,
       }
     }
@@ -292,9 +297,9 @@ describe('lies', () => {
     wires.sent.length = 0
     const digest: Message = {
       type: 'digest',
-      asks: true,
+      wantsReply: true,
       hints: [1, 1],
-      positions: Array.from({ length: 500 }, () => ({ mark: sourceIdOf(a!.id, 1), version: 0, resetTo: 0 })),
+      positions: Array.from({ length: 500 }, () => ({ sourceId: sourceIdOf(a!.id, 1), version: 0, resetTo: 0 })),
     }
     const sums: Message = { type: 'hint-sums', sums: new Uint32Array(256) }
     const payload = encodePayload([digest, digest, sums, sums, digest])
@@ -365,7 +370,7 @@ describe('hints', () => {
     wires.run(10_000)
     expect(b!.core.hints('')).toHaveLength(1)
     const hints = wires.sent.flatMap(({ from, messages }) => (from === a!.id ? [] : messages))
-    expect(hints.filter((message) => message.type === 'hints' && message.news)).toEqual([])
+    expect(hints.filter((message) => message.type === 'hints' && message.isGossip)).toEqual([])
   })
 
   test('the reply to a whole bucket holds exactly the hints that it lacks', () => {
@@ -377,7 +382,7 @@ describe('hints', () => {
     wires.run(5_000)
     wires.sent.length = 0
     wires.passes = () => false
-    const push = { type: 'hints', news: false, more: false, hints: [] } as const
+    const push = { type: 'hints', isGossip: false, more: false, hints: [] } as const
     a!.step({ type: 'payload', from: b!.id, payload: encodePayload([{ ...push, buckets: [bucket('x')] }]) })
     a!.step({ type: 'payload', from: b!.id, payload: encodePayload([{ ...push, buckets: [] }]) })
     const given = wires.sent.flatMap(({ messages }) => messages)
@@ -390,7 +395,7 @@ describe('hints', () => {
     a!.step({ type: 'set-hint', key: 'x', value: bytes('1'), ttlMs: 600_000 })
     wires.passes = () => false
     wires.sent.length = 0
-    const payload = encodePayload([{ type: 'digest', asks: true, positions: [], hints: [1, 1] }])
+    const payload = encodePayload([{ type: 'digest', wantsReply: true, positions: [], hints: [1, 1] }])
     for (let i = 0; i < 5; i++) {
       expect(wires.sent).toEqual([])
       a!.step({ type: 'payload', from: b!.id, payload })

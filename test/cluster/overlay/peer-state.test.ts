@@ -4,7 +4,7 @@ import type { HostId } from '../../../src/base/ids.ts'
 import { LocalState } from '../../../src/cluster/overlay/core/local-state.ts'
 import type { Delta } from '../../../src/cluster/overlay/core/message.ts'
 import {
-  HOST_BYTES_MAX,
+  NODE_BYTES_MAX,
   TOMBSTONES_MAX,
   VALUE_BYTES_MAX,
   VERSION_LEAP_MAX,
@@ -44,7 +44,7 @@ function line(entry: Entry): string {
 
 function delta(part: Partial<Delta>): Delta {
   const { to = 0, last = to } = part
-  return { type: 'delta', host: OWNER, life: 7, from: 0, to, last, forgotten: 0, entries: [], ...part }
+  return { type: 'delta', host: OWNER, life: 7, from: 0, to, last, purgedVersion: 0, entries: [], ...part }
 }
 
 const entry = (key: string, version: number, value = `${version}`): Entry => ({ key, version, value: bytes(value) })
@@ -71,7 +71,7 @@ describe('local entries', () => {
     expect(own.entries.size).toBe(2)
     expect(own.deadlineMs()).toBe(KEEP_MS + 10)
     own.tick(KEEP_MS + 10)
-    expect([own.entries.size, own.entries.forgotten, own.entries.version]).toEqual([1, 2, 4])
+    expect([own.entries.size, own.entries.purgedVersion, own.entries.version]).toEqual([1, 2, 4])
     expect(own.deadlineMs()).toBe(Number.POSITIVE_INFINITY)
   })
 
@@ -91,7 +91,7 @@ describe('local entries', () => {
       own.write(`k${i}`, null, 0)
     }
     expect(own.entries.size).toBe(TOMBSTONES_MAX)
-    expect(own.entries.forgotten).toBe(2)
+    expect(own.entries.purgedVersion).toBe(2)
   })
 
   test('the size limit is enforced', () => {
@@ -99,8 +99,8 @@ describe('local entries', () => {
     const value = new Uint8Array(VALUE_BYTES_MAX)
     let keys = 0
     while (!own.isFull(`k${keys}`, value)) own.write(`k${keys++}`, value, 0)
-    expect(own.entries.bytes).toBeLessThanOrEqual(HOST_BYTES_MAX)
-    expect(own.entries.bytes).toBeGreaterThan(HOST_BYTES_MAX - VALUE_BYTES_MAX - 64)
+    expect(own.entries.bytes).toBeLessThanOrEqual(NODE_BYTES_MAX)
+    expect(own.entries.bytes).toBeGreaterThan(NODE_BYTES_MAX - VALUE_BYTES_MAX - 64)
     expect(own.isFull('k0', value)).toBe(false)
     expect(() => own.write('kx', value, 0)).toThrow('limits')
   })
@@ -161,7 +161,7 @@ describe("the copy of another node's entries", () => {
     const changes = pull(replica, own)
     expect(Array.isArray(changes) && changes.map((change) => change.key).sort()).toEqual(['kb', 'kc'])
     expect(content(replica)).toEqual(['ka=1', 'kc=2'])
-    expect(replica.position).toEqual({ mark: sourceIdOf(OWNER, 7), version: 6, resetTo: 0 })
+    expect(replica.position).toEqual({ sourceId: sourceIdOf(OWNER, 7), version: 6, resetTo: 0 })
   })
 
   test('ignores a sender that also missed the deletion while resynchronizing', () => {
@@ -192,7 +192,7 @@ describe("the copy of another node's entries", () => {
     pull(replica, own, 80)
     const { version, resetTo } = replica.position
     own.tick(KEEP_MS + 500)
-    expect([resetTo, own.entries.forgotten]).toEqual([4, 6])
+    expect([resetTo, own.entries.purgedVersion]).toEqual([4, 6])
     expect(version).toBeGreaterThanOrEqual(6)
     expect(Array.isArray(pull(replica, own))).toBe(true)
     expect(content(replica)).toEqual(content(own))
@@ -241,6 +241,6 @@ test.each(seeds(150))('copies of copies of an owner, seed %i', (seed) => {
   for (const replica of copies) {
     expect([...replica.entries.values()].map(line)).toEqual([...own.entries.values()].map(line))
     expect(replica.entries.bytes).toBe(own.entries.bytes)
-    expect(replica.entries.forgotten).toBe(own.entries.forgotten)
+    expect(replica.entries.purgedVersion).toBe(own.entries.purgedVersion)
   }
 })

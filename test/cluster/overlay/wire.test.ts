@@ -35,7 +35,7 @@ test('decoded values do not alias the input buffer', () => {
 test.each([0, 1, 127, 128, 16_383, 16_384, 2 ** 31, 2 ** 32, 2 ** 48, 2 ** 53 - 1])('varint %i', (value) => {
   const writer = new BinaryWriter()
   writer.varint(value)
-  expect(positionBytes({ mark: value, version: 0, resetTo: 0 })).toBe(writer.length + 2)
+  expect(positionBytes({ sourceId: value, version: 0, resetTo: 0 })).toBe(writer.length + 2)
   const bytes = Buffer.from(writer.copy())
   expect(new BinaryReader(bytes, NON_THROWING).varint()).toBe(value)
   const short = new BinaryReader(bytes.subarray(0, -1), NON_THROWING)
@@ -55,13 +55,13 @@ describe('malformed', () => {
     ['a length beyond the end', unhex('01 01 00000002 00')],
     ['a digest with a truncated position', unhex('01 01 00000002 00 05')],
     ['a varint without end', unhex('01 01 0000000b 00 ffffffffffffffffffff')],
-    ['a mark above 48 bits', encodePayload([digestOf({ mark: 2 ** 48 })])],
+    ['a source id above 48 bits', encodePayload([digestOf({ sourceId: 2 ** 48 })])],
     ['a version above the limit', encodePayload([digestOf({ version: VERSION_MAX + 1 })])],
     ['a host without a name', encodePayload([delta({ host: '' })])],
     ['a host with a long name', encodePayload([delta({ host: 'h'.repeat(65) })])],
     ['a delta that ends before it begins', encodePayload([delta({ from: 8, to: 7, entries: [] })])],
     ['a delta that goes beyond its sender', encodePayload([delta({ to: 10 })])],
-    ['a purged version that was not written yet', encodePayload([delta({ forgotten: 10 })])],
+    ['a purged version that was not written yet', encodePayload([delta({ purgedVersion: 10 })])],
     ['an entry beyond the delta', encodePayload([delta({ entries: [{ key: 'kx', value, version: 8 }] })])],
     ['an entry at the version before', encodePayload([delta({ entries: [{ key: 'kx', value, version: 3 }] })])],
     ['a key of an unknown kind', encodePayload([delta({ entries: [{ key: 'xx', value, version: 4 }] })])],
@@ -92,10 +92,15 @@ describe('malformed', () => {
 })
 
 function digestOf(fields: object): Message {
-  return { type: 'digest', asks: true, positions: [{ mark: 1, version: 1, resetTo: 0, ...fields }], hints: null }
+  return {
+    type: 'digest',
+    wantsReply: true,
+    positions: [{ sourceId: 1, version: 1, resetTo: 0, ...fields }],
+    hints: null,
+  }
 }
 
 function hintOf(fields: object): Message {
   const hint = { key: 'x', value: new Uint8Array(0), timestamp: 1, by: 'h1', ttlMs: 1, ...fields } as unknown
-  return { type: 'hints', news: true, more: true, buckets: [], hints: [hint as Hint] }
+  return { type: 'hints', isGossip: true, more: true, buckets: [], hints: [hint as Hint] }
 }

@@ -78,7 +78,7 @@ export const MESSAGES: [Message, string[]][] = [
       digest: 0xdeadbeef,
       formedAtMs: 5,
       fresh: true,
-      asks: true,
+      wantsReply: true,
       known: ['10.0.0.2:7946' as Address],
     },
     [
@@ -89,7 +89,7 @@ export const MESSAGES: [Message, string[]][] = [
       '0003 0002         | expect, sees',
       'deadbeef          | digest',
       '000000000005      | formed',
-      '03                | fresh, asks',
+      '03                | fresh, wants a reply',
       '01 0d 31302e302e302e323a37393436',
     ],
   ],

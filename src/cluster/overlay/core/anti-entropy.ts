@@ -38,7 +38,7 @@ export class AntiEntropy {
   constructor(host: HostId, life: number, context: Context) {
     this.#context = context
     this.own = new LocalState(host, life, context.options.tombstoneKeepMs)
-    this.#bySourceId.set(this.own.mark, this.own)
+    this.#bySourceId.set(this.own.sourceId, this.own)
   }
 
   get hosts(): IterableIterator<HostId> {
@@ -74,7 +74,7 @@ export class AntiEntropy {
     }
     const replica = new PeerState(host, life)
     this.#replicas.set(host, replica)
-    this.#bySourceId.set(replica.mark, replica)
+    this.#bySourceId.set(replica.sourceId, replica)
     // Request a newly joined node's entries only from that node itself, so that several peers do not send the same
     // entries.
     this.#requests.set(replica, { peerId: host, attemptsLeft: REQUEST_ATTEMPTS })
@@ -84,7 +84,7 @@ export class AntiEntropy {
     const replica = this.#replicas.get(host)
     if (replica === undefined) return
     this.#replicas.delete(host)
-    this.#bySourceId.delete(replica.mark)
+    this.#bySourceId.delete(replica.sourceId)
     this.#recentlyChanged.delete(replica)
     this.#requests.delete(replica)
     for (const entry of replica.entries.values())
@@ -151,7 +151,7 @@ export class AntiEntropy {
       if (left-- === 0) return
       pending.attemptsLeft--
       replica.requestedUntilMs = nowMs + options.requestTimeoutMs
-      outbox.send(pending.peerId, [{ type: 'digest', asks: false, positions: [position], hints: null }])
+      outbox.send(pending.peerId, [{ type: 'digest', wantsReply: false, positions: [position], hints: null }])
     }
   }
 
@@ -160,9 +160,9 @@ export class AntiEntropy {
     const start = positions.length === 0 ? 0 : this.#context.random.below(positions.length)
     for (let at = 0; at < positions.length; at++) {
       const position = positions[(start + at) % positions.length]!
-      const source = this.#bySourceId.get(position.mark)
+      const source = this.#bySourceId.get(position.sourceId)
       if (source === undefined) continue
-      if (digest.asks && position.version > source.position.version && position.resetTo === 0) {
+      if (digest.wantsReply && position.version > source.position.version && position.resetTo === 0) {
         if (!(source instanceof PeerState)) this.#refute(position.version)
         else if (this.#want(source, position.version, from, nowMs)) reply.want(source.position)
       }

@@ -75,7 +75,7 @@ export class Reply {
 
   get messages(): Message[] {
     if (this.#wants.length === 0) return this.#messages
-    return [...this.#messages, { type: 'digest', asks: false, positions: this.#wants, hints: null }]
+    return [...this.#messages, { type: 'digest', wantsReply: false, positions: this.#wants, hints: null }]
   }
 }
 

@@ -2,7 +2,7 @@ import { assert } from '../../../base/assert.ts'
 import { Fifo } from '../../../base/fifo.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { Position } from './message.ts'
-import { HOST_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
+import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
 import { type Source, sourceIdOf } from './peer-state.ts'
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
@@ -10,7 +10,7 @@ import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 export class LocalState implements Source {
   readonly host: HostId
   readonly life: number
-  readonly mark: number
+  readonly sourceId: number
   readonly entries = new VersionedMap()
   rounds = 0
   readonly #keepMs: number
@@ -19,12 +19,12 @@ export class LocalState implements Source {
   constructor(host: HostId, life: number, keepMs: number) {
     this.host = host
     this.life = life
-    this.mark = sourceIdOf(host, life)
+    this.sourceId = sourceIdOf(host, life)
     this.#keepMs = keepMs
   }
 
   get position(): Position {
-    return { mark: this.mark, version: this.entries.version, resetTo: 0 }
+    return { sourceId: this.sourceId, version: this.entries.version, resetTo: 0 }
   }
 
   /** True if writing this entry would exceed the per-node limit on bytes or entries. */
@@ -32,7 +32,7 @@ export class LocalState implements Source {
     const { entries } = this
     const previous = entries.get(key)
     const bytes = entries.bytes - (previous === undefined ? 0 : entryBytes(previous))
-    if (bytes + entryBytes({ key, value, version: 0 }) > HOST_BYTES_MAX) return true
+    if (bytes + entryBytes({ key, value, version: 0 }) > NODE_BYTES_MAX) return true
     return previous === undefined && entries.size >= NODE_ENTRIES_MAX
   }
 
@@ -91,7 +91,7 @@ export class LocalState implements Source {
    */
   #purgeTombstones(upTo: number): void {
     const { entries } = this
-    if (upTo <= entries.forgotten) return
+    if (upTo <= entries.purgedVersion) return
     entries.forget(upTo)
     entries.advance(entries.version + 1)
   }

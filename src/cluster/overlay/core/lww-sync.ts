@@ -72,7 +72,7 @@ export class LwwSync {
       if (rounds > 1) this.#recentlyChanged.set(key, rounds - 1)
       if (remainingBytes <= 0) break
     }
-    return hints.length === 0 ? null : { type: 'hints', news: true, more: false, buckets: [], hints }
+    return hints.length === 0 ? null : { type: 'hints', isGossip: true, more: false, buckets: [], hints }
   }
 
   /** Handles a peer's checksum of its whole map. */
@@ -112,13 +112,13 @@ export class LwwSync {
       buckets.push(bucket)
       pushed.push(...hints)
     }
-    reply.add({ type: 'hints', news: false, more, buckets, hints: pushed }, bytes)
+    reply.add({ type: 'hints', isGossip: false, more, buckets, hints: pushed }, bytes)
   }
 
   onHints(push: HintPush, hosts: number, reply: Reply, wallMs: number): void {
     const { hintsApplied } = this.#context.counters
     for (const hint of push.hints) {
-      if (this.#merge(hint, wallMs) && push.news) this.#startGossip(hint, hosts)
+      if (this.#merge(hint, wallMs) && push.isGossip) this.#startGossip(hint, hosts)
     }
     if (push.buckets.length > 0) this.#sendMissing(push, reply)
     // Start another checksum comparison only if this message changed the map, so that the repair exchange always
@@ -147,7 +147,8 @@ export class LwwSync {
         lacking.push(hint)
       }
     }
-    if (lacking.length > 0) reply.add({ type: 'hints', news: false, more: false, buckets: [], hints: lacking }, bytes)
+    if (lacking.length > 0)
+      reply.add({ type: 'hints', isGossip: false, more: false, buckets: [], hints: lacking }, bytes)
   }
 
   /**

@@ -10,7 +10,7 @@ export interface Position {
    * Identifies the node process that owns the entries: a hash of the node id and the process's start identifier. See
    * peer-state.ts.
    */
-  readonly mark: number
+  readonly sourceId: number
   /**
    * The sender has every write of the owning node up to this version, except writes that a later one has overwritten.
    */
@@ -29,7 +29,7 @@ export interface Position {
 export interface Digest {
   type: 'digest'
   /** True if the receiver may reply with a digest that requests entries. */
-  asks: boolean
+  wantsReply: boolean
   positions: readonly Position[]
   /** Checksum of the sender's copy of the shared last-writer-wins map, or null to skip the comparison. */
   hints: readonly [number, number] | null
@@ -47,7 +47,7 @@ export interface Delta {
   /** The latest version that the sender has. */
   last: number
   /** Tombstones up to this version have been purged. */
-  forgotten: number
+  purgedVersion: number
   entries: readonly Entry[]
 }
 
@@ -63,7 +63,7 @@ export interface HintPush {
    * True if the entries are recent writes, which the receiver gossips further. False if they are a repair after a
    * checksum mismatch, which is not forwarded.
    */
-  news: boolean
+  isGossip: boolean
   /**
    * True if the message could not hold all hash buckets that differ, so the receiver should start another checksum
    * comparison.

@@ -51,7 +51,7 @@ export const KEY_BYTES_MAX = 256
 export const VALUE_BYTES_MAX = 16_384
 /** Limits on the entries of one node, including tombstones. */
 export const NODE_ENTRIES_MAX = 8_192
-export const HOST_BYTES_MAX = 1_048_576
+export const NODE_BYTES_MAX = 1_048_576
 /** Maximum tombstones per node. Above it, the oldest is purged early. */
 export const TOMBSTONES_MAX = 1_024
 /** Maximum number of other nodes whose entries are replicated. Further nodes are ignored and counted. */

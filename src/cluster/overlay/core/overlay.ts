@@ -253,7 +253,7 @@ export class OverlayCore {
     const [to] = this.#pick(1)
     if (to === undefined) return
     const positions = this.#entries.positions(nowMs)
-    this.#context.outbox.send(to, [{ type: 'digest', asks: true, positions, hints: this.#hints.map.sum }])
+    this.#context.outbox.send(to, [{ type: 'digest', wantsReply: true, positions, hints: this.#hints.map.sum }])
   }
 
   #gossip(nowMs: number): void {
@@ -264,7 +264,7 @@ export class OverlayCore {
     const positions = this.#entries.nextGossip(options.packetBytesMax / 2)
     const hints = this.#hints.nextGossip(options.packetBytesMax / 2)
     const messages: Message[] = []
-    if (positions.length > 0) messages.push({ type: 'digest', asks: true, positions, hints: null })
+    if (positions.length > 0) messages.push({ type: 'digest', wantsReply: true, positions, hints: null })
     if (hints !== null) messages.push(hints)
     if (messages.length === 0) return
     const bytes = encodePayload(messages)

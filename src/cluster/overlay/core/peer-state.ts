@@ -1,7 +1,7 @@
 import type { HostId } from '../../../base/ids.ts'
 import { hashText } from './hash.ts'
 import type { Delta, Position } from './message.ts'
-import { HOST_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
+import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /**
@@ -20,7 +20,7 @@ export function sourceIdOf(host: HostId, life: number): number {
 export interface Source {
   readonly host: HostId
   readonly life: number
-  readonly mark: number
+  readonly sourceId: number
   /** The node's entries. The map has no gaps: it reflects every write up to its version. */
   readonly entries: VersionedMap
   readonly position: Position
@@ -47,7 +47,7 @@ export type Rejection = 'stale' | 'gap' | 'refused'
 export class PeerState implements Source {
   readonly host: HostId
   readonly life: number
-  readonly mark: number
+  readonly sourceId: number
   entries = new VersionedMap()
   rounds = 0
   /**
@@ -61,13 +61,13 @@ export class PeerState implements Source {
   constructor(host: HostId, life: number) {
     this.host = host
     this.life = life
-    this.mark = sourceIdOf(host, life)
+    this.sourceId = sourceIdOf(host, life)
   }
 
   get position(): Position {
-    const { mark } = this
-    if (this.#resync === null) return { mark, version: this.entries.version, resetTo: 0 }
-    return { mark, version: this.#resync.entries.version, resetTo: this.#resync.entries.forgotten }
+    const { sourceId } = this
+    if (this.#resync === null) return { sourceId, version: this.entries.version, resetTo: 0 }
+    return { sourceId, version: this.#resync.entries.version, resetTo: this.#resync.entries.purgedVersion }
   }
 
   /** Applies a delta and returns the visible changes. There are none while a resynchronization is incomplete. */
@@ -75,20 +75,20 @@ export class PeerState implements Source {
     if (delta.last > Math.max(this.entries.version, this.position.version) + VERSION_LEAP_MAX) return 'refused'
     const resync = this.#resync
     const contained =
-      resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.forgotten)
-    if (delta.forgotten > contained) return this.#beginResync(delta)
+      resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
+    if (delta.purgedVersion > contained) return this.#beginResync(delta)
     // While all entries are being fetched again, ignore a sender whose copy predates deletions that the partial copy
     // already reflects, because it could resurrect deleted keys.
-    if (resync !== null) return delta.last < resync.entries.forgotten ? 'stale' : this.#continueResync(delta)
+    if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
-    if (typeof changes !== 'string') this.entries.forget(delta.forgotten)
+    if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)
     return changes
   }
 
   #beginResync(delta: Delta): Change[] | Rejection {
     if (delta.from !== 0) return 'gap'
     const entries = new VersionedMap()
-    entries.forgotten = delta.forgotten
+    entries.purgedVersion = delta.purgedVersion
     const outcome = extend(entries, delta)
     if (typeof outcome === 'string') return outcome
     this.#resync = { entries, target: delta.last }
@@ -99,7 +99,7 @@ export class PeerState implements Source {
     const { entries } = this.#resync!
     const outcome = extend(entries, delta)
     if (typeof outcome === 'string') return outcome
-    if (delta.forgotten <= entries.version) entries.forget(delta.forgotten)
+    if (delta.purgedVersion <= entries.version) entries.forget(delta.purgedVersion)
     return this.#finishResync()
   }
 
@@ -127,9 +127,9 @@ export class PeerState implements Source {
  */
 export function makeDelta(source: Source, position: Position, bytesMax: number): Delta | null {
   const { host, life } = source
-  const { version: last, forgotten } = source.entries
+  const { version: last, purgedVersion } = source.entries
   if (last <= position.version || position.resetTo > last) return null
-  const missed = position.version < forgotten && position.resetTo < forgotten
+  const missed = position.version < purgedVersion && position.resetTo < purgedVersion
   const from = missed ? 0 : position.version
   const entries: Entry[] = []
   let to = last
@@ -142,7 +142,7 @@ export function makeDelta(source: Source, position: Position, bytesMax: number):
     }
     entries.push(entry)
   }
-  return to === from ? null : { type: 'delta', host, life, from, to, last, forgotten, entries }
+  return to === from ? null : { type: 'delta', host, life, from, to, last, purgedVersion, entries }
 }
 
 /** Adds the delta's new entries to `entries`. */
@@ -156,7 +156,7 @@ function extend(entries: VersionedMap, delta: Delta): Change[] | Rejection {
     bytes += entryBytes(entry) - (previous === undefined ? 0 : entryBytes(previous))
     if (previous === undefined) size++
   }
-  if (bytes > HOST_BYTES_MAX || size > NODE_ENTRIES_MAX) return 'refused'
+  if (bytes > NODE_BYTES_MAX || size > NODE_ENTRIES_MAX) return 'refused'
   const changes = newEntries.map((entry) => ({ key: entry.key, previous: entries.put(entry), entry }))
   entries.advance(delta.to)
   return changes

@@ -38,7 +38,7 @@ export function entryBytes(entry: Entry): number {
  * The entries of one node, including tombstones, ordered by version.
  *
  * A copy at version v holds exactly the entries whose last write is at most v, so a delta is every entry written after
- * v. Raising {@link forgotten} also takes a version, so that copies at the same version are identical.
+ * v. Raising {@link purgedVersion} also takes a version, so that copies at the same version are identical.
  *
  * Source: van Renesse et al., "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols" (Scuttlebutt),
  * 2008.
@@ -48,7 +48,7 @@ export class VersionedMap {
   readonly #entries = new Map<string, Entry>()
   #version = 0
   /** Tombstones up to this version have been purged. */
-  forgotten = 0
+  purgedVersion = 0
   bytes = 0
 
   get version(): number {
@@ -78,7 +78,7 @@ export class VersionedMap {
     }
     this.#version = entry.version
     // A peer may still send a tombstone that has been purged here.
-    if (entry.value === null && entry.version <= this.forgotten) return previous
+    if (entry.value === null && entry.version <= this.purgedVersion) return previous
     this.#entries.set(entry.key, entry)
     this.bytes += entryBytes(entry)
     return previous
@@ -91,8 +91,8 @@ export class VersionedMap {
   }
 
   forget(upTo: number): void {
-    if (upTo <= this.forgotten) return
-    this.forgotten = upTo
+    if (upTo <= this.purgedVersion) return
+    this.purgedVersion = upTo
     for (const entry of this.#entries.values()) {
       if (entry.version > upTo) break
       if (entry.value !== null) continue

@@ -1,15 +1,15 @@
 /**
- * Payloads as bytes: integers are varints of seven bits a byte, the lowest first, or big-endian where they are u32.
+ * The wire format of the overlay. Integers are LEB128 varints, except those marked u32, which are big-endian.
  *
  * ```
  * payload   version u8 = 1 | message *
  * message   type u8 | length u32 | body
  * text,blob length | bytes
- * digest    flags u8: 1 asks, 2 hints | hints: u32 u32, where flagged | (mark | version | resetTo) *
- * delta     host text | life | from | to | last | forgotten | entry *
+ * digest    flags u8: 1 wantsReply, 2 hints | hints: u32 u32, where flagged | (sourceId | version | resetTo) *
+ * delta     host text | life | from | to | last | purgedVersion | entry *
  * entry     key text | (version - the one before) * 2 + deleted | value blob, unless deleted
  * sums      u32 * 256
- * hints     flags u8: 1 news, 2 more | number of buckets | bucket u8 * | hint *
+ * hints     flags u8: 1 isGossip, 2 more | number of buckets | bucket u8 * | hint *
  * hint      key text | timestamp | by text | ttl ms * 2 + deleted | value blob, unless deleted
  * ```
  * Bodies may be of types that this version does not know: they are skipped, so that versions mix while a cluster is
@@ -25,8 +25,8 @@ import { HINT_TTL_MS_MAX, HINT_VALUE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, 
 import { type Entry, parseKey } from './versioned-map.ts'
 
 export const WIRE_VERSION = 1
-const HOST_BYTES_MAX = 64
-const MARK_MAX = 2 ** 48 - 1
+const NODE_ID_BYTES_MAX = 64
+const SOURCE_ID_MAX = 2 ** 48 - 1
 
 const TYPE = { digest: 1, delta: 2, 'hint-sums': 3, hints: 4 } as const satisfies Record<Message['type'], number>
 
@@ -68,7 +68,7 @@ export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
 
 /** Returns the encoded size of one node's version record in a digest. */
 export function positionBytes(position: Position): number {
-  return varintBytes(position.mark) + varintBytes(position.version) + varintBytes(position.resetTo)
+  return varintBytes(position.sourceId) + varintBytes(position.version) + varintBytes(position.resetTo)
 }
 
 /** Returns an upper bound on the encoded size of an entry of the shared last-writer-wins map. */
@@ -113,13 +113,13 @@ function readBody(type: number, body: BinaryReader): Message | null {
 }
 
 function writeDigest(writer: BinaryWriter, digest: Digest): void {
-  writer.u8((digest.asks ? 1 : 0) | (digest.hints === null ? 0 : 2))
+  writer.u8((digest.wantsReply ? 1 : 0) | (digest.hints === null ? 0 : 2))
   if (digest.hints !== null) {
     writer.u32(digest.hints[0])
     writer.u32(digest.hints[1])
   }
-  for (const { mark, version, resetTo } of digest.positions) {
-    writer.varint(mark)
+  for (const { sourceId, version, resetTo } of digest.positions) {
+    writer.varint(sourceId)
     writer.varint(version)
     writer.varint(resetTo)
   }
@@ -130,11 +130,11 @@ function readDigest(body: BinaryReader): Digest {
   const hints = (flags & 2) === 0 ? null : ([body.u32(), body.u32()] as const)
   const positions: Position[] = []
   while (body.left > 0) {
-    const mark = body.varintUpTo(MARK_MAX)
+    const sourceId = body.varintUpTo(SOURCE_ID_MAX)
     const version = body.varintUpTo(VERSION_MAX)
-    positions.push({ mark, version, resetTo: body.varintUpTo(VERSION_MAX) })
+    positions.push({ sourceId, version, resetTo: body.varintUpTo(VERSION_MAX) })
   }
-  return { type: 'digest', asks: (flags & 1) !== 0, positions, hints }
+  return { type: 'digest', wantsReply: (flags & 1) !== 0, positions, hints }
 }
 
 function writeDelta(writer: BinaryWriter, delta: Delta): void {
@@ -143,7 +143,7 @@ function writeDelta(writer: BinaryWriter, delta: Delta): void {
   writer.varint(delta.from)
   writer.varint(delta.to)
   writer.varint(delta.last)
-  writer.varint(delta.forgotten)
+  writer.varint(delta.purgedVersion)
   let version = delta.from
   for (const entry of delta.entries) {
     writer.text(entry.key)
@@ -154,13 +154,13 @@ function writeDelta(writer: BinaryWriter, delta: Delta): void {
 }
 
 function readDelta(body: BinaryReader): Delta {
-  const host = readText(body, 1, HOST_BYTES_MAX) as HostId
+  const host = readText(body, 1, NODE_ID_BYTES_MAX) as HostId
   const life = body.varint()
   const from = body.varintUpTo(VERSION_MAX)
   const to = body.varintUpTo(VERSION_MAX)
   const last = body.varintUpTo(VERSION_MAX)
-  const forgotten = body.varintUpTo(VERSION_MAX)
-  if (from > to || to > last || forgotten > last) body.bad = true
+  const purgedVersion = body.varintUpTo(VERSION_MAX)
+  if (from > to || to > last || purgedVersion > last) body.bad = true
   const entries: Entry[] = []
   let version = from
   while (body.left > 0) {
@@ -172,7 +172,7 @@ function readDelta(body: BinaryReader): Delta {
     if (version > to) body.bad = true
     if (!body.bad) entries.push({ key, value, version })
   }
-  return { type: 'delta', host, life, from, to, last, forgotten, entries }
+  return { type: 'delta', host, life, from, to, last, purgedVersion, entries }
 }
 
 function readSums(body: BinaryReader): HintSums {
@@ -182,7 +182,7 @@ function readSums(body: BinaryReader): HintSums {
 }
 
 function writeHints(writer: BinaryWriter, push: HintPush): void {
-  writer.u8((push.news ? 1 : 0) | (push.more ? 2 : 0))
+  writer.u8((push.isGossip ? 1 : 0) | (push.more ? 2 : 0))
   writer.varint(push.buckets.length)
   for (const bucket of push.buckets) writer.u8(bucket)
   for (const hint of push.hints) {
@@ -203,11 +203,11 @@ function readHints(body: BinaryReader): HintPush {
   while (body.left > 0) {
     const key = readText(body, 1, KEY_BYTES_MAX)
     const timestamp = body.varint()
-    const by = readText(body, 1, HOST_BYTES_MAX) as HostId
+    const by = readText(body, 1, NODE_ID_BYTES_MAX) as HostId
     const ttl = body.varintUpTo(HINT_TTL_MS_MAX * 2 + 1)
     const value = ttl % 2 === 1 ? null : readBlob(body, HINT_VALUE_BYTES_MAX)
     if (ttl < 2) body.bad = true
     if (!body.bad) hints.push({ key, value, timestamp, by, ttlMs: Math.floor(ttl / 2) })
   }
-  return { type: 'hints', news: (flags & 1) !== 0, more: (flags & 2) !== 0, buckets, hints }
+  return { type: 'hints', isGossip: (flags & 1) !== 0, more: (flags & 2) !== 0, buckets, hints }
 }

@@ -283,7 +283,7 @@ export class ClusterBootstrap {
     } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#onOtherCluster(cluster, hello, now)
     // Only a node that has a cluster replies to a discovery message. A node without one sends its own periodically
     // anyway.
-    if (hello.asks && this.#cluster !== null) this.#sendHello(from, false, now)
+    if (hello.wantsReply && this.#cluster !== null) this.#sendHello(from, false, now)
   }
 
   #recordDiscovery(from: Address, header: Header, hello: Hello, now: number): void {
@@ -349,14 +349,14 @@ export class ClusterBootstrap {
    * Sends a discovery message, at most twice a second per address, so that two clusters do not reply to each other in a
    * tight loop.
    */
-  #sendHello(to: Address, asks: boolean, now: number): void {
+  #sendHello(to: Address, wantsReply: boolean, now: number): void {
     if (this.#dissolving !== null || now - (this.#repliedAtMs.get(to) ?? Number.NEGATIVE_INFINITY) < REPLY_INTERVAL_MS)
       return
     remember(this.#repliedAtMs, to, now)
-    this.hellos.push({ to, hello: this.#hello(to, asks) })
+    this.hellos.push({ to, hello: this.#hello(to, wantsReply) })
   }
 
-  #hello(to: Address, asks: boolean): Hello {
+  #hello(to: Address, wantsReply: boolean): Hello {
     let echo = 0
     const known: Address[] = []
     for (const { address, hello } of this.#discoveredNodes.values()) {
@@ -375,7 +375,7 @@ export class ClusterBootstrap {
       digest: hasNoCluster ? this.#digest() : 0,
       formedAtMs: this.#cluster?.formedAtMs ?? 0,
       fresh: this.#fresh(),
-      asks,
+      wantsReply,
       known: hasNoCluster ? known : [],
     }
   }

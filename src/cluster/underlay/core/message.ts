@@ -109,7 +109,7 @@ export interface Hello {
   /** True if the sender's cluster has never had a second member and holds no user data. */
   fresh: boolean
   /** True if the sender wants a discovery message in reply. */
-  asks: boolean
+  wantsReply: boolean
   /** Addresses of up to {@link KNOWN_MAX} other nodes without a cluster. */
   known: readonly Address[]
 }

@@ -1,5 +1,5 @@
 /**
- * Packets as bytes. Integers are big-endian.
+ * The wire format of SWIM packets. Integers are big-endian.
  *
  * ```
  * packet   version u8 = 1 | cluster name | cluster id, may be empty | sender | life u64 | message *
@@ -150,7 +150,7 @@ function writeBody(writer: BinaryWriter, message: Message): void {
       writer.u16(message.sees)
       writer.u32(message.digest)
       writer.u48(message.formedAtMs)
-      writer.u8((message.fresh ? 1 : 0) | (message.asks ? 2 : 0))
+      writer.u8((message.fresh ? 1 : 0) | (message.wantsReply ? 2 : 0))
       writer.u8(message.known.length)
       for (const address of message.known) writeName(writer, address)
       return
@@ -221,8 +221,8 @@ function readHello(body: BinaryReader): Message {
   const known: Address[] = []
   for (let i = 0; i < count && !body.bad; i++) known.push(readAddress(body) as Address)
   const fresh = (flags & 1) !== 0
-  const asks = (flags & 2) !== 0
-  return { type: 'hello', address, seq, echo, supports, expect, sees, digest, formedAtMs, fresh, asks, known }
+  const wantsReply = (flags & 2) !== 0
+  return { type: 'hello', address, seq, echo, supports, expect, sees, digest, formedAtMs, fresh, wantsReply, known }
 }
 
 function writeRecord(writer: BinaryWriter, record: HostRecord): void {

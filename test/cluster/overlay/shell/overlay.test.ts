@@ -172,7 +172,7 @@ test('an invalid write throws an error that gives the reason', () => {
 test('undecodable metadata is treated as empty and counted', () => {
   const { underlay, overlay } = pair().nodes[0]!
   const entry = { key: 'amqtt', value: bytes('\u0005x'), version: 1 }
-  const delta = { type: 'delta', host: 'h1' as HostId, life: 1, from: 0, to: 1, last: 1, forgotten: 0 } as const
+  const delta = { type: 'delta', host: 'h1' as HostId, life: 1, from: 0, to: 1, last: 1, purgedVersion: 0 } as const
   overlay.agent('mqtt')
   underlay.receive('h1' as HostId, encodePayload([{ ...delta, entries: [entry] }]))
   expect(overlay.agent('mqtt').members()).toEqual([{ host: 'h1', metadata: new Map() }])

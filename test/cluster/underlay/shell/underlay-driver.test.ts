@@ -417,7 +417,7 @@ function helloOf(address: Address): Uint8Array {
     digest: 0,
     formedAtMs: 0,
     fresh: false,
-    asks: true,
+    wantsReply: true,
     known: [],
   }
   return joinPacket(header, [encodeMessage(hello)])
