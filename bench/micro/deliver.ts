@@ -45,7 +45,7 @@ function brokerTo(batches: Batches): PeerSender {
     batches.bytes.push(Buffer.from(batch))
     return 'accepted' as const
   }
-  const ignored = { pending() {}, waiting() {}, dropped() {}, passOn() {} }
+  const ignored = { pending() {}, waiting() {}, dropped() {}, redeliver() {} }
   const link = { send, bufferedBytes: () => 0, nowMs: () => systemClock.monotonic(), ...ignored }
   const broker = new PeerSender('n2', 1, link)
   broker.joined()
@@ -81,7 +81,7 @@ function measure(what: string, topics: number, run: number): void {
       size: bytes.length,
     }
   })
-  const parts = { node: 'n2', table, lifeOf: () => liveness, nowMs: () => 0, dropped() {}, passOn() {} }
+  const parts = { node: 'n2', table, matchOf: () => liveness, nowMs: () => 0, dropped() {}, redeliver() {} }
   const receiver = new Receiver(parts)
   const frames = new FrameReader(1 << 20)
   const view = new PublishView()

@@ -175,8 +175,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     clock,
     log,
   })
-  const passOn: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
-  const parts = { ...options, dist, table, inbox, passOn }
+  const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
+  const parts = { ...options, dist, table, inbox, redeliver }
   const joined = options.others === undefined ? null : joinFrontEnds(options.others, parts)
   const router = new Router({
     dist,
@@ -256,32 +256,32 @@ function joinFrontEnds(
     random,
     plugins,
     node,
-    passOn,
+    redeliver,
   }: Pick<ServiceOptions, 'clock' | 'random' | 'plugins' | 'node'> & {
     dist: DistService
     inbox: ReturnType<typeof createInbox>
     table: LocalTable
-    passOn: Router['redeliver']
+    redeliver: Router['redeliver']
   },
 ): JoinedFrontEnds {
-  const lifeOf = (tenant: TenantId, topic: string) => dist.match(tenant, topic)
+  const matchOf = (tenant: TenantId, topic: string) => dist.match(tenant, topic)
   const deliveries = new Forwarder({
     peers,
-    run,
+    incarnation: run,
     table,
-    lifeOf,
+    matchOf,
     clock,
     random,
-    passOn,
+    redeliver,
     events: plugins.events,
     lease: inbox.lease,
   })
   const clients = hasClients
     ? new ClientRegistryDriver({
         peers,
-        run,
+        incarnation: run,
         clock,
-        whenThere: (done) => inbox.whenSent(() => deliveries.whenFlushed(done)),
+        whenFlushed: (done) => inbox.whenSent(() => deliveries.whenFlushed(done)),
       })
     : null
   if (plugins.quotas !== undefined)

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers'
 import type { TLSSocket } from 'node:tls'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { run } from '../../src/cli/index.ts'
-import { Authority, temporaryFolder } from '../mqtt/listener/harness.ts'
+import { Authority, temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { ManualClock, recordingLogger } from '../plugin/helpers.ts'
 import { startBroker } from '../support/broker.ts'
 import { CURVES, groupsServed } from '../support/tls-groups.ts'
@@ -16,7 +16,7 @@ const authority = new Authority()
 afterAll(() => authority.remove())
 
 test('a certificate enables HTTPS, and is reloaded without a restart', async () => {
-  const folder = temporaryFolder()
+  const folder = temporaryDirectory()
   const files = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
   const use = (name: string) => {
     const issued = authority.issue(name, `/CN=${name}`)

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { hashPasswordForMosquitto, parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { setPassword } from '../../src/auth/users-edit.ts'
 import { hasMosquitto, hasMosquittoBroker, Program } from '../clients/programs.ts'
-import { temporaryFolder } from '../mqtt/listener/harness.ts'
+import { temporaryDirectory } from '../mqtt/listener/harness.ts'
 
 /** The password "secret" with the 16-byte salt that earlier releases wrote. */
 const LONG_SALT =
@@ -19,7 +19,7 @@ test('new hashes have a 12-byte salt, and those with a 16-byte salt still verify
 test.skipIf(!hasMosquittoBroker || !hasMosquitto)(
   'mosquitto accepts a password that passwd wrote (needs mosquitto)',
   async () => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const [passwords, socket, config] = [join(folder, 'passwd'), join(folder, 'socket'), join(folder, 'mosquitto.conf')]
     writeFileSync(passwords, `alice:${LONG_SALT}\n`, { mode: 0o600 })
     await setPassword(passwords, { user: 'alice', password: 'first' })

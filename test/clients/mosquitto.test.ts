@@ -132,14 +132,14 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     'a Mosquitto bridge delivers each message once on both sides, and retains it on both',
     async () => {
       const [port] = await freePorts(1)
-      const folder = mkdtempSync(join(tmpdir(), 'flockmq-bridge-'))
+      const directory = mkdtempSync(join(tmpdir(), 'flockmq-bridge-'))
       const lines = [
         `listener ${port} 127.0.0.1`,
         ...['allow_anonymous true', 'log_dest stdout', 'log_type all'],
         ...['connection flockmq', `address 127.0.0.1:${broker.port}`, 'topic bridged/# both 1'],
       ]
-      writeFileSync(join(folder, 'mosquitto.conf'), `${lines.join('\n')}\n`)
-      const bridge = new Program('mosquitto', ['-c', join(folder, 'mosquitto.conf')])
+      writeFileSync(join(directory, 'mosquitto.conf'), `${lines.join('\n')}\n`)
+      const bridge = new Program('mosquitto', ['-c', join(directory, 'mosquitto.conf')])
       running.push(bridge)
       await bridge.line(/Received SUBACK/)
       const there = ['-p', `${port}`]
@@ -156,7 +156,7 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
       expect(came(remote).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
       expect(came(local).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
       await (await subscribe(...there, '-t', 'bridged/here', '-q', '1')).line(/^message 1 1 bridged\/here y$/)
-      rmSync(folder, { recursive: true })
+      rmSync(directory, { recursive: true })
     },
   )
 

@@ -4,8 +4,8 @@ import { expect, test } from 'vitest'
 import { knownTags, listTests, render, tagsOf } from './coverage.ts'
 import { REASONS, STATEMENTS } from './statements.ts'
 
-const FOLDER = 'test/conformance'
-const tests = listTests(FOLDER)
+const DIRECTORY = 'test/conformance'
+const tests = listTests(DIRECTORY)
 const tagged = new Set(tests.flatMap(({ title }) => tagsOf(title)))
 
 test('every statement has a test or a reason, and not both', () => {

@@ -239,8 +239,8 @@ describe('after a split', () => {
     expect(ranges.nodes(RIGHT)).toEqual({})
     ranges.work(RIGHT)
     expect(ranges.nodes(RIGHT)).toEqual({ n2: { present: 7, fenced: 0 } })
-    const told = ranges.effects.filter((each): each is NodeEffect => each.type === 'node').at(-1)
-    expect(told).toMatchObject({ node: 'n2', present: 7 })
+    const reported = ranges.effects.filter((each): each is NodeEffect => each.type === 'node').at(-1)
+    expect(reported).toMatchObject({ node: 'n2', present: 7 })
   })
 
   test('a sweep in progress continues in both halves', () => {

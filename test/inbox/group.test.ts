@@ -199,12 +199,12 @@ describe('a group', () => {
 
   test('a member that has unsubscribed is removed although its node crashed, and an offline member stays', async () => {
     const team = new Team()
-    const [gone, away] = [await team.join('a'), await team.join('b')]
+    const [gone, offline] = [await team.join('a'), await team.join('b')]
     await team.world.inbox.unsubscribe(gone.owner, [team.filter])
-    for (const { owner } of [gone, away]) await team.world.detach(owner)
+    for (const { owner } of [gone, offline]) await team.world.detach(owner)
     await team.world.advance(300_000)
     expect(await team.put('1')).toBe('ok')
-    await team.world.inbox.leaveGroup(GROUP, away.owner)
+    await team.world.inbox.leaveGroup(GROUP, offline.owner)
     expect(await team.put('2')).toBe('absent')
     // Undelivered messages are counted.
     expect(team.world.drops).toEqual([`${team.target!.inbox} session-ended 1`])
@@ -325,8 +325,9 @@ describe('a group', () => {
     let doubts = 2
     ranges.mutateWith = (key, command, done, ...more) => {
       const isDoubtful = command.type === 'member-bind' && doubts-- > 0
-      const doubt: typeof done = (_error, _response, tag) => done(new BrokerError('UNAVAILABLE', 'Broken'), null, tag)
-      mutateWith(key, command, isDoubtful ? doubt : done, ...more)
+      const unknownOutcome: typeof done = (_error, _response, tag) =>
+        done(new BrokerError('UNAVAILABLE', 'Broken'), null, tag)
+      mutateWith(key, command, isDoubtful ? unknownOutcome : done, ...more)
     }
     for (const payload of ['1', '2', '3']) await team.put(payload, 2)
     expect(payloads(a)).toEqual([])
@@ -389,11 +390,11 @@ describe('a group', () => {
     const team = new Team()
     const packetIds = { take: () => 50_000, free: () => {} }
     const a = await team.join('a', { packetIds })
-    let told = 0
-    const absent = () => void told++
+    let reported = 0
+    const absent = () => void reported++
     team.world.openGroup({ ...GROUP, group: 'other' }, a.owner, { packetIds, absent })
     await team.world.settle()
-    expect(told).toBe(1)
+    expect(reported).toBe(1)
     await team.put('1', 2)
     expect(payloads(a)).toEqual(['1'])
   })

@@ -6,19 +6,19 @@ import { World } from '../sim/world.ts'
 function setup(...names: string[]) {
   const world = new World({ seed: 1 })
   const rounds = new QueueReadScheduler(world.clock)
-  const asked = new Map<string, () => void>()
+  const requested = new Map<string, () => void>()
   for (const name of names) {
     const begin = (done: () => void) => {
       if (name.endsWith('closed')) return 0
-      asked.set(name, done)
+      requested.set(name, done)
       return 100
     }
     rounds.add({ tenant: name[0]!, source: name.endsWith('far') ? 'n2' : 'n1', begin })
   }
   const answer = (...which: string[]) => {
-    for (const name of which) asked.get(name)!()
+    for (const name of which) requested.get(name)!()
   }
-  return { world, answer, begun: () => [...asked.keys()].join(' ') }
+  return { world, answer, begun: () => [...requested.keys()].join(' ') }
 }
 
 test('the next reads start when a round completes, in round-robin order over tenants', () => {

@@ -51,7 +51,7 @@ function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
 }
 
 test('an entry that a lagging replica reports may have been sent already, so it is read again and sent with DUP', async () => {
-  const asked: Query[] = []
+  const requested: Query[] = []
   const answers: Record<string, InboxQueryResult> = {
     open: { type: 'feed', head: 1, tail: 3, window: 64, sentUpTo: 2, messagesMax: 1_000, queueQos0: false },
     entries: {
@@ -62,7 +62,7 @@ test('an entry that a lagging replica reports may have been sent already, so it 
     },
   }
   const query = async (_key: Uint8Array, question: Query) => {
-    asked.push(question)
+    requested.push(question)
     return answers[question.type]!
   }
   const { feed, client } = feedOn({ query })
@@ -70,7 +70,7 @@ test('an entry that a lagging replica reports may have been sent already, so it 
   // The attach went through another replica, and this one is still applying earlier entries.
   for (const sequence of [1, 2, 3]) feed.grown(fresh(sequence))
   await expect.poll(() => client.seen).toEqual(['1+', '2+', '3'])
-  expect(asked.map(({ type }) => type)).toEqual(['open', 'entries'])
+  expect(requested.map(({ type }) => type)).toEqual(['open', 'entries'])
 })
 
 test('the floor does not pass the entries of a trim that failed', async () => {

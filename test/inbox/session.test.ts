@@ -311,14 +311,14 @@ test('listings can be filtered by prefix or to offline sessions', async () => {
 test('the subscriptions of a session can be edited from outside only while it is offline', async () => {
   const world = new World()
   const first = await world.owner('c')
-  const nobody = { ...first, connection: NO_CONNECTION }
-  expect(await code(world.inbox.subscribe(nobody, [plain('a')]))).toBe('CONFLICT')
+  const offline = { ...first, connection: NO_CONNECTION }
+  expect(await code(world.inbox.subscribe(offline, [plain('a')]))).toBe('CONFLICT')
   await world.detach(first)
-  expect(await world.inbox.subscribe(nobody, [plain('a'), plain('b')])).toEqual(['new', 'new'])
-  expect(await world.inbox.unsubscribe(nobody, ['b', 'x'])).toEqual([true, false])
+  expect(await world.inbox.subscribe(offline, [plain('a'), plain('b')])).toEqual(['new', 'new'])
+  expect(await world.inbox.unsubscribe(offline, ['b', 'x'])).toEqual([true, false])
   expect(await world.inbox.subscriptions(first)).toEqual([plain('a')])
   expect((await world.attach('c')).subscriptions).toEqual([plain('a')])
-  expect(await code(world.inbox.unsubscribe(nobody, ['a']))).toBe('CONFLICT')
+  expect(await code(world.inbox.unsubscribe(offline, ['a']))).toBe('CONFLICT')
   expect(await world.inbox.subscriptions({ tenant: TENANT, inbox: 'none' as InboxId })).toEqual([])
 })
 

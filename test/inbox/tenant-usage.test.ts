@@ -12,32 +12,32 @@ import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { LIMITS, START_MS, TENANT } from './harness.ts'
 
 test('only a few tenants are named, and the sum of the others is complete', () => {
-  const book = new InboxUsageTracker()
+  const tracker = new InboxUsageTracker()
   for (const range of ['r1', 'r2', 'r3']) {
-    book.open(range)
+    tracker.open(range)
     for (const tenant of ['a', 'b', 'c', 'd'])
-      book.add(range, tenant as TenantId, { ...emptyInboxUsage(), sessions: 2 })
+      tracker.add(range, tenant as TenantId, { ...emptyInboxUsage(), sessions: 2 })
   }
-  const named = book.named(2, new Set(['r1', 'r3']))
+  const named = tracker.named(2, new Set(['r1', 'r3']))
   expect([...named].map(([name, { sessions }]) => [name, sessions])).toEqual([
     ['a', 4],
     ['b', 4],
     ['(other)', 8],
   ])
-  expect(book.named(10).size).toBe(4)
+  expect(tracker.named(10).size).toBe(4)
 })
 
 test('tenants without usage do not count towards the limit of named tenants', () => {
-  const book = new InboxUsageTracker()
-  book.open('r')
+  const tracker = new InboxUsageTracker()
+  tracker.open('r')
   const one = { ...emptyInboxUsage(), sessions: 1, subscriptions: 2 }
   for (let i = 0; i < 100; i++) {
-    book.add('r', `gone${i}` as TenantId, one)
-    book.add('r', `gone${i}` as TenantId, one, -1)
+    tracker.add('r', `gone${i}` as TenantId, one)
+    tracker.add('r', `gone${i}` as TenantId, one, -1)
   }
-  expect(book.changes(['r']).size).toBe(100)
-  book.add('r', 'new' as TenantId, one)
-  expect([...book.named(10)]).toEqual([['new', one]])
+  expect(tracker.changes(['r']).size).toBe(100)
+  tracker.add('r', 'new' as TenantId, one)
+  expect([...tracker.named(10)]).toEqual([['new', one]])
 })
 
 test('a session attached right after a merge is counted once', () => {
@@ -77,9 +77,9 @@ test('a session attached right after a merge is counted once', () => {
   attach(right, 'x')()
   const all = rangeOf('r1', {})
   // Both entries are written before the first one is reported.
-  const tell = attach(all, 'b')
+  const attachB = attach(all, 'b')
   observer.merged(all, right, readerOf(all))
-  tell()
+  attachB()
   expect(observer.stats()).toMatchObject({ sessions: 3, attached: 3 })
   observer.closed(all)
   expect(observer.stats()).toMatchObject({ sessions: 0, attached: 0 })

@@ -8,7 +8,7 @@ import type { HostId } from '../../src/base/ids.ts'
 import type { MetricSink } from '../../src/base/metrics.ts'
 import type { Config } from '../../src/config/index.ts'
 import { openRpc } from '../../src/node/links.ts'
-import { Authority, type Pem, temporaryFolder } from '../mqtt/listener/harness.ts'
+import { Authority, type Pem, temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
 import { messages } from '../rpc/rig.ts'
 
@@ -23,7 +23,7 @@ const CHANNEL = messages()
 const eventually = (check: () => void) => vi.waitFor(check, 20_000)
 
 async function startPeer(name: string, issued: Pem, authority: Authority) {
-  const folder = temporaryFolder()
+  const folder = temporaryDirectory()
   const tls = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem'), ca: join(folder, 'ca.pem') }
   const install = ({ cert, key }: Pem, { ca }: Authority) => {
     copyFileSync(cert, tls.cert)

@@ -6,7 +6,7 @@ import { conflict } from '../errors.ts'
 import { HeldQos0 } from '../held-qos0.ts'
 import type { Command, Response } from '../store/command.ts'
 import { forMember } from '../store/group-entries.ts'
-import { passingEntry } from '../store/queue-entry-codec.ts'
+import { unqueuedEntry } from '../store/queue-entry-codec.ts'
 import { isTransientMember, parseStart } from '../store/schema.ts'
 import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
@@ -183,7 +183,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    * to the client.
    */
   pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
-    this.#held.add(this.#adapt(passingEntry(message, target)), after)
+    this.#held.add(this.#adapt(unqueuedEntry(message, target)), after)
     this.#release(this.#takenUpTo)
     this.#scheduler.wake(this)
   }

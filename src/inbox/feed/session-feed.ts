@@ -11,7 +11,7 @@ import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, SessionHandl
 import { conflict } from '../errors.ts'
 import { HeldQos0 } from '../held-qos0.ts'
 import type { InboxQueryResult, Response, TrimCommand } from '../store/command.ts'
-import { decodeEntry, packetIdOf, passingEntry, RELEASED_VALUE, SEQUENCES_MAX } from '../store/queue-entry-codec.ts'
+import { decodeEntry, packetIdOf, RELEASED_VALUE, SEQUENCES_MAX, unqueuedEntry } from '../store/queue-entry-codec.ts'
 import { lookaheadOf } from '../store/session.ts'
 import type { FeedUpdate } from './remote/codec.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
@@ -183,7 +183,7 @@ export class SessionFeed implements Feed, WatchingFeed {
    * every queue entry that this feed knows of.
    */
   pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
-    const entry = passingEntry(message, target)
+    const entry = unqueuedEntry(message, target)
     const last = Math.max(after, this.#tail)
     if (this.#state === 'open' && this.#held === null && last < this.#next) this.#batch.push(entry)
     else (this.#held ??= new HeldQos0(this.#options.bytesMax)).add(entry, last)

@@ -73,7 +73,7 @@ function apply(txn: InboxTxn, command: Command): Response {
     case 'unsubscribe':
       return unsubscribe(txn, command)
     case 'fired':
-      return fired(txn, txn.box(command.key), command.number)
+      return fired(txn, txn.inbox(command.key), command.number)
     case 'join':
       return join(txn, command)
     case 'leave':

@@ -20,8 +20,8 @@ export const PUBLISHERS_MAX = 1_024
  */
 const OUTSTANDING_MAX = 65_535
 
-export function isRepeated(txn: InboxTxn, box: InboxState, tally: QueueState, dedup: Dedup): boolean {
-  const marks = readMarks(txn, box, tally, dedup.publisher)
+export function isRepeated(txn: InboxTxn, inbox: InboxState, queue: QueueState, dedup: Dedup): boolean {
+  const marks = readMarks(txn, inbox, queue, dedup.publisher)
   return marks !== null && (dedup.number < marks.floor || marks.seen.includes(dedup.number))
 }
 
@@ -29,9 +29,9 @@ export function isRepeated(txn: InboxTxn, box: InboxState, tally: QueueState, de
  * Adds a new publish number to the publisher's sorted deduplication list. Numbers arrive nearly in order, so the search
  * for the position starts at the end.
  */
-export function remember(txn: InboxTxn, box: InboxState, tally: QueueState, dedup: Dedup): void {
-  const known = readMarks(txn, box, tally, dedup.publisher)
-  if (known === null) countPublisher(txn, box, tally)
+export function remember(txn: InboxTxn, inbox: InboxState, queue: QueueState, dedup: Dedup): void {
+  const known = readMarks(txn, inbox, queue, dedup.publisher)
+  if (known === null) countPublisher(txn, inbox, queue)
   const marks = known ?? { floor: 0, lastMs: 0, seen: [] }
   const { seen } = marks
   let at = seen.length
@@ -42,33 +42,33 @@ export function remember(txn: InboxTxn, box: InboxState, tally: QueueState, dedu
   if (dedup.floor !== undefined) marks.floor = Math.max(marks.floor, dedup.floor)
   marks.seen = seen.filter((number) => number >= marks.floor)
   marks.lastMs = txn.nowMs
-  txn.put(marksKey(box, tally, dedup.publisher), encodeMarks(marks))
+  txn.put(marksKey(inbox, queue, dedup.publisher), encodeMarks(marks))
 }
 
-function countPublisher(txn: InboxTxn, box: InboxState, tally: QueueState): void {
-  if (tally.publishers >= PUBLISHERS_MAX) forgetOldest(txn, box, tally)
-  tally.publishers++
+function countPublisher(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
+  if (queue.publishers >= PUBLISHERS_MAX) forgetOldest(txn, inbox, queue)
+  queue.publishers++
 }
 
 /**
  * Deletes the deduplication state of the least recently seen half of the publishers. Evicting many at once keeps
  * eviction rare.
  */
-function forgetOldest(txn: InboxTxn, box: InboxState, tally: QueueState): void {
-  const prefix = partStart(box.key, tally.incarnation, PART_MARKS)
+function forgetOldest(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
+  const prefix = partStart(inbox.key, queue.incarnation, PART_MARKS)
   const all = txn.scan({ start: prefix, end: after(prefix) })
   const byAge = all.map(({ key, value }) => ({ key, lastMs: decodeMarks(value).lastMs }))
   byAge.sort((a, b) => a.lastMs - b.lastMs)
   const gone = byAge.slice(0, PUBLISHERS_MAX / 2)
   for (const { key } of gone) txn.delete(key)
-  tally.publishers = all.length - gone.length
+  queue.publishers = all.length - gone.length
 }
 
-function readMarks(txn: InboxTxn, box: InboxState, tally: QueueState, publisher: string): DedupMarks | null {
-  const bytes = txn.get(marksKey(box, tally, publisher))
+function readMarks(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher: string): DedupMarks | null {
+  const bytes = txn.get(marksKey(inbox, queue, publisher))
   return bytes === undefined ? null : decodeMarks(bytes)
 }
 
-function marksKey(box: InboxState, tally: QueueState, publisher: string): Buffer {
-  return textKey(partStart(box.key, tally.incarnation, PART_MARKS), publisher)
+function marksKey(inbox: InboxState, queue: QueueState, publisher: string): Buffer {
+  return textKey(partStart(inbox.key, queue.incarnation, PART_MARKS), publisher)
 }

@@ -36,16 +36,16 @@ export function sweep(txn: InboxTxn): Response {
 }
 
 function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: number): boolean {
-  const box = txn.box(key)
-  const group = box.isGroup ? box.group.get() : null
+  const inbox = txn.inbox(key)
+  const group = inbox.isGroup ? inbox.group.get() : null
   for (const member of [...(group?.members ?? [])]) {
     if (member.connection === '' || member.node !== node || member.nodeIncarnation > fenced) continue
     closeMember(txn, { type: 'member-close', key, member: member.inbox, connection: member.connection })
   }
-  const session = box.session.get()
+  const session = inbox.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
   // The fenced node did not report which messages it had sent, so assume that it sent all that it was allowed to. They
   // are resent with DUP.
-  detachSession(txn, box, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
+  detachSession(txn, inbox, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

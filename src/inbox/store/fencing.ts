@@ -101,7 +101,7 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
  * Records that a node holds sessions in this range. Called when the scan that rebuilds the timer index finds a session
  * or group member connected to that node.
  */
-export function note(txn: InboxTxn, node: string, incarnation: number): void {
+export function recordHolder(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)
   if (incarnation <= record.fenced) {
     if (record.swept !== null) return

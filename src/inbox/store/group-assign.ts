@@ -18,12 +18,12 @@ import { isOrderedGroup, sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** Assigns waiting entries to the members of a shared group, after a message was appended to its queue. */
-export function assign(txn: InboxTxn, box: InboxState, tally: QueueState): void {
-  const group = box.group.get()
+export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
+  const group = inbox.group.get()
   const online = group === null ? [] : onlineMembers(group)
   if (group === null || online.length === 0) return
-  const opened = { box, tally, group }
-  box.group.set(group)
+  const opened = { inbox, queue, group }
+  inbox.group.set(group)
   if (isOrdered(opened)) place(txn, opened, online)
   else assignAny(txn, opened, online)
 }
@@ -42,7 +42,7 @@ export function assignAll(txn: InboxTxn, opened: GroupContext): void {
 
 /** Unordered groups: assigns entries round robin to the members that have credit. */
 function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  const { box, tally, group } = opened
+  const { inbox, queue, group } = opened
   if (online.every((member) => capacityOf(opened, member, online.length) <= 0)) return
   let left = ASSIGN_MAX
   const returned = group.returned === 0 ? [] : returnedEntries(txn, opened)
@@ -55,12 +55,12 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   }
   // Entries that members gave back to the group must all be reassigned before any new entry.
   if (group.returned > 0) return
-  while (left > 0 && tally.window < tally.tail) {
-    const sequence = tally.window + 1
-    const isThere = sequence > tally.droppedTo && txn.entry(box, tally.incarnation, sequence) !== undefined
-    const member = isThere ? choose(opened, online) : null
-    if (isThere && member === null) return
-    tally.window = sequence
+  while (left > 0 && queue.window < queue.tail) {
+    const sequence = queue.window + 1
+    const exists = sequence > queue.droppedTo && txn.entry(inbox, queue.incarnation, sequence) !== undefined
+    const member = exists ? choose(opened, online) : null
+    if (exists && member === null) return
+    queue.window = sequence
     if (member === null) continue
     assignEntry(txn, opened, member, sequence)
     left--
@@ -78,8 +78,8 @@ function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMemb
   return null
 }
 
-function isOrdered({ box }: GroupContext): boolean {
-  return isOrderedGroup(box.key)
+function isOrdered({ inbox }: GroupContext): boolean {
+  return isOrderedGroup(inbox.key)
 }
 
 /** Returns a member's entries to the group, except QoS 2 entries whose delivery has begun. */
@@ -89,7 +89,7 @@ export function returnEntries(txn: InboxTxn, opened: GroupContext, member: Group
     if (packetId > 0) continue
     txn.delete(key)
     member.assigned--
-    const value = txn.entry(opened.box, opened.tally.incarnation, sequence)
+    const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
     if (value !== undefined) putReturned(txn, opened, sequence, ordered ? publisherIn(value) : '')
   }
   returnBacklog(txn, opened, member)

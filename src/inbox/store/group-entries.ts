@@ -2,7 +2,6 @@
 
 import type { FeedEntry } from '../contract.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
-import { removeEntry } from './queue-entries.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
@@ -18,8 +17,8 @@ export const ASSIGN_MAX = 1_024
 const NOTHING: Uint8Array = Buffer.alloc(0)
 
 export interface GroupContext {
-  box: InboxState
-  tally: QueueState
+  inbox: InboxState
+  queue: QueueState
   group: SharedGroupRecord
 }
 
@@ -32,21 +31,21 @@ export function onlineMembers({ members }: SharedGroupRecord): GroupMember[] {
  * by bytes, so one that stops acknowledging cannot block the others.
  * @param online the number of connected members
  */
-export function capacityOf({ tally }: GroupContext, { credit, assigned }: GroupMember, online: number): number {
-  const { messages, bytes, limits } = tally
+export function capacityOf({ queue }: GroupContext, { credit, assigned }: GroupMember, online: number): number {
+  const { messages, bytes, limits } = queue
   const fitting = Math.min(limits.messagesMax, (limits.bytesMax * messages) / Math.max(1, bytes))
   return Math.min(credit, Math.max(1, Math.floor(fitting / (online + 1)))) - assigned
 }
 
 export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): boolean {
-  const { box, tally } = opened
-  const value = txn.entry(box, tally.incarnation, sequence)
+  const { inbox, queue } = opened
+  const value = txn.entry(inbox, queue.incarnation, sequence)
   if (value === undefined) return false
   txn.put(assignedKey(opened, member, sequence), NOTHING)
   member.assigned++
   txn.effects.push({
     type: 'assigned',
-    name: box.name,
+    name: inbox.name,
     member: member.inbox,
     connection: member.connection,
     entry: forMember(decodeEntry(sequence, 0, false, value), member),
@@ -80,8 +79,8 @@ export function assignedTo(txn: InboxTxn, opened: GroupContext, member: GroupMem
   }))
 }
 
-function assignedStart({ box, tally }: GroupContext, member: GroupMember): Buffer {
-  return assignedPrefix(box.key, tally.incarnation, member.inbox)
+function assignedStart({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
+  return assignedPrefix(inbox.key, queue.incarnation, member.inbox)
 }
 
 /** Common prefix of the keys that record which entries a member has. */
@@ -103,11 +102,11 @@ export function unplacedCount({ returned, members }: SharedGroupRecord): number 
 
 export function returnedEntries(
   txn: InboxTxn,
-  { box, tally }: GroupContext,
+  { inbox, queue }: GroupContext,
   limit = ASSIGN_MAX,
 ): { key: Uint8Array; value: Uint8Array }[] {
-  const prefix = partStart(box.key, tally.incarnation, PART_RETURNED)
-  return txn.scan({ start: sequenceKey(prefix, box.returnedFrom), end: after(prefix) }, limit)
+  const prefix = partStart(inbox.key, queue.incarnation, PART_RETURNED)
+  return txn.scan({ start: sequenceKey(prefix, inbox.returnedFrom), end: after(prefix) }, limit)
 }
 
 /**
@@ -115,21 +114,21 @@ export function returnedEntries(
  * none.
  */
 export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
-  const { box, tally, group } = opened
+  const { inbox, queue, group } = opened
   const [first] = unplacedCount(group) === 0 ? [] : returnedEntries(txn, opened, 1)
   if (first === undefined) return false
   txn.delete(first.key)
   group.returned--
-  box.group.set(group)
+  inbox.group.set(group)
   const sequence = sequenceOf(first.key)
-  box.returnedFrom = sequence + 1
-  return removeEntry(txn, box, tally, sequence)
+  inbox.returnedFrom = sequence + 1
+  return txn.removeEntry(inbox, queue, sequence)
 }
 
 export function putReturned(txn: InboxTxn, opened: GroupContext, sequence: number, publisher: string): void {
-  const prefix = partStart(opened.box.key, opened.tally.incarnation, PART_RETURNED)
+  const prefix = partStart(opened.inbox.key, opened.queue.incarnation, PART_RETURNED)
   txn.put(sequenceKey(prefix, sequence), Buffer.from(publisher))
-  opened.box.returnedFrom = Math.min(opened.box.returnedFrom, sequence)
+  opened.inbox.returnedFrom = Math.min(opened.inbox.returnedFrom, sequence)
   opened.group.returned++
 }
 

@@ -16,7 +16,6 @@ import {
   unplacedCount,
 } from './group-entries.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
-import { removeEntry } from './queue-entries.ts'
 import { rendezvous } from './rendezvous.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -35,21 +34,21 @@ export function place(txn: InboxTxn, opened: GroupContext, online: readonly Grou
  * Distributes a bounded batch of an ordered group's entries to its members. Returns true if more entries may remain.
  */
 function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): boolean {
-  const { box, tally, group } = opened
-  const loose = unplacedCount(group)
-  const returned = loose === 0 ? [] : returnedEntries(txn, opened, Math.min(loose, ASSIGN_MAX))
+  const { inbox, queue, group } = opened
+  const unplaced = unplacedCount(group)
+  const returned = unplaced === 0 ? [] : returnedEntries(txn, opened, Math.min(unplaced, ASSIGN_MAX))
   for (const { key, value } of returned) {
     txn.delete(key)
     group.returned--
     placeOne(txn, opened, online, sequenceOf(key), Buffer.from(value).toString())
   }
   if (returned.length > 0) return true
-  tally.window = Math.max(tally.window, Math.min(tally.droppedTo, tally.tail))
-  for (let left = ASSIGN_MAX; left > 0 && tally.window < tally.tail; left--) {
-    const value = txn.entry(box, tally.incarnation, ++tally.window)
-    if (value !== undefined) placeOne(txn, opened, online, tally.window, publisherIn(value))
+  queue.window = Math.max(queue.window, Math.min(queue.droppedTo, queue.tail))
+  for (let left = ASSIGN_MAX; left > 0 && queue.window < queue.tail; left--) {
+    const value = txn.entry(inbox, queue.incarnation, ++queue.window)
+    if (value !== undefined) placeOne(txn, opened, online, queue.window, publisherIn(value))
   }
-  return tally.window < tally.tail
+  return queue.window < queue.tail
 }
 
 function placeOne(
@@ -120,7 +119,7 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
   const sequence = sequenceOf(first.key)
   removeFromBacklog(txn, opened, longest, first.key)
   longest.waitsFrom = sequence + 1
-  return removeEntry(txn, opened.box, opened.tally, sequence)
+  return txn.removeEntry(opened.inbox, opened.queue, sequence)
 }
 
 /**
@@ -139,7 +138,7 @@ export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publi
   if (last === null) return false
   removeFromBacklog(txn, opened, longest, last)
   longest.waitsBefore = sequenceOf(last)
-  return removeEntry(txn, opened.box, opened.tally, longest.waitsBefore)
+  return txn.removeEntry(opened.inbox, opened.queue, longest.waitsBefore)
 }
 
 /** Returns the member with the longest backlog, which may be empty. */
@@ -152,9 +151,9 @@ function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMember, li
   return txn.scan({ start: sequenceKey(backlog, member.waitsFrom), end: after(backlog) }, limit)
 }
 
-function removeFromBacklog(txn: InboxTxn, { box, group }: GroupContext, member: GroupMember, key: Uint8Array): void {
+function removeFromBacklog(txn: InboxTxn, { inbox, group }: GroupContext, member: GroupMember, key: Uint8Array): void {
   txn.delete(key)
-  box.group.set(group)
+  inbox.group.set(group)
   group.returned--
   member.waiting--
 }
@@ -172,6 +171,6 @@ function returnFromBacklog(
   putReturned(txn, opened, sequenceOf(key), publisher)
 }
 
-function backlogPrefix({ box, tally }: GroupContext, { inbox }: GroupMember): Buffer {
-  return textKey(partStart(box.key, tally.incarnation, PART_RETURNED), `${inbox}\0`)
+function backlogPrefix({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
+  return textKey(partStart(inbox.key, queue.incarnation, PART_RETURNED), `${member.inbox}\0`)
 }

@@ -20,7 +20,6 @@ import { assignAll, returnEntries } from './group-assign.ts'
 import { type Assigned, assignedKey, assignedTo, forMember, type GroupContext, onlineMembers } from './group-entries.ts'
 import { rebalanceBacklogs } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
-import { releaseEntry, removeEntry } from './queue-entries.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { newQueueState, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
@@ -41,34 +40,34 @@ const TRANSIENT_MEMBERS_MAX = 1_000
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
 export function join(txn: InboxTxn, command: JoinCommand): Response {
-  const box = txn.box(command.key)
+  const inbox = txn.inbox(command.key)
   const { filtersMax: membersMax } = command.limits
-  const members = box.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
-  if (membersMax > 0 && members.length >= membersMax && !members.some(({ inbox }) => inbox === command.member)) {
+  const members = inbox.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
+  if (membersMax > 0 && members.length >= membersMax && !members.some((each) => each.inbox === command.member)) {
     return 'quota'
   }
   const limits = toQueueLimits(command.limits)
-  const known = box.tally.get()
-  const tally = known === null ? newQueueState(nextIncarnation(txn), limits) : { ...known, limits }
-  box.tally.set(tally)
-  const group = box.group.get() ?? { members: [], turn: 0, returned: 0 }
-  const { member: inbox, incarnation, options } = command
-  const member = group.members.find((each) => each.inbox === inbox)
+  const known = inbox.queue.get()
+  const queue = known === null ? newQueueState(nextIncarnation(txn), limits) : { ...known, limits }
+  inbox.queue.set(queue)
+  const group = inbox.group.get() ?? { members: [], turn: 0, returned: 0 }
+  const { member: name, incarnation, options } = command
+  const member = group.members.find((each) => each.inbox === name)
   if (member === undefined) {
-    group.members.push({ inbox, incarnation, options, connection: '', attachment: 0, ...OFFLINE })
+    group.members.push({ inbox: name, incarnation, options, connection: '', attachment: 0, ...OFFLINE })
     txn.count.members++
   } else if (member.incarnation <= incarnation) {
     if (member.incarnation < incarnation) member.attachment = 0
     member.incarnation = incarnation
     member.options = options
   }
-  box.group.set(group)
-  return { type: 'joined', incarnation: tally.incarnation, created: known === null }
+  inbox.group.set(group)
+  return { type: 'joined', incarnation: queue.incarnation, created: known === null }
 }
 
 export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }>): Response {
   const opened = open(txn, command.key)
-  const at = opened?.group.members.findIndex(({ inbox }) => inbox === command.member) ?? -1
+  const at = opened?.group.members.findIndex((each) => each.inbox === command.member) ?? -1
   if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
   const member = opened.group.members[at]!
   // Ignore the request to leave if a newer session of the same client id has joined the group since.
@@ -93,23 +92,23 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members } = opened.group
-  if (members.length === 0 || (opened.tally.messages === 0 && members.every(isTransientMember))) {
+  if (members.length === 0 || (opened.queue.messages === 0 && members.every(isTransientMember))) {
     return endGroup(txn, opened)
   }
   assignAll(txn, opened)
   return null
 }
 
-function endGroup(txn: InboxTxn, { box, tally }: GroupContext): number {
-  const bounds = partsBounds(box.key, tally.incarnation)
-  if (tally.tail + tally.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
-  txn.count.messages -= tally.messages
-  txn.count.bytes -= tally.bytes
-  const { messages: count } = tally
-  if (count > 0) txn.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
-  box.tally.set(null)
-  box.group.set(null)
-  return tally.incarnation
+function endGroup(txn: InboxTxn, { inbox, queue }: GroupContext): number {
+  const bounds = partsBounds(inbox.key, queue.incarnation)
+  if (queue.tail + queue.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
+  txn.count.messages -= queue.messages
+  txn.count.bytes -= queue.bytes
+  const { messages: count } = queue
+  if (count > 0) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'session-ended', count })
+  inbox.queue.set(null)
+  inbox.group.set(null)
+  return queue.incarnation
 }
 
 /**
@@ -119,7 +118,7 @@ function endGroup(txn: InboxTxn, { box, tally }: GroupContext): number {
 export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'conflict'
   const opened = open(txn, command.key)
-  let member = opened?.group.members.find(({ inbox }) => inbox === command.member)
+  let member = opened?.group.members.find((each) => each.inbox === command.member)
   if (opened !== null && member === undefined && isTransientMember({ inbox: command.member })) {
     const { members } = opened.group
     if (members.filter(isTransientMember).length >= TRANSIENT_MEMBERS_MAX) return 'quota'
@@ -136,7 +135,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   member.nodeIncarnation = command.nodeIncarnation
   member.credit = command.credit
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
-  const owed = assignedTo(txn, opened, member).map((each) => owedEntry(txn, opened, member, each))
+  const owed = assignedTo(txn, opened, member).map((each) => assignedEntry(txn, opened, member, each))
   assignAll(txn, opened)
   return { type: 'opened', owed: owed.filter((entry) => entry !== null) }
 }
@@ -156,12 +155,12 @@ export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'me
  * [MQTT-4.8.2-5].
  */
 function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Response {
-  const { box, tally } = opened
+  const { inbox, queue } = opened
   const { length: count } = assignedTo(txn, opened, member).filter(({ packetId, sequence }) => {
-    const value = packetId === 0 ? undefined : txn.entry(box, tally.incarnation, sequence)
+    const value = packetId === 0 ? undefined : txn.entry(inbox, queue.incarnation, sequence)
     return value !== undefined && !isReleased(value)
   })
-  if (count > 0) txn.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
+  if (count > 0) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'session-ended', count })
   return doneOrEnded(removeMember(txn, opened, member))
 }
 
@@ -186,29 +185,29 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   const writer = new BinaryWriter(16)
   writer.varint(command.packetId)
   txn.put(key, writer.finish())
-  if (command.released) releaseEntry(txn, opened.box, opened.tally, command.sequence)
+  if (command.released) txn.releaseEntry(opened.inbox, opened.queue, command.sequence)
   return 'done'
 }
 
 function open(txn: InboxTxn, key: Uint8Array): GroupContext | null {
-  const box = txn.box(key)
-  const tally = box.tally.get()
-  const group = box.group.get()
-  if (tally === null || group === null) return null
-  box.tally.set(tally)
-  box.group.set(group)
-  return { box, tally, group }
+  const inbox = txn.inbox(key)
+  const queue = inbox.queue.get()
+  const group = inbox.group.get()
+  if (queue === null || group === null) return null
+  inbox.queue.set(queue)
+  inbox.group.set(group)
+  return { inbox, queue, group }
 }
 
 function findMember(txn: InboxTxn, command: Member): { opened: GroupContext; member: GroupMember } | null {
   const opened = open(txn, command.key)
-  const member = opened?.group.members.find(({ inbox }) => inbox === command.member)
+  const member = opened?.group.members.find((each) => each.inbox === command.member)
   if (opened === null || member === undefined || member.connection !== command.connection) return null
   return { opened, member }
 }
 
-function owedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, each: Assigned): FeedEntry | null {
-  const value = txn.entry(opened.box, opened.tally.incarnation, each.sequence)
+function assignedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, each: Assigned): FeedEntry | null {
+  const value = txn.entry(opened.inbox, opened.queue.incarnation, each.sequence)
   if (value === undefined) return null
   return forMember(decodeEntry(each.sequence, each.packetId, each.packetId > 0, value), member)
 }
@@ -219,5 +218,5 @@ function endEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequ
   if (txn.get(key) === undefined) return
   txn.delete(key)
   member.assigned--
-  removeEntry(txn, opened.box, opened.tally, sequence)
+  txn.removeEntry(opened.inbox, opened.queue, sequence)
 }

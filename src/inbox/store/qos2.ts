@@ -14,10 +14,10 @@ import { numbersOf } from './will.ts'
 const REFUSED_MAX = 256
 
 export function receive(txn: InboxTxn, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
-  const box = txn.box(command.key)
-  const session = txn.owned(box, command)
+  const inbox = txn.inbox(command.key)
+  const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
-  const numbers = numbersOf(box, session.incarnation)
+  const numbers = numbersOf(inbox, session.incarnation)
   const known = numbers.received.find(({ packetId }) => packetId === command.packetId)
   if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }
   const repeated = known !== undefined && command.type === 'again' && known.refused === command.digest
@@ -28,18 +28,18 @@ export function receive(txn: InboxTxn, command: Extract<Command, { type: 'receiv
     numbers.received.push({ packetId: command.packetId, number, refused: null })
   }
   numbers.received = numbers.received.filter((each) => each.refused === null || number - each.number < REFUSED_MAX)
-  box.numbers.set(numbers)
+  inbox.numbers.set(numbers)
   return { type: 'number', number, repeated, floor: floorOf(numbers) }
 }
 
 export function release(txn: InboxTxn, command: Extract<Command, { type: 'release' }>): Response {
-  const box = txn.box(command.key)
-  if (txn.owned(box, command) === null) return 'conflict'
-  const numbers = box.numbers.get()
+  const inbox = txn.inbox(command.key)
+  if (txn.owned(inbox, command) === null) return 'conflict'
+  const numbers = inbox.numbers.get()
   const at = numbers?.received.findIndex(({ packetId }) => packetId === command.packetId) ?? -1
   if (numbers === null || at < 0) return 'none'
   numbers.received.splice(at, 1)
-  box.numbers.set(numbers)
+  inbox.numbers.set(numbers)
   return 'done'
 }
 
@@ -48,13 +48,13 @@ export function release(txn: InboxTxn, command: Extract<Command, { type: 'releas
  * missed the rejection.
  */
 export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
-  const box = txn.box(command.key)
-  if (txn.owned(box, command) === null) return 'conflict'
-  const numbers = box.numbers.get()
+  const inbox = txn.inbox(command.key)
+  if (txn.owned(inbox, command) === null) return 'conflict'
+  const numbers = inbox.numbers.get()
   const known = numbers?.received.find(({ packetId }) => packetId === command.packetId)
   if (numbers === null || known === undefined) return 'none'
   known.refused = command.digest
-  box.numbers.set(numbers)
+  inbox.numbers.set(numbers)
   return 'done'
 }
 

@@ -73,18 +73,18 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     case 'filters':
       return { type: 'filters', subscriptions: readFilters(request.key, reader) }
     case 'queue': {
-      const tally = readQueueState(reader, request.key)
-      return tally === null ? null : { type: 'queue', messages: tally.messages, bytes: tally.bytes }
+      const queueState = readQueueState(reader, request.key)
+      return queueState === null ? null : { type: 'queue', messages: queueState.messages, bytes: queueState.bytes }
     }
   }
 }
 
 function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
-  const tally = readQueueState(reader, key)
-  if (tally === null || tally.incarnation !== incarnation) return 'absent'
-  const queue = tally.limits.queueQos0
-  if (tally.attached)
-    return { receivers: [{ inbox: '', node: readSession(reader, key)!.node, after: tally.tail }], queue }
+  const queueState = readQueueState(reader, key)
+  if (queueState === null || queueState.incarnation !== incarnation) return 'absent'
+  const queue = queueState.limits.queueQos0
+  if (queueState.attached)
+    return { receivers: [{ inbox: '', node: readSession(reader, key)!.node, after: queueState.tail }], queue }
   const group = isGroupStart(key) ? reader.get(withKind(key, KIND_GROUP)) : undefined
   const online = group === undefined ? [] : decodeGroup(group).members.filter(({ connection }) => connection !== '')
   const receivers = online.map(({ inbox, node, assigned }) => {
@@ -156,9 +156,9 @@ function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context
     const isAt = (kind: number) => cursor.key[start.length] === kind
     const session = isAt(KIND_SESSION) ? decodeSession(cursor.value) : readSession(reader, start)
     if (session !== null && sessionEndMs(session) > context.nowMs && !(detached && session.attached)) {
-      const tally =
+      const queueState =
         cursor.next() && isAt(KIND_QUEUE_STATE) ? decodeQueueState(cursor.value) : readQueueState(reader, start)!
-      heads.push(headOf(start, session, tally))
+      heads.push(headOf(start, session, queueState))
     }
     return true
   })
@@ -190,7 +190,7 @@ export function readQueueState(reader: Reader, start: Uint8Array): QueueState | 
   return bytes === undefined ? null : decodeQueueState(bytes)
 }
 
-function headOf(start: Uint8Array, session: Session, tally: QueueState): InboxHead {
+function headOf(start: Uint8Array, session: Session, queueState: QueueState): InboxHead {
   return {
     ...parseStart(start),
     incarnation: session.incarnation,
@@ -202,7 +202,7 @@ function headOf(start: Uint8Array, session: Session, tally: QueueState): InboxHe
     expirySeconds: session.expirySeconds,
     detachedAtMs: session.attached ? null : session.detachedAtMs,
     subscriptions: session.filters,
-    queuedMessages: tally.messages,
-    queuedBytes: tally.bytes,
+    queuedMessages: queueState.messages,
+    queuedBytes: queueState.bytes,
   }
 }

@@ -101,7 +101,7 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
 }
 
 /** Builds the entry of a QoS 0 message that bypasses the queue. */
-export function passingEntry(message: Message, { retain, subscriptionIds }: Omit<InsertTarget, 'inbox'>): FeedEntry {
+export function unqueuedEntry(message: Message, { retain, subscriptionIds }: Omit<InsertTarget, 'inbox'>): FeedEntry {
   const place = { sequence: 0, packetId: 0, dup: false, released: false }
   return { ...place, qos: 0, message, retain, standing: false, subscriptionIds }
 }

@@ -124,7 +124,7 @@ export interface QueueLimits {
   queueQos0: boolean
 }
 
-const TALLY_BYTES = 102
+const QUEUE_STATE_BYTES = 102
 
 export function newQueueState(incarnation: number, limits: QueueLimits): QueueState {
   return {
@@ -156,52 +156,52 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
  * Scratch buffer for the queue state, which every insert decodes and encodes. A DataView is much faster than Buffer's
  * methods.
  */
-const tallyBytes = new Uint8Array(TALLY_BYTES)
-const tallyView = new DataView(tallyBytes.buffer)
+const queueStateBytes = new Uint8Array(QUEUE_STATE_BYTES)
+const queueStateView = new DataView(queueStateBytes.buffer)
 
-export function encodeQueueState(tally: QueueState): Uint8Array {
-  const { limits } = tally
-  tallyBytes[0] = VERSION
-  tallyBytes[1] = (tally.attached ? 1 : 0) | (limits.dropNewest ? 2 : 0) | (limits.queueQos0 ? 4 : 0)
-  tallyView.setFloat64(2, tally.incarnation)
-  tallyView.setFloat64(10, limits.messagesMax)
-  tallyView.setFloat64(18, limits.bytesMax)
-  tallyView.setFloat64(26, tally.head)
-  tallyView.setFloat64(34, tally.tail)
-  tallyView.setFloat64(42, tally.window)
-  tallyView.setFloat64(50, tally.droppedTo)
-  tallyView.setFloat64(58, tally.sentUpTo)
-  tallyView.setFloat64(66, tally.messages)
-  tallyView.setFloat64(74, tally.bytes)
-  tallyView.setFloat64(82, tally.trim)
-  tallyView.setFloat64(90, tally.publishers)
-  tallyView.setUint32(98, 0)
-  return shortLived.copy(tallyBytes)
+export function encodeQueueState(queue: QueueState): Uint8Array {
+  const { limits } = queue
+  queueStateBytes[0] = VERSION
+  queueStateBytes[1] = (queue.attached ? 1 : 0) | (limits.dropNewest ? 2 : 0) | (limits.queueQos0 ? 4 : 0)
+  queueStateView.setFloat64(2, queue.incarnation)
+  queueStateView.setFloat64(10, limits.messagesMax)
+  queueStateView.setFloat64(18, limits.bytesMax)
+  queueStateView.setFloat64(26, queue.head)
+  queueStateView.setFloat64(34, queue.tail)
+  queueStateView.setFloat64(42, queue.window)
+  queueStateView.setFloat64(50, queue.droppedTo)
+  queueStateView.setFloat64(58, queue.sentUpTo)
+  queueStateView.setFloat64(66, queue.messages)
+  queueStateView.setFloat64(74, queue.bytes)
+  queueStateView.setFloat64(82, queue.trim)
+  queueStateView.setFloat64(90, queue.publishers)
+  queueStateView.setUint32(98, 0)
+  return shortLived.copy(queueStateBytes)
 }
 
 export function decodeQueueState(bytes: Uint8Array): QueueState {
-  if (bytes.length !== TALLY_BYTES || bytes[0] !== VERSION)
+  if (bytes.length !== QUEUE_STATE_BYTES || bytes[0] !== VERSION)
     throw damaged(`a queue state record has version ${bytes[0]}`)
-  tallyBytes.set(bytes)
-  const flags = tallyBytes[1]!
+  queueStateBytes.set(bytes)
+  const flags = queueStateBytes[1]!
   return {
-    incarnation: tallyView.getFloat64(2),
+    incarnation: queueStateView.getFloat64(2),
     attached: (flags & 1) !== 0,
     limits: {
-      messagesMax: tallyView.getFloat64(10),
-      bytesMax: tallyView.getFloat64(18),
+      messagesMax: queueStateView.getFloat64(10),
+      bytesMax: queueStateView.getFloat64(18),
       dropNewest: (flags & 2) !== 0,
       queueQos0: (flags & 4) !== 0,
     },
-    head: tallyView.getFloat64(26),
-    tail: tallyView.getFloat64(34),
-    window: tallyView.getFloat64(42),
-    droppedTo: tallyView.getFloat64(50),
-    sentUpTo: tallyView.getFloat64(58),
-    messages: tallyView.getFloat64(66),
-    bytes: tallyView.getFloat64(74),
-    trim: tallyView.getFloat64(82),
-    publishers: tallyView.getFloat64(90),
+    head: queueStateView.getFloat64(26),
+    tail: queueStateView.getFloat64(34),
+    window: queueStateView.getFloat64(42),
+    droppedTo: queueStateView.getFloat64(50),
+    sentUpTo: queueStateView.getFloat64(58),
+    messages: queueStateView.getFloat64(66),
+    bytes: queueStateView.getFloat64(74),
+    trim: queueStateView.getFloat64(82),
+    publishers: queueStateView.getFloat64(90),
   }
 }
 

@@ -8,16 +8,16 @@ import { damaged } from './wire.ts'
  *
  *     tenant 0x00 inbox 0x00 | 0x01                            -> session      owner and expiry
  *                            | 0x02                            -> queue state  head, tail, window, counters, limits
- * | 0x03 -> will of the connection, or waiting for its delay
- * | 0x04 -> numbers inbound QoS 2 packet ids, publish numbers
+ *                            | 0x03                            -> will         of the connection, or waiting for its delay
+ *                            | 0x04                            -> numbers      inbound QoS 2 packet ids, publish numbers
  *                            | 0x05                            -> group        members, in a shared group's inbox
  *                            | 0x06 number u64 BE              -> a will that is being published
  *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
  *                                                      | 0x04 member 0x00 sequence u64 BE -> entry assigned to a member
- * | 0x05 sequence u64 BE -> publisher of a returned entry
- * | 0x05 member 0x00 sequence u64 BE -> publisher of a backlog entry
+ *                                                      | 0x05 sequence u64 BE             -> publisher of a returned entry
+ *                                                      | 0x05 member 0x00 sequence u64 BE -> publisher of a backlog entry
  *     start of the range     | 0x00 | 0x00                                                -> head of the time index
  *                            | 0x00 | 0x01 due ms u64 BE | kind u8 | number u64 BE | tenant 0x00 inbox 0x00 -> (empty)
  *                            | 0x00 | 0x02 node                                           -> node record, for fencing

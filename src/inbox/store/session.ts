@@ -29,12 +29,12 @@ export function lookaheadOf(messagesMax: number, credit: number): number {
 
 export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'fenced'
-  const box = txn.box(command.key)
-  const before = box.session.get()
-  if (before?.connection === command.connection) return attachResponse(txn, box, before, null, null)
+  const inbox = txn.inbox(command.key)
+  const before = inbox.session.get()
+  if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)
   if (before?.attached && isElsewhere(txn, before, command)) {
     // Notify the current owner, so that it closes its connection if it is still reachable.
-    claim(txn, box, before, command)
+    claim(txn, inbox, before, command)
     txn.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
   }
@@ -42,15 +42,15 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   let ended: AttachResponse['ended'] = null
   let session: Session
   if (before !== null && !isOver(before, command, txn.nowMs)) {
-    resume(txn, box, before)
+    resume(txn, inbox, before)
     session = { ...before, resumed: true }
   } else {
-    if (before !== null) ended = replace(txn, box, before, command.cleanStart)
-    session = create(txn, box, command)
+    if (before !== null) ended = replace(txn, inbox, before, command.cleanStart)
+    session = create(txn, inbox, command)
   }
-  setOwner(txn, box, session, command)
-  claim(txn, box, session, command)
-  return attachResponse(txn, box, session, ended, previous)
+  setOwner(txn, inbox, session, command)
+  claim(txn, inbox, session, command)
+  return attachResponse(txn, inbox, session, ended, previous)
 }
 
 function claim(
@@ -78,35 +78,35 @@ function isOver(session: Session, command: AttachCommand, nowMs: number): boolea
   return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs
 }
 
-function resume(txn: InboxTxn, box: InboxState, session: Session): void {
-  const elapsed = (box.will.get()?.dueMs ?? 0) > 0 && box.will.get()!.dueMs <= txn.nowMs
+function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
+  const elapsed = (inbox.will.get()?.dueMs ?? 0) > 0 && inbox.will.get()!.dueMs <= txn.nowMs
   const moment = session.attached ? 'taken-over' : elapsed ? 'delay-over' : 'returned'
-  settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
-  disarmExpiry(txn, box, session)
-  const tally = box.tally.get()!
+  settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
+  disarmExpiry(txn, inbox, session)
+  const queue = inbox.queue.get()!
   // The previous connection did not detach, so assume that it sent every entry that it was allowed to. Those are resent
   // with DUP.
-  if (session.attached) tally.sentUpTo = Math.min(tally.window, tally.tail)
-  box.tally.set(tally)
+  if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
+  inbox.queue.set(queue)
 }
 
 function replace(
   txn: InboxTxn,
-  box: InboxState,
+  inbox: InboxState,
   session: Session,
   cleanStart: boolean,
 ): NonNullable<AttachResponse['ended']> {
   const over = !session.attached && sessionEndMs(session) <= txn.nowMs
   const moment = session.attached ? 'taken-over' : over ? 'ended' : 'returned'
-  settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart })
-  const subscriptions = subscriptionsOf(txn, box, session)
-  endSession(txn, box, session, 'replaced', subscriptions)
+  settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart })
+  const subscriptions = subscriptionsOf(txn, inbox, session)
+  endSession(txn, inbox, session, 'replaced', subscriptions)
   return { incarnation: session.incarnation, subscriptions }
 }
 
-function create(txn: InboxTxn, box: InboxState, command: AttachCommand): Session {
+function create(txn: InboxTxn, inbox: InboxState, command: AttachCommand): Session {
   const incarnation = nextIncarnation(txn)
-  box.tally.set(newQueueState(incarnation, toQueueLimits(command.limits)))
+  inbox.queue.set(newQueueState(incarnation, toQueueLimits(command.limits)))
   txn.count.sessions++
   return {
     incarnation,
@@ -126,7 +126,7 @@ function create(txn: InboxTxn, box: InboxState, command: AttachCommand): Session
   }
 }
 
-function setOwner(txn: InboxTxn, box: InboxState, session: Session, command: AttachCommand): void {
+function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: AttachCommand): void {
   if (!session.attached) txn.count.attached++
   session.connection = command.connection
   session.attached = true
@@ -139,20 +139,20 @@ function setOwner(txn: InboxTxn, box: InboxState, session: Session, command: Att
   session.expirySeconds = command.expirySeconds
   session.detachedAtMs = 0
   session.filtersMax = command.limits.filtersMax
-  box.session.set(session)
-  const tally = box.tally.get()!
-  tally.attached = true
-  tally.trim = 0
-  tally.limits = toQueueLimits(command.limits)
-  tally.window =
-    Math.max(tally.sentUpTo, tally.droppedTo, tally.head - 1) + lookaheadOf(tally.limits.messagesMax, FIRST_CREDIT)
-  box.tally.set(tally)
-  if (command.will !== null) box.will.set({ ...command.will, dueMs: 0 })
+  inbox.session.set(session)
+  const queue = inbox.queue.get()!
+  queue.attached = true
+  queue.trim = 0
+  queue.limits = toQueueLimits(command.limits)
+  queue.window =
+    Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) + lookaheadOf(queue.limits.messagesMax, FIRST_CREDIT)
+  inbox.queue.set(queue)
+  if (command.will !== null) inbox.will.set({ ...command.will, dueMs: 0 })
 }
 
 function attachResponse(
   txn: InboxTxn,
-  box: InboxState,
+  inbox: InboxState,
   session: Session,
   ended: AttachResponse['ended'],
   previous: AttachResponse['previous'],
@@ -162,25 +162,25 @@ function attachResponse(
     incarnation: session.incarnation,
     attachment: session.attachment,
     sessionPresent: session.resumed,
-    subscriptions: session.filters === 0 ? [] : subscriptionsOf(txn, box, session),
-    received: receivedBy(box),
+    subscriptions: session.filters === 0 ? [] : subscriptionsOf(txn, inbox, session),
+    received: receivedBy(inbox),
     ended,
     previous,
-    tail: box.tally.get()!.tail,
+    tail: inbox.queue.get()!.tail,
   }
-  if (box.numbers.get()?.firing.length) attached.willPending = true
+  if (inbox.numbers.get()?.firing.length) attached.willPending = true
   return attached
 }
 
 export function detach(txn: InboxTxn, command: DetachCommand): Response {
-  const box = txn.box(command.key)
-  const session = box.session.get()
+  const inbox = txn.inbox(command.key)
+  const session = inbox.session.get()
   // The session was already deleted, possibly by an earlier attempt of this detach.
   if (session === null) return 'done'
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
   const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'
-  if (session.attached) detachSession(txn, box, session, { ...command, moment })
+  if (session.attached) detachSession(txn, inbox, session, { ...command, moment })
   return 'done'
 }
 
@@ -189,59 +189,59 @@ export function detach(txn: InboxTxn, command: DetachCommand): Response {
  */
 export function detachSession(
   txn: InboxTxn,
-  box: InboxState,
+  inbox: InboxState,
   session: Session,
-  how: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo'> & { moment: WillMoment },
+  options: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo'> & { moment: WillMoment },
 ): void {
-  release(txn, box, session, how.sentUpTo)
-  txn.effects.push({ type: 'freed', name: box.name })
-  if (how.expirySeconds !== null) session.expirySeconds = how.expirySeconds
+  release(txn, inbox, session, options.sentUpTo)
+  txn.effects.push({ type: 'freed', name: inbox.name })
+  if (options.expirySeconds !== null) session.expirySeconds = options.expirySeconds
   const { expirySeconds, incarnation } = session
-  settleWill(txn, box, incarnation, { moment: how.moment, expirySeconds, cleanStart: false })
-  if (expirySeconds === 0) endSession(txn, box, session, 'expired', subscriptionsOf(txn, box, session))
-  else armExpiry(txn, box, session)
+  settleWill(txn, inbox, incarnation, { moment: options.moment, expirySeconds, cleanStart: false })
+  if (expirySeconds === 0) endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
+  else armExpiry(txn, inbox, session)
 }
 
 /** Returns the inbound QoS 2 packet ids that still await PUBREL. */
-function receivedBy(box: InboxState): AttachResponse['received'] {
-  const received = box.numbers.get()?.received ?? []
+function receivedBy(inbox: InboxState): AttachResponse['received'] {
+  const received = inbox.numbers.get()?.received ?? []
   return received.filter(({ refused }) => refused === null).map(({ packetId, number }) => ({ packetId, number }))
 }
 
-function release(txn: InboxTxn, box: InboxState, session: Session, sentUpTo: number): void {
+function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: number): void {
   session.attached = false
   session.detachedAtMs = txn.nowMs
-  box.session.set(session)
+  inbox.session.set(session)
   txn.count.attached--
-  const tally = box.tally.get()!
-  tally.attached = false
+  const queue = inbox.queue.get()!
+  queue.attached = false
   // Never lower the sequence number up to which entries count as sent: an earlier connection may have sent more than
   // this one has resent.
-  tally.sentUpTo = Math.max(tally.sentUpTo, Math.min(sentUpTo, tally.window))
-  tally.window = Math.max(tally.sentUpTo, tally.droppedTo)
-  box.tally.set(tally)
+  queue.sentUpTo = Math.max(queue.sentUpTo, Math.min(sentUpTo, queue.window))
+  queue.window = Math.max(queue.sentUpTo, queue.droppedTo)
+  inbox.queue.set(queue)
 }
 
 export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove' }>): Response {
-  const box = txn.box(command.key)
-  const session = box.session.get()
+  const inbox = txn.inbox(command.key)
+  const session = inbox.session.get()
   if (session === null) return 'none'
   if (command.incarnation !== null && command.incarnation !== session.incarnation) return 'none'
   const { incarnation, expirySeconds } = session
-  settleWill(txn, box, incarnation, { moment: 'removed', expirySeconds, cleanStart: false })
-  endSession(txn, box, session, 'removed', subscriptionsOf(txn, box, session))
+  settleWill(txn, inbox, incarnation, { moment: 'removed', expirySeconds, cleanStart: false })
+  endSession(txn, inbox, session, 'removed', subscriptionsOf(txn, inbox, session))
   return 'done'
 }
 
 /** Expires an offline session before its timer is due. */
 export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire' }>): Response {
-  const box = txn.box(command.key)
-  const session = box.session.get()
+  const inbox = txn.inbox(command.key)
+  const session = inbox.session.get()
   if (session === null || session.incarnation !== command.incarnation) return 'none'
   if (session.attached || session.detachedAtMs > command.sinceMs) return 'none'
   const { incarnation, expirySeconds } = session
-  settleWill(txn, box, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
-  endSession(txn, box, session, 'expired', subscriptionsOf(txn, box, session))
+  settleWill(txn, inbox, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
+  endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
   return 'done'
 }
 
@@ -249,18 +249,18 @@ export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire'
 export function due(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { ...command, start: command.key })
   if (!isHere(txn, command.key)) return 'none'
-  const box = txn.box(command.key)
-  const session = box.session.get()
+  const inbox = txn.inbox(command.key)
+  const session = inbox.session.get()
   if (command.kind === 'firing') {
-    fireAgain(txn, box, command.number, command.dueMs)
+    fireAgain(txn, inbox, command.number, command.dueMs)
   } else if (session !== null && command.kind === 'will') {
-    if (box.will.get()?.dueMs !== command.dueMs) return 'none'
+    if (inbox.will.get()?.dueMs !== command.dueMs) return 'none'
     const { incarnation, expirySeconds } = session
-    settleWill(txn, box, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
+    settleWill(txn, inbox, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
   } else if (session !== null && sessionEndMs(session) === command.dueMs) {
     const { incarnation, expirySeconds } = session
-    settleWill(txn, box, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
-    endSession(txn, box, session, 'expired', subscriptionsOf(txn, box, session))
+    settleWill(txn, inbox, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
+    endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
   }
   return 'done'
 }
@@ -268,49 +268,49 @@ export function due(txn: InboxTxn, command: DueCommand): Response {
 /** Deletes all of a session's data. The caller must have handled its will. */
 function endSession(
   txn: InboxTxn,
-  box: InboxState,
+  inbox: InboxState,
   session: Session,
   reason: EndedEffect['reason'],
   subscriptions: InboxSubscription[],
 ): void {
-  const { key, name } = box
+  const { key, name } = inbox
   const { incarnation } = session
-  const tally = box.tally.get()!
-  if (session.filters + tally.tail + tally.publishers > 0) {
+  const queue = inbox.queue.get()!
+  if (session.filters + queue.tail + queue.publishers > 0) {
     const bounds = partsBounds(key, incarnation)
     txn.deleteRange(bounds.start, bounds.end)
   }
-  disarmExpiry(txn, box, session)
-  const numbers = box.numbers.get()
+  disarmExpiry(txn, inbox, session)
+  const numbers = inbox.numbers.get()
   if (numbers !== null) {
     // Although the session ends, keep the deduplication numbers of wills that are still being published, until their
     // publication is confirmed.
-    const firing = numbersOf(box, incarnation).firing
-    box.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
+    const firing = numbersOf(inbox, incarnation).firing
+    inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }
-  box.session.set(null)
-  box.tally.set(null)
+  inbox.session.set(null)
+  inbox.queue.set(null)
   txn.count.sessions--
   txn.count.subscriptions -= session.filters
   if (session.attached) txn.count.attached--
-  txn.count.messages -= tally.messages
-  txn.count.bytes -= tally.bytes
-  txn.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: tally.messages })
+  txn.count.messages -= queue.messages
+  txn.count.bytes -= queue.bytes
+  txn.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: queue.messages })
 }
 
-function armExpiry(txn: InboxTxn, box: InboxState, session: Session): void {
+function armExpiry(txn: InboxTxn, inbox: InboxState, session: Session): void {
   const dueMs = sessionEndMs(session)
-  if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start: box.key })
+  if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start: inbox.key })
 }
 
-function disarmExpiry(txn: InboxTxn, box: InboxState, session: Session): void {
+function disarmExpiry(txn: InboxTxn, inbox: InboxState, session: Session): void {
   const dueMs = sessionEndMs(session)
-  if (dueMs !== Number.POSITIVE_INFINITY) disarm(txn, { dueMs, kind: 'expiry', number: 0, start: box.key })
+  if (dueMs !== Number.POSITIVE_INFINITY) disarm(txn, { dueMs, kind: 'expiry', number: 0, start: inbox.key })
 }
 
-export function subscriptionsOf(txn: InboxTxn, box: InboxState, session: Session): InboxSubscription[] {
+export function subscriptionsOf(txn: InboxTxn, inbox: InboxState, session: Session): InboxSubscription[] {
   if (session.filters === 0) return []
-  const prefix = partStart(box.key, session.incarnation, PART_FILTER)
+  const prefix = partStart(inbox.key, session.incarnation, PART_FILTER)
   return txn
     .scan({ start: prefix, end: after(prefix) })
     .map(({ key, value }) => decodeSubscription(textOf(key, prefix), value))

@@ -6,8 +6,8 @@ import { PART_FILTER, partStart, textKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
 export function subscribe(txn: InboxTxn, command: Extract<Command, { type: 'subscribe' }>): Response {
-  const box = txn.box(command.key)
-  const session = txn.owned(box, command)
+  const inbox = txn.inbox(command.key)
+  const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
   const prefix = partStart(command.key, session.incarnation, PART_FILTER)
   const outcomes = command.subscriptions.map(({ filter, options }): SubscribeOutcome => {
@@ -21,13 +21,13 @@ export function subscribe(txn: InboxTxn, command: Extract<Command, { type: 'subs
     }
     return known ? 'replaced' : 'new'
   })
-  box.session.set(session)
+  inbox.session.set(session)
   return { type: 'subscribed', outcomes }
 }
 
 export function confirm(txn: InboxTxn, command: Extract<Command, { type: 'confirm' }>): Response {
-  const box = txn.box(command.key)
-  if (txn.owned(box, command) === null) return 'conflict'
+  const inbox = txn.inbox(command.key)
+  if (txn.owned(inbox, command) === null) return 'conflict'
   const prefix = partStart(command.key, command.incarnation, PART_FILTER)
   for (const filter of command.filters) {
     const key = textKey(prefix, filter)
@@ -38,8 +38,8 @@ export function confirm(txn: InboxTxn, command: Extract<Command, { type: 'confir
 }
 
 export function unsubscribe(txn: InboxTxn, command: Extract<Command, { type: 'unsubscribe' }>): Response {
-  const box = txn.box(command.key)
-  const session = txn.owned(box, command)
+  const inbox = txn.inbox(command.key)
+  const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
   const prefix = partStart(command.key, session.incarnation, PART_FILTER)
   const existed = command.filters.map((filter) => {
@@ -50,6 +50,6 @@ export function unsubscribe(txn: InboxTxn, command: Extract<Command, { type: 'un
     txn.count.subscriptions--
     return true
   })
-  box.session.set(session)
+  inbox.session.set(session)
   return { type: 'unsubscribed', existed }
 }

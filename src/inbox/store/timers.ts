@@ -13,7 +13,7 @@ import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { Command } from './command.ts'
-import { mergeNodes, note } from './fencing.ts'
+import { mergeNodes, recordHolder } from './fencing.ts'
 import { decodeGroup } from './group-record.ts'
 import { decodeSession, decodeWill, sessionEndMs } from './records.ts'
 import { scanInboxes } from './scan.ts'
@@ -109,11 +109,11 @@ function armAll(txn: InboxTxn, start: Buffer): void {
     const session = decodeSession(stored)
     const dueMs = sessionEndMs(session)
     if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start })
-    if (session.attached) note(txn, session.node, session.nodeIncarnation)
+    if (session.attached) recordHolder(txn, session.node, session.nodeIncarnation)
   }
   const group = txn.get(withKind(start, KIND_GROUP))
   for (const member of group === undefined ? [] : decodeGroup(group).members) {
-    if (member.connection !== '') note(txn, member.node, member.nodeIncarnation)
+    if (member.connection !== '') recordHolder(txn, member.node, member.nodeIncarnation)
   }
   const will = txn.get(withKind(start, KIND_WILL))
   const willDueMs = will === undefined ? 0 : decodeWill(will).dueMs

@@ -4,7 +4,7 @@ import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
-import { EntryCache } from './queue-entry-codec.ts'
+import { EntryCache, isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
 import {
   decodeNumbers,
   decodeQueueState,
@@ -40,7 +40,7 @@ interface Codec<Value> {
 }
 
 const SESSION: Codec<Session> = { kind: KIND_SESSION, decode: decodeSession, encode: encodeSession }
-const TALLY: Codec<QueueState> = { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState }
+const QUEUE_STATE: Codec<QueueState> = { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState }
 const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: encodeWill }
 const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
 const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
@@ -88,7 +88,7 @@ class Slot<Value extends object> {
 export class InboxState {
   readonly key: Uint8Array
   readonly name: string
-  readonly tally: Slot<QueueState>
+  readonly queue: Slot<QueueState>
   /**
    * For shared groups: no entry that awaits reassignment has a lower sequence number. It lets later scans in the same
    * batch skip dropped entries.
@@ -108,7 +108,7 @@ export class InboxState {
     this.#reader = reader
     this.key = key
     this.name = name
-    this.tally = new Slot(reader, key, TALLY)
+    this.queue = new Slot(reader, key, QUEUE_STATE)
   }
 
   /** True for the inbox of a shared group: see `GROUP_MARK`. */
@@ -145,17 +145,17 @@ export class InboxState {
    * Remembers a write to a queue entry, so that later reads in the batch see it. Call {@link entryKey} with the same
    * incarnation first.
    */
-  noteEntry(sequence: number, value: Uint8Array | null): void {
+  recordEntry(sequence: number, value: Uint8Array | null): void {
     this.#entries ??= new Map()
     this.#entries.set(sequence, value)
   }
 
-  notedEntry(sequence: number): Uint8Array | null | undefined {
+  recordedEntry(sequence: number): Uint8Array | null | undefined {
     return this.#entries?.get(sequence)
   }
 
   commit(writes: Write[]): void {
-    this.tally.commit(writes)
+    this.queue.commit(writes)
     this.#session?.commit(writes)
     this.#will?.commit(writes)
     this.#numbers?.commit(writes)
@@ -172,13 +172,13 @@ export class InboxTxn {
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /** The usage counters of the tenant whose inbox was most recently accessed through {@link box}. */
+  /** The usage counters of the tenant whose inbox was most recently accessed through {@link inbox}. */
   count = noCount('' as TenantId)
   /** The key prefix of the most recently accessed tenant. */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
-  readonly #boxes = new Map<string, InboxState>()
+  readonly #inboxes = new Map<string, InboxState>()
   /** Keys written with `put` or `delete` in this batch (null means deleted). */
   readonly #plain = new Map<string, Uint8Array | null>()
   /**
@@ -196,20 +196,20 @@ export class InboxTxn {
     return this.context.nowMs
   }
 
-  box(key: Uint8Array): InboxState {
+  inbox(key: Uint8Array): InboxState {
     const name = nameOf(key)
     if (!name.startsWith(this.#tenantStart)) this.#countFor(name)
-    let box = this.#boxes.get(name)
-    if (box === undefined) {
-      box = new InboxState(this.reader, key, name)
-      this.#boxes.set(name, box)
+    let inbox = this.#inboxes.get(name)
+    if (inbox === undefined) {
+      inbox = new InboxState(this.reader, key, name)
+      this.#inboxes.set(name, inbox)
     }
-    return box
+    return inbox
   }
 
   /** Returns the session if the command comes from its owner, otherwise null. */
-  owned(box: InboxState, fence: Fenced): Session | null {
-    const session = box.session.get()
+  owned(inbox: InboxState, fence: Fenced): Session | null {
+    const session = inbox.session.get()
     if (session === null || session.incarnation !== fence.incarnation) return null
     const owner = session.attached ? session.connection : NO_CONNECTION
     return owner === fence.connection ? session : null
@@ -250,19 +250,46 @@ export class InboxTxn {
     this.#writes.push({ type: 'deleteRange', start, end })
   }
 
-  putEntry(box: InboxState, incarnation: number, sequence: number, value: Uint8Array): void {
-    this.#writes.push({ type: 'put', key: box.entryKey(incarnation, sequence), value })
-    box.noteEntry(sequence, value)
+  putEntry(inbox: InboxState, incarnation: number, sequence: number, value: Uint8Array): void {
+    this.#writes.push({ type: 'put', key: inbox.entryKey(incarnation, sequence), value })
+    inbox.recordEntry(sequence, value)
   }
 
-  deleteEntry(box: InboxState, incarnation: number, sequence: number): void {
-    this.#writes.push({ type: 'delete', key: box.entryKey(incarnation, sequence) })
-    box.noteEntry(sequence, null)
+  deleteEntry(inbox: InboxState, incarnation: number, sequence: number): void {
+    this.#writes.push({ type: 'delete', key: inbox.entryKey(incarnation, sequence) })
+    inbox.recordEntry(sequence, null)
   }
 
-  entry(box: InboxState, incarnation: number, sequence: number): Uint8Array | undefined {
-    const key = box.entryKey(incarnation, sequence)
-    const written = box.notedEntry(sequence)
+  /** Deletes one queue entry and updates the queue's counters. Returns false if the entry does not exist. */
+  removeEntry(inbox: InboxState, queue: QueueState, sequence: number): boolean {
+    if (queue.head === sequence) queue.head++
+    const value = this.entry(inbox, queue.incarnation, sequence)
+    if (value === undefined) return false
+    this.deleteEntry(inbox, queue.incarnation, sequence)
+    this.addUsage(queue, -1, -value.length)
+    return true
+  }
+
+  /** After PUBREC, replaces the entry's payload with a marker that PUBREL is due. Returns false if nothing changed. */
+  releaseEntry(inbox: InboxState, queue: QueueState, sequence: number): boolean {
+    const value = this.entry(inbox, queue.incarnation, sequence)
+    if (value === undefined || isReleased(value)) return false
+    this.putEntry(inbox, queue.incarnation, sequence, RELEASED_VALUE)
+    this.addUsage(queue, 0, RELEASED_VALUE.length - value.length)
+    return true
+  }
+
+  /** Adds to the message and byte counters of a queue and of its tenant. The amounts may be negative. */
+  addUsage(queue: QueueState, messages: number, bytes: number): void {
+    queue.messages += messages
+    queue.bytes += bytes
+    this.count.messages += messages
+    this.count.bytes += bytes
+  }
+
+  entry(inbox: InboxState, incarnation: number, sequence: number): Uint8Array | undefined {
+    const key = inbox.entryKey(incarnation, sequence)
+    const written = inbox.recordedEntry(sequence)
     return written === undefined ? this.reader.get(key) : (written ?? undefined)
   }
 
@@ -302,7 +329,7 @@ export class InboxTxn {
 
   /** Returns the batch's writes and effects. The per-inbox records are written last. */
   finish(): { writes: Write[]; effects: Effect[] } {
-    for (const box of this.#boxes.values()) box.commit(this.#writes)
+    for (const inbox of this.#inboxes.values()) inbox.commit(this.#writes)
     for (const count of this.#counts.values()) if (hasCounted(count)) this.effects.push(count)
     return { writes: this.#writes, effects: this.effects }
   }

@@ -63,7 +63,7 @@ export type SubscriptionCheck = (
 interface InboxRecords {
   start: Buffer
   session: Session | null
-  tally: QueueState | null
+  queue: QueueState | null
   will: StoredWill | null
   numbers: PublishNumbers | null
   group: SharedGroupRecord | null
@@ -178,7 +178,7 @@ class Verifier {
         records.session = decodeSession(value)
         return
       case KIND_QUEUE_STATE:
-        records.tally = decodeQueueState(value)
+        records.queue = decodeQueueState(value)
         return
       case KIND_WILL:
         records.will = decodeWill(value)
@@ -243,32 +243,32 @@ class Verifier {
     }
   }
 
-  #checkQueue({ tally, entries, entryBytes, lowest, highest, publishers, incarnations }: InboxRecords): void {
-    const stray = [...incarnations].filter((incarnation) => incarnation !== tally?.incarnation)
+  #checkQueue({ queue, entries, entryBytes, lowest, highest, publishers, incarnations }: InboxRecords): void {
+    const stray = [...incarnations].filter((incarnation) => incarnation !== queue?.incarnation)
     demand(stray.length === 0, `Keys of the ended incarnation ${stray[0]} remain`)
-    if (tally === null) return
-    demand(tally.messages === entries, `The queue state counts ${tally.messages} messages, but ${entries} are stored`)
-    demand(tally.bytes === entryBytes, `The queue state counts ${tally.bytes} bytes, but ${entryBytes} are stored`)
+    if (queue === null) return
+    demand(queue.messages === entries, `The queue state counts ${queue.messages} messages, but ${entries} are stored`)
+    demand(queue.bytes === entryBytes, `The queue state counts ${queue.bytes} bytes, but ${entryBytes} are stored`)
     demand(
-      tally.publishers === publishers,
-      `The queue state counts ${tally.publishers} publishers, but ${publishers} are stored`,
+      queue.publishers === publishers,
+      `The queue state counts ${queue.publishers} publishers, but ${publishers} are stored`,
     )
     if (entries === 0) return
-    demand(tally.head <= lowest, `The queue begins at ${tally.head}, but an entry has sequence ${lowest}`)
-    demand(tally.tail >= highest, `The queue ends at ${tally.tail}, but an entry has sequence ${highest}`)
+    demand(queue.head <= lowest, `The queue begins at ${queue.head}, but an entry has sequence ${lowest}`)
+    demand(queue.tail >= highest, `The queue ends at ${queue.tail}, but an entry has sequence ${highest}`)
   }
 
-  #checkSession({ start, session, tally, will, subscriptions, group }: InboxRecords, owner: InboxKey): void {
+  #checkSession({ start, session, queue, will, subscriptions, group }: InboxRecords, owner: InboxKey): void {
     demand(group === null, 'A session inbox has a group record')
-    demand((session === null) === (tally === null), 'The session record or the queue state is missing')
+    demand((session === null) === (queue === null), 'The session record or the queue state is missing')
     demand(will === null || session !== null, 'A will is stored without a session')
-    if (session === null || tally === null) return
+    if (session === null || queue === null) return
     demand(
-      session.incarnation === tally.incarnation,
+      session.incarnation === queue.incarnation,
       'The session record and the queue state have different incarnations',
     )
     demand(
-      session.attached === tally.attached,
+      session.attached === queue.attached,
       'The session record and the queue state disagree on whether the session is attached',
     )
     const { filters, incarnation } = session
@@ -291,9 +291,9 @@ class Verifier {
     }
   }
 
-  #checkGroup({ session, tally, group, assigned, returned }: InboxRecords): void {
+  #checkGroup({ session, queue, group, assigned, returned }: InboxRecords): void {
     demand(session === null, 'A group inbox has a session record')
-    demand((group === null) === (tally === null), 'The group record or the queue state is missing')
+    demand((group === null) === (queue === null), 'The group record or the queue state is missing')
     if (group === null) return
     demand(
       group.returned === returned,
@@ -339,7 +339,7 @@ function newRecords(start: Buffer): InboxRecords {
   return {
     start,
     session: null,
-    tally: null,
+    queue: null,
     will: null,
     numbers: null,
     group: null,

@@ -72,26 +72,26 @@ export function willDueMs(nowMs: number, delaySeconds: number, expirySeconds: nu
 /** Decides the fate of the inbox's will, if it has one, and applies the decision. */
 export function settleWill(
   txn: InboxTxn,
-  box: InboxState,
+  inbox: InboxState,
   incarnation: number,
   given: Omit<WillCase, 'delaySeconds'>,
 ): void {
-  const will = box.will.get()
+  const will = inbox.will.get()
   if (will === null) return
   const decision = willDecision({ ...given, delaySeconds: will.delaySeconds })
-  if (will.dueMs > 0) disarm(txn, { dueMs: will.dueMs, kind: 'will', number: 0, start: box.key })
+  if (will.dueMs > 0) disarm(txn, { dueMs: will.dueMs, kind: 'will', number: 0, start: inbox.key })
   if (decision === 'arm') {
     const dueMs = willDueMs(txn.nowMs, will.delaySeconds, given.expirySeconds)
-    box.will.set({ ...will, dueMs })
-    arm(txn, { dueMs, kind: 'will', number: 0, start: box.key })
+    inbox.will.set({ ...will, dueMs })
+    arm(txn, { dueMs, kind: 'will', number: 0, start: inbox.key })
     return
   }
-  box.will.set(null)
+  inbox.will.set(null)
   if (decision !== 'fire') return
   // If the connection was lost, its node has just authorized the will, so the user's permission need not be checked
   // again.
-  const user = given.moment === 'lost' ? null : box.session.get()!.user
-  fire(txn, box, incarnation, { ...will, user })
+  const user = given.moment === 'lost' ? null : inbox.session.get()!.user
+  fire(txn, inbox, incarnation, { ...will, user })
 }
 
 /**
@@ -100,48 +100,53 @@ export function settleWill(
 const FIRING_MS = 30_000
 
 /** Emits the will for publication. It stays stored until the `fired` command confirms it. */
-function fire(txn: InboxTxn, box: InboxState, incarnation: number, will: StoredWill & Pick<WillEffect, 'user'>): void {
-  const numbers = numbersOf(box, incarnation)
+function fire(
+  txn: InboxTxn,
+  inbox: InboxState,
+  incarnation: number,
+  will: StoredWill & Pick<WillEffect, 'user'>,
+): void {
+  const numbers = numbersOf(inbox, incarnation)
   const number = numbers.next++
   numbers.firing.push(number)
-  box.numbers.set(numbers)
+  inbox.numbers.set(numbers)
   // The message expiry interval starts at publication. The timestamp has the format of `hlc.ts` and is the same on
   // every replica.
   const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
-  announce(txn, box, { number, message, user: will.user })
+  announce(txn, inbox, { number, message, user: will.user })
   txn.count.wills++
 }
 
-function announce(txn: InboxTxn, box: InboxState, will: Omit<WillEffect, 'type' | 'key'>): void {
+function announce(txn: InboxTxn, inbox: InboxState, will: Omit<WillEffect, 'type' | 'key'>): void {
   const { number, message } = will
   const dueMs = txn.nowMs + FIRING_MS
-  txn.put(firingKey(box.key, number), encodeWill({ message, delaySeconds: 0, dueMs }))
-  arm(txn, { dueMs, kind: 'firing', number, start: box.key })
-  txn.effects.push({ type: 'will', key: box.key, ...will })
+  txn.put(firingKey(inbox.key, number), encodeWill({ message, delaySeconds: 0, dueMs }))
+  arm(txn, { dueMs, kind: 'firing', number, start: inbox.key })
+  txn.effects.push({ type: 'will', key: inbox.key, ...will })
 }
 
 /** Emits a will again because its publication was not confirmed in time. */
-export function fireAgain(txn: InboxTxn, box: InboxState, number: number, dueMs: number): void {
-  const stored = txn.get(firingKey(box.key, number))
+export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueMs: number): void {
+  const stored = txn.get(firingKey(inbox.key, number))
   if (stored === undefined) return
   const will = decodeWill(stored)
-  if (will.dueMs === dueMs) announce(txn, box, { number, message: will.message, user: null })
+  if (will.dueMs === dueMs) announce(txn, inbox, { number, message: will.message, user: null })
 }
 
 /** Deletes a will whose publication is confirmed. */
-export function fired(txn: InboxTxn, box: InboxState, number: number): 'done' | 'none' {
-  const key = firingKey(box.key, number)
+export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' | 'none' {
+  const key = firingKey(inbox.key, number)
   const stored = txn.get(key)
   if (stored === undefined) return 'none'
-  disarm(txn, { dueMs: decodeWill(stored).dueMs, kind: 'firing', number, start: box.key })
+  disarm(txn, { dueMs: decodeWill(stored).dueMs, kind: 'firing', number, start: inbox.key })
   txn.delete(key)
-  const numbers = box.numbers.get()
+  const numbers = inbox.numbers.get()
   if (numbers !== null) {
     numbers.firing = numbers.firing.filter((each) => each !== number)
     // If the client id has no session and no will in flight, delete its publish counter. A later session starts
     // counting at a higher number.
-    const idle = numbers.firing.length === 0 && box.session.get() === null
-    box.numbers.set(idle ? null : numbers)
+    const idle = numbers.firing.length === 0 && inbox.session.get() === null
+    inbox.numbers.set(idle ? null : numbers)
   }
   return 'done'
 }
@@ -150,6 +155,6 @@ export function fired(txn: InboxTxn, box: InboxState, number: number): 'done' | 
  * Returns the counters that number the client id's QoS 2 publishes and wills. A new session starts counting at its
  * incarnation, which is above all earlier numbers.
  */
-export function numbersOf(box: InboxState, incarnation: number): PublishNumbers {
-  return box.numbers.get() ?? { next: incarnation, received: [], firing: [] }
+export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
+  return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }
 }

@@ -3,7 +3,7 @@ import type { ClientMessage } from './message.ts'
 
 export interface ClaimantOptions {
   /** Maximum time that a CONNECT waits for the client id's owner node. After that it is accepted without a response. */
-  answerMs: number
+  responseTimeoutMs: number
   /**
    * Interval in ms at which this node sends each owner node a checksum of the client ids registered there, so that lost
    * messages are detected.
@@ -25,8 +25,8 @@ interface LocalClaim<Token> {
   time: number
   at: Claims | null
   /** True while the connection's CONNECT waits for a response from the node that owns its client id. */
-  asks: boolean
-  askedMs: number
+  awaitsGrant: boolean
+  requestedMs: number
   restamps: number
   closing: boolean
 }
@@ -95,7 +95,7 @@ export class ClientClaimant<Token> {
     const earlier = this.#own.get(key)
     if (earlier !== undefined) this.#withdraw(key, earlier)
     const later = earlier === undefined ? time : Math.max(time, earlier.time + 1)
-    const own = { token, time: later, at: null, asks: true, askedMs: nowMs, restamps: 0, closing: false }
+    const own = { token, time: later, at: null, awaitsGrant: true, requestedMs: nowMs, restamps: 0, closing: false }
     this.#own.set(key, own)
     this.#awaitingGrant.set(key, own)
     this.#place(key, own)
@@ -126,7 +126,7 @@ export class ClientClaimant<Token> {
 
   tick(nowMs: number): void {
     for (const [key, own] of this.#awaitingGrant) {
-      if (nowMs - own.askedMs >= this.#options.answerMs) this.#resolve(key, own, true)
+      if (nowMs - own.requestedMs >= this.#options.responseTimeoutMs) this.#resolve(key, own, true)
     }
     this.#moveSome()
     if (nowMs < this.#digestAtMs) return
@@ -138,8 +138,8 @@ export class ClientClaimant<Token> {
   }
 
   #resolve(key: string, own: LocalClaim<Token>, granted: boolean): void {
-    if (!own.asks) return
-    own.asks = false
+    if (!own.awaitsGrant) return
+    own.awaitsGrant = false
     this.#awaitingGrant.delete(key)
     if (granted) this.#outcome.granted(own.token)
     else this.#outcome.refused(own.token)
@@ -148,14 +148,14 @@ export class ClientClaimant<Token> {
   #close(key: string, own: LocalClaim<Token>): void {
     if (own.closing) return
     own.closing = true
-    if (own.asks) this.#resolve(key, own, false)
+    if (own.awaitsGrant) this.#resolve(key, own, false)
     else this.#outcome.evicted(own.token)
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
     // A connection that was accepted because the owner node timed out cannot prove that it is the newer one, so its
     // older timestamp stands and it is closed.
-    if (!own.asks || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
+    if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
     this.#place(key, own)
@@ -171,7 +171,7 @@ export class ClientClaimant<Token> {
     own.at = at
     at.count++
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0
-    this.#emit(at.owner, { type: 'claim', key, time: own.time, fresh: own.asks })
+    this.#emit(at.owner, { type: 'claim', key, time: own.time, fresh: own.awaitsGrant })
   }
 
   #claimsAt(owner: string): Claims {

@@ -10,7 +10,7 @@ export interface ClientDirectoryOptions {
    * Interval in ms at which the request to close a taken-over connection is repeated, until its node confirms the
    * close.
    */
-  againMs: number
+  closeRetryMs: number
   /** Number of client id claims that are scanned per tick to remove those of departed nodes. */
   sweepSlice: number
 }
@@ -18,14 +18,14 @@ export interface ClientDirectoryOptions {
 /** The count and checksum of the client ids that one incarnation of another node has claimed at this node. */
 interface Claimant {
   readonly node: string
-  readonly run: number
+  readonly incarnation: number
   count: number
   hash: number
   /**
    * Number of the node's claims that were not stored because of `claimsMax`. While it is above 0, the node's checksums
    * cannot match and are ignored.
    */
-  unkept: number
+  unstored: number
   /**
    * True if the claiming node has restarted, left, or asked to discard its claims. All of its client id claims are then
    * void.
@@ -34,7 +34,7 @@ interface Claimant {
 }
 
 interface Claim {
-  readonly holder: Claimant
+  readonly claimant: Claimant
   readonly time: number
   /**
    * True if this node or a previous owner has granted the claim, so its connection is older than any CONNECT that
@@ -44,7 +44,7 @@ interface Claim {
   /** True while the claim's CONNECT waits for other connections with the same client id to close. */
   waits: boolean
   sinceMs: number
-  toldMs: number
+  notifiedMs: number
   /** The next claim for the same client id, in a linked list. */
   next: Claim | null
 }
@@ -76,24 +76,24 @@ export class ClientDirectory {
    * Handles a message from a node that claims client ids here. Returns false if it is from an earlier incarnation of
    * the sender.
    */
-  received(node: string, run: number, message: ClientMessage, nowMs: number): boolean {
-    let holder = this.#claimants.get(node)
-    if (holder !== undefined && run < holder.run) return false
-    if (holder === undefined || run > holder.run) holder = this.#begin(node, run, nowMs)
+  received(node: string, incarnation: number, message: ClientMessage, nowMs: number): boolean {
+    let claimant = this.#claimants.get(node)
+    if (claimant !== undefined && incarnation < claimant.incarnation) return false
+    if (claimant === undefined || incarnation > claimant.incarnation) claimant = this.#begin(node, incarnation, nowMs)
     switch (message.type) {
       case 'claim':
-        this.#claim(holder, message, nowMs)
+        this.#claim(claimant, message, nowMs)
         break
       case 'withdraw':
-        this.#withdraw(holder, message.key, message.time, nowMs)
+        this.#withdraw(claimant, message.key, message.time, nowMs)
         break
       case 'digest':
-        if (holder.unkept === 0 && (holder.count !== message.count || holder.hash !== message.hash)) {
+        if (claimant.unstored === 0 && (claimant.count !== message.count || claimant.hash !== message.hash)) {
           this.#emit(node, { type: 'resync' })
         }
         break
       case 'reset':
-        this.#begin(node, run, nowMs)
+        this.#begin(node, incarnation, nowMs)
         break
       default:
     }
@@ -105,10 +105,10 @@ export class ClientDirectory {
    * will not match, and it sends them again.
    */
   gone(node: string, nowMs: number): void {
-    const holder = this.#claimants.get(node)
-    if (holder === undefined) return
+    const claimant = this.#claimants.get(node)
+    if (claimant === undefined) return
     this.#claimants.delete(node)
-    this.#voidClaims(holder, nowMs)
+    this.#voidClaims(claimant, nowMs)
   }
 
   tick(nowMs: number): void {
@@ -116,36 +116,36 @@ export class ClientDirectory {
     this.#clean()
   }
 
-  #begin(node: string, run: number, nowMs: number): Claimant {
+  #begin(node: string, incarnation: number, nowMs: number): Claimant {
     const earlier = this.#claimants.get(node)
-    const holder: Claimant = { node, run, count: 0, hash: 0, unkept: 0, dead: false }
-    this.#claimants.set(node, holder)
+    const claimant: Claimant = { node, incarnation, count: 0, hash: 0, unstored: 0, dead: false }
+    this.#claimants.set(node, claimant)
     if (earlier !== undefined) this.#voidClaims(earlier, nowMs)
-    return holder
+    return claimant
   }
 
-  #voidClaims(holder: Claimant, nowMs: number): void {
-    holder.dead = true
+  #voidClaims(claimant: Claimant, nowMs: number): void {
+    claimant.dead = true
     this.#hasVoidClaims = true
     for (const key of this.#contested) this.#resolveConflict(key, nowMs)
   }
 
-  #claim(holder: Claimant, message: ClientMessage & { type: 'claim' }, nowMs: number): void {
+  #claim(claimant: Claimant, message: ClientMessage & { type: 'claim' }, nowMs: number): void {
     const { key, time, fresh } = message
-    let claim = this.#find(holder, key, time)
+    let claim = this.#find(claimant, key, time)
     if (claim === null) {
       if (this.claims >= this.#options.claimsMax) {
-        holder.unkept++
-        if (fresh) this.#emit(holder.node, { type: 'granted', key, time })
+        claimant.unstored++
+        if (fresh) this.#emit(claimant.node, { type: 'granted', key, time })
         return
       }
       claim = {
-        holder,
+        claimant,
         time,
         settled: !fresh,
         waits: false,
         sinceMs: nowMs,
-        toldMs: Number.NEGATIVE_INFINITY,
+        notifiedMs: Number.NEGATIVE_INFINITY,
         next: null,
       }
       this.#add(key, claim)
@@ -154,12 +154,12 @@ export class ClientDirectory {
     if (latest !== claim && fresh && latest.settled) {
       // The competing claim was granted before this CONNECT arrived, so this CONNECT is the later one, whatever the
       // timestamps show.
-      claim.toldMs = nowMs
-      this.#emit(holder.node, { type: 'behind', key, time, by: latest.time })
+      claim.notifiedMs = nowMs
+      this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return
     }
     if (fresh && !claim.settled) claim.waits = true
-    else if (fresh) this.#emit(holder.node, { type: 'granted', key, time })
+    else if (fresh) this.#emit(claimant.node, { type: 'granted', key, time })
     this.#resolveConflict(key, nowMs)
   }
 
@@ -175,22 +175,22 @@ export class ClientDirectory {
     for (let claim = this.#byKey.get(key) ?? null; claim !== null; claim = claim.next) {
       if (claim === latest) continue
       others++
-      if (nowMs - claim.toldMs < this.#options.againMs) continue
-      claim.toldMs = nowMs
+      if (nowMs - claim.notifiedMs < this.#options.closeRetryMs) continue
+      claim.notifiedMs = nowMs
       claim.waits = false
-      this.#emit(claim.holder.node, { type: 'close', key, time: claim.time })
+      this.#emit(claim.claimant.node, { type: 'close', key, time: claim.time })
     }
     if (others === 0) this.#contested.delete(key)
     if (!latest.waits || (others > 0 && nowMs - latest.sinceMs < this.#options.closeMs)) return
     latest.waits = false
     latest.settled = true
-    this.#emit(latest.holder.node, { type: 'granted', key, time: latest.time })
+    this.#emit(latest.claimant.node, { type: 'granted', key, time: latest.time })
   }
 
-  #withdraw(holder: Claimant, key: string, time: number, nowMs: number): void {
-    const claim = this.#find(holder, key, time)
+  #withdraw(claimant: Claimant, key: string, time: number, nowMs: number): void {
+    const claim = this.#find(claimant, key, time)
     if (claim === null) {
-      if (holder.unkept > 0) holder.unkept--
+      if (claimant.unstored > 0) claimant.unstored--
       return
     }
     this.#remove(key, claim)
@@ -206,14 +206,14 @@ export class ClientDirectory {
       this.#contested.add(key)
     }
     this.claims++
-    claim.holder.count++
-    claim.holder.hash = (claim.holder.hash ^ hashClaim(key, claim.time)) >>> 0
+    claim.claimant.count++
+    claim.claimant.hash = (claim.claimant.hash ^ hashClaim(key, claim.time)) >>> 0
   }
 
   #remove(key: string, gone: Claim): void {
     this.claims--
-    gone.holder.count--
-    gone.holder.hash = (gone.holder.hash ^ hashClaim(key, gone.time)) >>> 0
+    gone.claimant.count--
+    gone.claimant.hash = (gone.claimant.hash ^ hashClaim(key, gone.time)) >>> 0
     let before = this.#byKey.get(key)!
     if (before === gone) {
       if (gone.next === null) this.#byKey.delete(key)
@@ -224,9 +224,9 @@ export class ClientDirectory {
     before.next = gone.next
   }
 
-  #find(holder: Claimant, key: string, time: number): Claim | null {
+  #find(claimant: Claimant, key: string, time: number): Claim | null {
     for (let claim = this.#byKey.get(key) ?? null; claim !== null; claim = claim.next) {
-      if (claim.holder === holder && claim.time === time) return claim
+      if (claim.claimant === claimant && claim.time === time) return claim
     }
     return null
   }
@@ -234,14 +234,14 @@ export class ClientDirectory {
   #latest(key: string): Claim | null {
     let latest: Claim | null = null
     for (let claim = this.#byKey.get(key) ?? null; claim !== null; claim = claim.next) {
-      if (!claim.holder.dead && (latest === null || isLater(claim, latest))) latest = claim
+      if (!claim.claimant.dead && (latest === null || isLater(claim, latest))) latest = claim
     }
     return latest
   }
 
   #dropDead(key: string): void {
     for (let claim = this.#byKey.get(key) ?? null; claim !== null; claim = claim.next) {
-      if (claim.holder.dead) this.#remove(key, claim)
+      if (claim.claimant.dead) this.#remove(key, claim)
     }
     if (!this.#byKey.has(key)) this.#contested.delete(key)
   }
@@ -265,5 +265,5 @@ export class ClientDirectory {
 }
 
 function isLater(a: Claim, b: Claim): boolean {
-  return a.time > b.time || (a.time === b.time && a.holder.node > b.holder.node)
+  return a.time > b.time || (a.time === b.time && a.claimant.node > b.claimant.node)
 }

@@ -40,26 +40,26 @@ export interface ClusterClients {
    * a few seconds at most. Resolves with false if a later CONNECT has won. The claim must be released in both cases.
    * @param time the hybrid timestamp of the CONNECT
    */
-  claim(tenant: TenantId, clientId: string, who: ClaimedConnection, time: number): Promise<boolean>
+  claim(tenant: TenantId, clientId: string, connection: ClaimedConnection, time: number): Promise<boolean>
   /**
    * Cancels a client id claim that has not been granted yet, which resolves {@link claim} with false. Called when the
    * client disconnects before CONNACK.
    */
-  abandon(who: ClaimedConnection): void
+  abandon(connection: ClaimedConnection): void
   /**
    * Releases the claim of a closed connection whose session is detached. The claim is withdrawn only after its
    * publishes have reached the other nodes, so that a later connection cannot overtake them.
    */
-  release(who: ClaimedConnection): void
+  release(connection: ClaimedConnection): void
 }
 
 export interface ClientRegistryDriverOptions {
   peers: Peers
   /** This node's incarnation, which increases with every start. */
-  run: number
+  incarnation: number
   clock: Clock
   /** Calls `done` when everything that this node has forwarded so far has arrived or been dropped. */
-  whenThere: (done: () => void) => void
+  whenFlushed: (done: () => void) => void
   options?: Partial<RegistryOptions>
 }
 
@@ -68,8 +68,8 @@ export interface Token {
   /**
    * The connection that claimed the client id, or null once it is closed. Its publishes may then still be in flight.
    */
-  who: ClaimedConnection | null
-  answer: ((granted: boolean) => void) | null
+  connection: ClaimedConnection | null
+  respond: ((granted: boolean) => void) | null
   /** True if publishes of an earlier local connection with this client id may still be in flight. */
   follows: boolean
 }
@@ -96,8 +96,8 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
 
   constructor(options: ClientRegistryDriverOptions) {
     this.#options = options
-    const { peers, run } = options
-    this.#machine = new ClientRegistry(peers.node, run, { ...REGISTRY, ...options.options })
+    const { peers, incarnation } = options
+    this.#machine = new ClientRegistry(peers.node, incarnation, { ...REGISTRY, ...options.options })
     peers.handleMessages(CLIENTS, { received: (from, bytes) => this.#received(from, bytes) })
     this.#unwatch = peers.watchLinks((node, kind, state) => {
       if (kind !== CLIENTS.kind) return
@@ -113,31 +113,31 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#perform()
   }
 
-  claim(tenant: TenantId, clientId: string, who: ClaimedConnection, time: number): Promise<boolean> {
+  claim(tenant: TenantId, clientId: string, connection: ClaimedConnection, time: number): Promise<boolean> {
     return new Promise((resolve) => {
       const key = keyOf(tenant, clientId)
-      const token: Token = { key, who, answer: resolve, follows: this.#leaving.has(key) }
-      who.token = token
+      const token: Token = { key, connection, respond: resolve, follows: this.#leaving.has(key) }
+      connection.token = token
       this.#machine.claim(token.key, token, time, this.#nowMs())
       this.#perform()
     })
   }
 
-  abandon(who: ClaimedConnection): void {
-    const answer = who.token?.answer ?? null
-    if (answer !== null) this.release(who)
+  abandon(connection: ClaimedConnection): void {
+    const respond = connection.token?.respond ?? null
+    if (respond !== null) this.release(connection)
   }
 
-  release(who: ClaimedConnection): void {
-    const { token } = who
+  release(connection: ClaimedConnection): void {
+    const { token } = connection
     if (token === null) return
-    who.token = null
-    token.who = null
-    token.answer?.(false)
-    token.answer = null
-    if (!who.hasForwarded && !token.follows) return this.#withdraw(token)
+    connection.token = null
+    token.connection = null
+    token.respond?.(false)
+    token.respond = null
+    if (!connection.hasForwarded && !token.follows) return this.#withdraw(token)
     this.#leaving.set(token.key, token)
-    this.#options.whenThere(() => {
+    this.#options.whenFlushed(() => {
       if (this.#leaving.get(token.key) === token) this.#leaving.delete(token.key)
       this.#withdraw(token)
     })
@@ -188,7 +188,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
       this.malformed++
       return
     }
-    this.#machine.received(from, decoded.run, decoded.messages, this.#nowMs())
+    this.#machine.received(from, decoded.incarnation, decoded.messages, this.#nowMs())
     this.#perform()
   }
 
@@ -209,17 +209,17 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   /** Applies the state machine's outcomes. Outgoing messages are sent at the end of the turn, in one batch per node. */
   #perform(): void {
     const { granted, refused, evicted } = this.#machine.outcomes()
-    for (const token of granted) this.#answer(token, true)
+    for (const token of granted) this.#respond(token, true)
     for (const token of refused) {
       this.refused++
-      this.#answer(token, false)
+      this.#respond(token, false)
     }
     for (const token of evicted) {
-      const { who } = token
-      if (who === null) continue
+      const { connection } = token
+      if (connection === null) continue
       this.evicted++
-      const release = () => this.release(who)
-      who.takeOver().then(release, release)
+      const release = () => this.release(connection)
+      connection.takeOver().then(release, release)
     }
     if (this.#flushScheduled || !this.#machine.hasMessages) return
     this.#flushScheduled = true
@@ -231,17 +231,17 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#perform()
   }
 
-  #answer(token: Token, granted: boolean): void {
-    token.answer?.(granted)
-    token.answer = null
+  #respond(token: Token, granted: boolean): void {
+    token.respond?.(granted)
+    token.respond = null
   }
 
   #flush(): void {
     this.#flushScheduled = false
-    const { peers, run } = this.#options
+    const { peers, incarnation } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
       // A batch that the link drops is not retried: the next periodic checksum detects the loss and triggers a resync.
-      peers.send(node as HostId, CLIENTS, encodeMessages(run, messages))
+      peers.send(node as HostId, CLIENTS, encodeMessages(incarnation, messages))
     }
   }
 

@@ -2,36 +2,42 @@ import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
 
 /**
  * The messages of the client registry. `key` identifies a client and `time` its CONNECT. Messages between two nodes
- * arrive in order but may be lost, which the digests detect.
+ * arrive in order but may be lost, which the periodic `digest` checksums detect.
  */
 export type ClientMessage =
-  // From the node of a connection (the claimant) to the owner of the key.
+  // The following messages go from a connection's node (the claimant) to the node that owns its client id.
   /** Registers a connection. `fresh` is true if its CONNECT is waiting for the response. */
   | { type: 'claim'; key: string; time: number; fresh: boolean }
-  /** The connection has closed. */
+  /** Unregisters a client id because its connection has closed. */
   | { type: 'withdraw'; key: string; time: number }
-  /** The count and the XOR of the hashes of all claims that the sender has at the receiver. */
+  /**
+   * A checksum for detecting lost messages: the count and the XOR of the hashes of all client id claims that the sender
+   * has at the receiver.
+   */
   | { type: 'digest'; count: number; hash: number }
-  /** Voids all of the sender's claims at the receiver. It will send them again. */
+  /** Discards all client id claims that the sender has at the receiver. The sender then sends them again. */
   | { type: 'reset' }
-  // From the owner to a claimant.
-  /** All other connections with this key are closed, or did not respond in time. */
+  // The following messages go from the node that owns a client id to a connection's node.
+  /** The CONNECT may be accepted: all other connections with this client id are closed, or did not respond in time. */
   | { type: 'granted'; key: string; time: number }
   /** A later CONNECT has taken over, so the connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /** An earlier connection has a later timestamp, because the clocks differ. Claim again with a time after `by`. */
   | { type: 'behind'; key: string; time: number; by: number }
-  /** The claimant's digest does not match the owner's records. */
+  /**
+   * The checksum of a node's client id claims does not match the owner's records, so the node must send all of them
+   * again.
+   */
   | { type: 'resync' }
 
 const FORMAT = 1
 const TYPES = ['claim', 'withdraw', 'digest', 'reset', 'granted', 'close', 'behind', 'resync'] as const
 
-/** Encodes `format u8 | run f64 | (type u8 | fields) ...`, big endian. Strings are `length u32 | UTF-8`. */
-export function encodeMessages(run: number, messages: readonly ClientMessage[]): Uint8Array {
+/** Encodes `format u8 | incarnation f64 | (type u8 | fields) ...`, big endian. Strings are `length u32 | UTF-8`. */
+export function encodeMessages(incarnation: number, messages: readonly ClientMessage[]): Uint8Array {
   const writer = new BinaryWriter()
   writer.u8(FORMAT)
-  writer.f64(run)
+  writer.f64(incarnation)
   for (const message of messages) {
     writer.u8(TYPES.indexOf(message.type))
     if ('key' in message) {
@@ -49,17 +55,17 @@ export function encodeMessages(run: number, messages: readonly ClientMessage[]):
 }
 
 /** Returns null if the bytes are malformed. */
-export function decodeMessages(bytes: Buffer): { run: number; messages: ClientMessage[] } | null {
+export function decodeMessages(bytes: Buffer): { incarnation: number; messages: ClientMessage[] } | null {
   const reader = new BinaryReader(bytes, NON_THROWING)
   if (reader.u8() !== FORMAT) return null
-  const run = reader.f64()
+  const incarnation = reader.f64()
   const messages: ClientMessage[] = []
   while (reader.left > 0) {
     const message = readMessage(reader)
     if (message === null) return null
     messages.push(message)
   }
-  return reader.bad || !Number.isSafeInteger(run) ? null : { run, messages }
+  return reader.bad || !Number.isSafeInteger(incarnation) ? null : { incarnation, messages }
 }
 
 function readMessage(reader: BinaryReader): ClientMessage | null {

@@ -5,13 +5,13 @@ import type { ClientMessage } from './message.ts'
 export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions {}
 
 export const REGISTRY: RegistryOptions = {
-  answerMs: 3_000,
+  responseTimeoutMs: 3_000,
   digestMs: 1_000,
   // At ten ticks per second, this moves 25,000 client id claims per second after a membership change.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,
-  againMs: 500,
+  closeRetryMs: 500,
 }
 
 /** Interval at which the driver must call {@link ClientRegistry.tick}. */
@@ -39,7 +39,7 @@ export interface RegistryOutcomes<Token> {
  */
 export class ClientRegistry<Token> {
   readonly #node: string
-  readonly #run: number
+  readonly #incarnation: number
   readonly #claimant: ClientClaimant<Token>
   readonly #directory: ClientDirectory
   #outcomes: RegistryOutcomes<Token> = { granted: [], refused: [], evicted: [] }
@@ -48,10 +48,10 @@ export class ClientRegistry<Token> {
   /** Number of messages ignored because they came from an earlier incarnation of the sender. */
   stale = 0
 
-  /** @param run this node's incarnation, which increases with every start */
-  constructor(node: string, run: number, options: RegistryOptions = REGISTRY) {
+  /** @param incarnation this node's incarnation, which increases with every start */
+  constructor(node: string, incarnation: number, options: RegistryOptions = REGISTRY) {
     this.#node = node
-    this.#run = run
+    this.#incarnation = incarnation
     const emit = (to: string, message: ClientMessage) => this.#emit(to, message)
     this.#directory = new ClientDirectory(options, emit)
     this.#claimant = new ClientClaimant(options, emit, {
@@ -100,10 +100,10 @@ export class ClientRegistry<Token> {
 
   /**
    * Handles client registry messages from another node.
-   * @param run the sender's incarnation
+   * @param incarnation the sender's incarnation
    */
-  received(from: string, run: number, messages: readonly ClientMessage[], nowMs: number): void {
-    for (const message of messages) if (!this.#handle(from, run, message, nowMs)) this.stale++
+  received(from: string, incarnation: number, messages: readonly ClientMessage[], nowMs: number): void {
+    for (const message of messages) if (!this.#handle(from, incarnation, message, nowMs)) this.stale++
     this.#deliverToSelf(nowMs)
   }
 
@@ -133,13 +133,13 @@ export class ClientRegistry<Token> {
     return messages
   }
 
-  #handle(from: string, run: number, message: ClientMessage, nowMs: number): boolean {
+  #handle(from: string, incarnation: number, message: ClientMessage, nowMs: number): boolean {
     switch (message.type) {
       case 'claim':
       case 'withdraw':
       case 'digest':
       case 'reset':
-        return this.#directory.received(from, run, message, nowMs)
+        return this.#directory.received(from, incarnation, message, nowMs)
       default:
         this.#claimant.received(from, message)
         return true
@@ -161,7 +161,7 @@ export class ClientRegistry<Token> {
     while (this.#toSelf.length > 0) {
       const messages = this.#toSelf
       this.#toSelf = []
-      for (const message of messages) this.#handle(this.#node, this.#run, message, nowMs)
+      for (const message of messages) this.#handle(this.#node, this.#incarnation, message, nowMs)
     }
   }
 }

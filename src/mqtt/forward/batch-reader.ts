@@ -16,7 +16,7 @@ const VERSIONS: readonly number[] = [3, 4, 5]
 export class BatchReader {
   batch: Buffer = NOTHING
   /** The sender's incarnation. */
-  run = 0
+  incarnation = 0
   /** Byte range of the current record's topic block, payload or packets. */
   start = 0
   end = 0
@@ -49,8 +49,8 @@ export class BatchReader {
     this.#at = HEADER_BYTES
     this.publisherStart = this.publisherEnd = 0
     if (batch.length < HEADER_BYTES || batch[0] !== FORMAT) return false
-    this.run = batch.readDoubleBE(2)
-    return Number.isSafeInteger(this.run)
+    this.incarnation = batch.readDoubleBE(2)
+    return Number.isSafeInteger(this.incarnation)
   }
 
   next(): Found {

@@ -52,15 +52,15 @@ export class BatchWriter {
   #batch = 0
   #topics = 0
   #publisher: string | null = null
-  readonly #run: number
+  readonly #incarnation: number
   readonly #bytes: number
 
   /**
-   * @param run this node's incarnation, which increases with every start
+   * @param incarnation this node's incarnation, which increases with every start
    * @param bytes maximum batch size; a larger message gets a batch of its own
    */
-  constructor(run: number, bytes: number) {
-    this.#run = run
+  constructor(incarnation: number, bytes: number) {
+    this.#incarnation = incarnation
     this.#bytes = bytes
     this.#buffer = Buffer.allocUnsafeSlow(HEADER_BYTES)
     this.#begin()
@@ -98,14 +98,14 @@ export class BatchWriter {
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))
-    const { qos, retain, lifeSeconds, properties } = publication
+    const { qos, retain, originalExpirySeconds, properties } = publication
     let flags: number = qos
     if (retain) flags |= FLAG.retain
-    if (lifeSeconds >= 0) flags |= FLAG.expiry
+    if (originalExpirySeconds >= 0) flags |= FLAG.expiry
     if (properties.length > 0) flags |= FLAG.properties
     if (force) flags |= FLAG.force
     this.#head(RECORD.message, flags, topic, publication.timestamp, publication.publisher)
-    if (lifeSeconds >= 0) this.#uint32(lifeSeconds)
+    if (originalExpirySeconds >= 0) this.#uint32(originalExpirySeconds)
     if (properties.length > 0) this.#sized(properties, 0, properties.length)
     this.#sized(publication.payloadBuffer, publication.payloadStart, publication.payloadEnd)
     this.messages++
@@ -137,7 +137,7 @@ export class BatchWriter {
   }
 
   /** Frees the buffer if the batch is empty. It is allocated again on the next add. */
-  rest(): void {
+  freeBuffer(): void {
     if (!this.empty) return
     this.#buffer = Buffer.allocUnsafeSlow(HEADER_BYTES)
     this.#begin()
@@ -150,7 +150,7 @@ export class BatchWriter {
     this.messages = 0
     this.#buffer[0] = FORMAT
     this.#buffer[1] = 0
-    this.#buffer.writeDoubleBE(this.#run, 2)
+    this.#buffer.writeDoubleBE(this.#incarnation, 2)
     this.#at = HEADER_BYTES
   }
 

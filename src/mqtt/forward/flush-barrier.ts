@@ -14,7 +14,7 @@ export interface FlushBarrierPorts {
    * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
    * arrived.
    */
-  request(node: string, batch: Uint8Array, deadlineMs: number, answered: () => void): void
+  request(node: string, batch: Uint8Array, deadlineMs: number, onResponse: () => void): void
   /** Schedules {@link FlushBarrier.flush} for the end of this event loop turn. */
   pending(): void
   clock: Clock
@@ -31,10 +31,10 @@ export class FlushBarrier {
   #awaited: (() => void)[] = []
   #inFlight = false
 
-  /** @param run this node's incarnation */
-  constructor(run: number, ports: FlushBarrierPorts) {
+  /** @param incarnation this node's incarnation */
+  constructor(incarnation: number, ports: FlushBarrierPorts) {
     this.#ports = ports
-    this.#emptyBatch = Uint8Array.from(new BatchWriter(run, HEADER_BYTES).take())
+    this.#emptyBatch = Uint8Array.from(new BatchWriter(incarnation, HEADER_BYTES).take())
   }
 
   await(done: () => void): void {

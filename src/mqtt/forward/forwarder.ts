@@ -35,7 +35,10 @@ const GROUP: RequestChannel<Uint8Array, Uint8Array> = {
 
 /** Retry interval for messages queued behind a full link. */
 const RETRY_MS = 10
-/** Retry delay for a redelivery that failed, for example because this node has no match lease. */
+/**
+ * Delay in ms before a failed redelivery to another shared group member is retried. It fails, for example, while this
+ * node's routes may be out of date.
+ */
 const REDELIVERY_RETRY_MS = 1_000
 /** Timeout for a node's response to a batch of shared-group messages. */
 const RESPONSE_TIMEOUT_MS = 5_000
@@ -43,14 +46,17 @@ const RESPONSE_TIMEOUT_MS = 5_000
 export interface ForwarderOptions {
   peers: Peers
   /** This node's incarnation, which increases with every start. */
-  run: number
+  incarnation: number
   table: LocalTable
   /** `dist.match`: returns a cached match whose `alive` turns false when a subscription matching the topic changes. */
-  lifeOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
+  matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   events: Pick<EventBus, 'drop'>
-  /** `Router.passOn`, which redelivers a shared-group message to another member. */
-  passOn: (message: UnackedSharedMessage, expirySeconds: number, done: (error: Error | null) => void) => void
-  /** Checked before each batch is delivered. Absent if no connection on this node depends on a lease. */
+  /** Redelivers a shared-group message to another member. */
+  redeliver: (message: UnackedSharedMessage, expirySeconds: number, done: (error: Error | null) => void) => void
+  /**
+   * The node's lease, which is checked before each batch from another node is delivered. Absent if no local connection
+   * depends on a lease.
+   */
   lease?: Inbox['lease']
   clock: Clock
   random: Random
@@ -82,11 +88,11 @@ export class Forwarder implements OtherNodes, MetricSource {
   constructor(options: ForwarderOptions) {
     this.#options = options
     this.#limits = { ...NODE_LIMITS, ...options.limits }
-    const { peers, table, lifeOf, clock } = options
+    const { peers, table, matchOf, clock } = options
     const dropped = (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
       this.#drop(reason, tenant, topic, qos, count)
-    const passOn = (message: UnackedSharedMessage) => this.#redeliver(message)
-    this.#receiver = new Receiver({ node: peers.node, table, lifeOf, nowMs: () => clock.now(), dropped, passOn })
+    const redeliver = (message: UnackedSharedMessage) => this.#redeliver(message)
+    this.#receiver = new Receiver({ node: peers.node, table, matchOf, nowMs: () => clock.now(), dropped, redeliver })
     this.#dispatcher = this.#createDispatcher()
     this.#barrier = this.#createBarrier()
     this.receipts = this.#createReceipts()
@@ -172,12 +178,12 @@ export class Forwarder implements OtherNodes, MetricSource {
     sink.counter(
       'flockmq_deliver_asked_total',
       'Shared-subscription messages offered to another node',
-      this.#dispatcher.asked,
+      this.#dispatcher.offered,
     )
     sink.counter(
       'flockmq_deliver_asked_again_total',
       'Shared-subscription messages that one node declined and that were offered to a member again',
-      this.#dispatcher.askedAgain,
+      this.#dispatcher.reoffered,
     )
     sink.gauge(
       'flockmq_deliver_asks',
@@ -187,8 +193,8 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Returns the receiver after checking the lease. If the process has stalled past it, the affected connections must be
-   * closed first.
+   * Checks the node's lease and returns the batch receiver. If the process has stalled until its lease expired, the
+   * affected connections must be closed before anything is delivered.
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options
@@ -197,15 +203,15 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   #createDispatcher(): SharedDispatcher {
-    const { peers, clock, random, run, groupLimits } = this.#options
+    const { peers, clock, random, incarnation, groupLimits } = this.#options
     return new SharedDispatcher(
-      run,
+      incarnation,
       random,
       {
         nowMs: () => clock.monotonic(),
         reaches: (node) => this.#senders.get(node)?.state === 'joined',
-        request: (node, batch, answered) =>
-          void peers.request(node as HostId, GROUP, batch, { deadlineMs: RESPONSE_TIMEOUT_MS }, answered),
+        request: (node, batch, onResponse) =>
+          void peers.request(node as HostId, GROUP, batch, { deadlineMs: RESPONSE_TIMEOUT_MS }, onResponse),
         pending: () => {
           this.#dispatchPending = true
           this.#scheduleFlush()
@@ -217,30 +223,30 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   #createBarrier(): FlushBarrier {
-    const { peers, clock, run } = this.#options
-    return new FlushBarrier(run, {
+    const { peers, clock, incarnation } = this.#options
+    return new FlushBarrier(incarnation, {
       activeSenders: () =>
         [...this.#senders.values()].filter(
           ({ node, state, heldBytes, busy }) =>
             state === 'joined' && (busy || heldBytes + peers.bufferedBytes(node as HostId, 'deliveries') > 0),
         ),
-      request: (node, batch, deadlineMs, answered) =>
-        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, answered),
+      request: (node, batch, deadlineMs, onResponse) =>
+        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, onResponse),
       pending: () => this.#scheduleFlush(),
       clock,
     })
   }
 
   #createReceipts(): Receipts {
-    const { peers, run } = this.#options
-    return new Receipts(run, {
+    const { peers, incarnation } = this.#options
+    return new Receipts(incarnation, {
       isFlowing: (node) => {
         const sender = this.#sender(node)
         const link = peers.linkState(node as HostId, 'deliveries')
         return sender.state === 'joined' && !sender.busy && link !== 'waiting' && link !== 'refused'
       },
-      request: (node, batch, deadlineMs, answered) =>
-        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, answered),
+      request: (node, batch, deadlineMs, onResponse) =>
+        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, onResponse),
       pending: () => this.#scheduleFlush(),
     })
   }
@@ -255,7 +261,7 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   #createSender(node: string): PeerSender {
-    const { peers, clock, run } = this.#options
+    const { peers, clock, incarnation } = this.#options
     const link = {
       send: (batch: Buffer) => peers.send(node as HostId, DELIVER, batch),
       bufferedBytes: () => peers.bufferedBytes(node as HostId, 'deliveries'),
@@ -267,9 +273,9 @@ export class Forwarder implements OtherNodes, MetricSource {
       waiting: () => this.#retryLater(),
       dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
         this.#drop(reason, tenant, topic, qos, count),
-      passOn: (message: UnackedSharedMessage) => this.#redeliver(message),
+      redeliver: (message: UnackedSharedMessage) => this.#redeliver(message),
     }
-    return new PeerSender(node, run, link, this.#limits)
+    return new PeerSender(node, incarnation, link, this.#limits)
   }
 
   /**
@@ -289,13 +295,13 @@ export class Forwarder implements OtherNodes, MetricSource {
    * Redelivers a message to another member of its group. Always asynchronous, so that it does not re-enter the caller.
    */
   #redeliver(unfinished: UnackedSharedMessage, afterMs = 0): void {
-    const { clock, passOn } = this.#options
+    const { clock, redeliver } = this.#options
     const { group, message } = unfinished
     const { topic, qos } = message
     clock.after(afterMs, () => {
       const expirySeconds = remainingExpirySeconds(message, clock.now())
       if (expirySeconds === 0) return this.#drop('expired', group.tenant, topic, qos, 1)
-      passOn(unfinished, expirySeconds, (error) => {
+      redeliver(unfinished, expirySeconds, (error) => {
         if (error === null) return
         if (mayRepeat(error, qos) && !this.#stopped) this.#redeliver(unfinished, REDELIVERY_RETRY_MS)
         else this.#drop('unroutable', group.tenant, topic, qos, 1)

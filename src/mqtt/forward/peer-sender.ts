@@ -55,7 +55,7 @@ export interface NodeLink {
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
   /** Redelivers a shared group's message to another member, because the target node cannot be reached. */
-  passOn(message: UnackedSharedMessage): void
+  redeliver(message: UnackedSharedMessage): void
 }
 
 /**
@@ -88,19 +88,19 @@ export class PeerSender {
    * Batches whose messages were already accepted from their publishers, and that wait for space in the link to the
    * target node.
    */
-  #kept: Buffer[] = []
-  #keptBytes = 0
+  #unsent: Buffer[] = []
+  #unsentBytes = 0
   readonly #waiting = new Fifo<Waiting>()
   #waitingBytes = 0
   /** Bytes buffered in the link when the current batch was started. */
   #linkBytes = 0
   #flushScheduled = false
 
-  constructor(node: string, run: number, link: NodeLink, limits: NodeLimits = NODE_LIMITS) {
+  constructor(node: string, incarnation: number, link: NodeLink, limits: NodeLimits = NODE_LIMITS) {
     this.node = node
     this.#link = link
     this.#limits = limits
-    this.#batch = new BatchWriter(run, limits.batchBytes)
+    this.#batch = new BatchWriter(incarnation, limits.batchBytes)
   }
 
   topic(names: TopicNames): NodeTopic {
@@ -109,7 +109,7 @@ export class PeerSender {
 
   /** Bytes accepted here and not yet handed to the link. */
   get heldBytes(): number {
-    return this.#batch.bytes + this.#keptBytes
+    return this.#batch.bytes + this.#unsentBytes
   }
 
   get waitingMessages(): number {
@@ -118,7 +118,7 @@ export class PeerSender {
 
   /** True while batches or messages wait for the link, so that {@link tick} must be called. */
   get busy(): boolean {
-    return this.#waiting.length > 0 || this.#kept.length > 0
+    return this.#waiting.length > 0 || this.#unsent.length > 0
   }
 
   send(topic: NodeTopic, publication: Publication): Sent {
@@ -128,12 +128,16 @@ export class PeerSender {
         this.#drop(topic, 0, 1)
         return 'dropped'
       }
-    } else if (this.state !== 'joined' || this.#waiting.length > 0 || !this.#hasRoom(size, this.#limits.heldBytesMax)) {
+    } else if (
+      this.state !== 'joined' ||
+      this.#waiting.length > 0 ||
+      !this.#hasCapacity(size, this.#limits.heldBytesMax)
+    ) {
       if (this.state !== 'gone') return 'full'
       this.#drop(topic, publication.qos, 1)
       return 'dropped'
     }
-    this.#makeRoom(size)
+    this.#makeSpace(size)
     this.#batch.add(topic, publication, publication.redirected)
     this.sent++
     return 'accepted'
@@ -147,7 +151,7 @@ export class PeerSender {
   ): void {
     const size = this.#batch.sizeOfPackets(topic, publisher, packets.end - packets.start)
     if (!this.#takesQos0(size)) return this.#drop(topic, 0, packets.count)
-    this.#makeRoom(size)
+    this.#makeSpace(size)
     this.#batch.addPackets(topic, publisher, timestamp, packets)
     this.sent += packets.count
   }
@@ -169,7 +173,7 @@ export class PeerSender {
 
   /** Retries queued batches and waiting messages, and refuses messages that have waited too long. */
   tick(nowMs: number): void {
-    this.#retryKept()
+    this.#retryUnsent()
     if (this.state === 'joined') this.#admit()
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
       if (nowMs - first.sinceMs < this.#limits.waitMsMax) break
@@ -179,7 +183,7 @@ export class PeerSender {
 
   joined(): void {
     this.state = 'joined'
-    this.#retryKept()
+    this.#retryUnsent()
     this.#admit()
   }
 
@@ -190,33 +194,33 @@ export class PeerSender {
     this.state = 'gone'
     if (!this.#batch.empty) this.#discard(this.#batch.take())
     // Free the buffer: in a cluster whose nodes are replaced often, most never return.
-    this.#batch.rest()
-    for (const batch of this.#kept) this.#discard(batch)
-    this.#kept = []
-    this.#keptBytes = 0
+    this.#batch.freeBuffer()
+    for (const batch of this.#unsent) this.#discard(batch)
+    this.#unsent = []
+    this.#unsentBytes = 0
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
       const { message, topic } = first
       const group = orderedGroupOf(topic.names)
       if (group === null) this.#drop(topic, message.qos, 1)
-      else this.#link.passOn({ group, message })
+      else this.#link.redeliver({ group, message })
       this.#shift(first, null)
     }
   }
 
   #takesQos0(size: number): boolean {
-    return this.state === 'joined' && this.#hasRoom(size, this.#limits.qos0BytesMax)
+    return this.state === 'joined' && this.#hasCapacity(size, this.#limits.qos0BytesMax)
   }
 
-  #hasRoom(size: number, bytesMax: number): boolean {
+  #hasCapacity(size: number, bytesMax: number): boolean {
     // Read the link's buffered byte count only once per batch. Until the batch is sent, only this sender adds to that
     // count.
     if (this.#batch.empty) this.#linkBytes = this.#link.bufferedBytes()
-    const held = this.#linkBytes + this.#batch.bytes + this.#keptBytes
+    const held = this.#linkBytes + this.#batch.bytes + this.#unsentBytes
     // If nothing is buffered, one message of any size is accepted.
     return held === 0 || held + size <= bytesMax
   }
 
-  #makeRoom(size: number): void {
+  #makeSpace(size: number): void {
     if (!this.#batch.fits(size)) {
       this.#handOver()
       this.#linkBytes = this.#link.bufferedBytes()
@@ -228,28 +232,28 @@ export class PeerSender {
 
   #handOver(): void {
     const batch = this.#batch.take()
-    if (this.#kept.length > 0) this.#retryKept()
-    const result = this.#kept.length > 0 ? 'buffer-full' : this.#link.send(batch)
+    if (this.#unsent.length > 0) this.#retryUnsent()
+    const result = this.#unsent.length > 0 ? 'buffer-full' : this.#link.send(batch)
     if (result === 'accepted') return
     if (result === 'buffer-full' || result === 'unknown-peer') {
       // The messages were already accepted, so keep the batch. The link is full of other traffic, or the peer is about
       // to rejoin.
-      this.#kept.push(Buffer.from(batch))
-      this.#keptBytes += batch.length
+      this.#unsent.push(Buffer.from(batch))
+      this.#unsentBytes += batch.length
       this.#link.waiting()
     } else this.#discard(batch, result === 'too-large' ? 'too-large' : 'link-lost')
   }
 
-  #retryKept(): void {
+  #retryUnsent(): void {
     let taken = 0
-    for (const batch of this.#kept) {
+    for (const batch of this.#unsent) {
       const result = this.#link.send(batch)
       if (result === 'buffer-full' || result === 'unknown-peer') break
       if (result !== 'accepted') this.#discard(batch)
       taken++
-      this.#keptBytes -= batch.length
+      this.#unsentBytes -= batch.length
     }
-    if (taken > 0) this.#kept = this.#kept.slice(taken)
+    if (taken > 0) this.#unsent = this.#unsent.slice(taken)
   }
 
   /** Moves waiting messages into the batch, in order, while there is capacity. */
@@ -257,8 +261,8 @@ export class PeerSender {
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
       scratch.fromMessage(first.message)
       const size = this.#batch.sizeOf(first.topic, scratch)
-      if (!this.#hasRoom(size, this.#limits.heldBytesMax)) return
-      this.#makeRoom(size)
+      if (!this.#hasCapacity(size, this.#limits.heldBytesMax)) return
+      this.#makeSpace(size)
       this.#batch.add(first.topic, scratch)
       this.sent++
       this.#shift(first, null)
@@ -273,10 +277,10 @@ export class PeerSender {
 
   #refuse(topic: NodeTopic, qos: QoS): BrokerError {
     this.#drop(topic, qos, 1)
-    const what = `Cannot send to node "${this.node}"`
+    const prefix = `Cannot send to node "${this.node}"`
     if (this.state === 'joined')
-      return new BrokerError('OVERLOADED', `${what}: its send buffer is full; try again later`)
-    return new BrokerError('UNAVAILABLE', `${what}: its address is not known yet; try again later`)
+      return new BrokerError('OVERLOADED', `${prefix}: its send buffer is full; try again later`)
+    return new BrokerError('UNAVAILABLE', `${prefix}: its address is not known yet; try again later`)
   }
 
   #drop(topic: NodeTopic, qos: QoS, count: number): void {
@@ -288,7 +292,7 @@ export class PeerSender {
     const lost: Lost = (tenant, topic, qos, count) => this.#link.dropped(reason, tenant, topic, qos, count)
     discardBatch(batch, lost, (message) => {
       const isRedelivered = this.state === 'gone'
-      if (isRedelivered) this.#link.passOn(message)
+      if (isRedelivered) this.#link.redeliver(message)
       return isRedelivered
     })
   }
@@ -329,10 +333,10 @@ export type Lost = (tenant: TenantId, topic: string, qos: QoS, count: number) =>
 
 /**
  * Handles each message of a batch that will not be delivered. A QoS 1 or 2 message for an ordered shared group is
- * offered to `passOn` for redelivery to another member. All others, and those that `passOn` declines, are reported to
+ * offered to `redeliver` for redelivery to another member. All others, and those that `redeliver` declines, are reported to
  * `lost`.
  */
-export function discardBatch(batch: Buffer, lost: Lost, passOn: (message: UnackedSharedMessage) => boolean): void {
+export function discardBatch(batch: Buffer, lost: Lost, redeliver: (message: UnackedSharedMessage) => boolean): void {
   const reader = new BatchReader()
   const topics: (TopicNames | null)[] = []
   let publisher = ''
@@ -346,7 +350,7 @@ export function discardBatch(batch: Buffer, lost: Lost, passOn: (message: Unacke
     const names = topics[reader.topic]!
     const [qos, count] = found === 'message' ? ([reader.qos, 1] as const) : ([0, reader.count] as const)
     const group = names === null || qos === 0 ? null : orderedGroupOf(names)
-    if (group !== null && passOn({ group, message: messageIn(reader, names!.topic, publisher) })) continue
+    if (group !== null && redeliver({ group, message: messageIn(reader, names!.topic, publisher) })) continue
     lost((names?.tenant ?? '') as TenantId, names?.topic ?? '', qos, count)
   }
 }

@@ -11,7 +11,7 @@ export interface ReceiptPorts {
    * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
    * arrived.
    */
-  request(node: string, batch: Uint8Array, deadlineMs: number, answered: (error: Error | null) => void): void
+  request(node: string, batch: Uint8Array, deadlineMs: number, onResponse: (error: Error | null) => void): void
   /** Schedules {@link Receipts.flush} for the end of this event loop turn. */
   pending(): void
 }

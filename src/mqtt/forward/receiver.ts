@@ -40,12 +40,12 @@ export interface ReceiverParts {
   node: string
   table: LocalTable
   /** Returns a cached match whose `alive` turns false when a subscription matching the topic changes. */
-  lifeOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
+  matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   /** Milliseconds since the Unix epoch, for message expiry. */
   nowMs: () => number
   dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) => void
   /** Redelivers a message for an ordered group that no longer has a member on this node. */
-  passOn: (message: UnackedSharedMessage) => void
+  redeliver: (message: UnackedSharedMessage) => void
 }
 
 /** A topic decoded from another node's batch, with its cached local subscribers. */
@@ -70,8 +70,8 @@ class ReceivedTopic {
   get fanout(): Fanout {
     if (this.#fanout !== null && this.#match.alive) return this.#fanout
     const { names, tenant } = this
-    const { node, table, lifeOf } = this.#parts
-    this.#match = lifeOf(tenant, names.topic)
+    const { node, table, matchOf } = this.#parts
+    this.#match = matchOf(tenant, names.topic)
     const nodes = [{ node, filters: names.filters }]
     this.#fanout = new Fanout({ tenant, topic: names.topic, nodes, inboxes: [], groups: [], plugins: [] }, table, node)
     this.#found(this.#fanout.bytes)
@@ -125,12 +125,12 @@ export class Receiver {
 
   #walk(from: string, batch: Buffer, outcomes: number[] | null): boolean {
     if (!reader.begin(batch)) return this.#bad()
-    const run = this.#incarnations.get(from) ?? 0
-    if (reader.run < run) {
+    const incarnation = this.#incarnations.get(from) ?? 0
+    if (reader.incarnation < incarnation) {
       this.stale++
       return false
     }
-    if (reader.run > run) this.#incarnations.set(from, reader.run)
+    if (reader.incarnation > incarnation) this.#incarnations.set(from, reader.incarnation)
     this.#numbered.length = 0
     let publisher = ''
     for (;;) {
@@ -206,7 +206,7 @@ export class Receiver {
     publication.qos = reader.qos
     publication.retain = reader.retain
     publication.expirySeconds = expiry
-    publication.lifeSeconds = reader.expirySeconds
+    publication.originalExpirySeconds = reader.expirySeconds
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)
@@ -225,7 +225,7 @@ export class Receiver {
     if (qos === 0 || force) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
     const { name: group, ordered } = names.group!
     const key = { tenant, group, filter: names.filters[0]!, ordered }
-    this.#parts.passOn({ group: key, message: publication.message(), redirected: true })
+    this.#parts.redeliver({ group: key, message: publication.message(), redirected: true })
   }
 
   #toMember(topic: ReceivedTopic, ignoreCapacity: boolean): number {

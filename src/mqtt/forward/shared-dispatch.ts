@@ -15,14 +15,14 @@ export interface SharedDispatchLimits {
   /** Maximum batch size. */
   batchBytes: number
   /** How long a node is skipped after it reported no capacity. */
-  restMs: number
+  skipMs: number
 }
 
 export const SHARED_DISPATCH_LIMITS: SharedDispatchLimits = {
   messagesMax: 20_000,
   bytesMax: 16 * 1024 * 1024,
   batchBytes: 60 * 1024,
-  restMs: 100,
+  skipMs: 100,
 }
 
 export interface SharedDispatchLink {
@@ -34,7 +34,7 @@ export interface SharedDispatchLink {
   request(
     node: string,
     batch: Uint8Array,
-    answered: (error: BrokerError | null, outcomes: Uint8Array | null) => void,
+    onResponse: (error: BrokerError | null, outcomes: Uint8Array | null) => void,
   ): void
   /** Schedules {@link SharedDispatcher.flush} for the end of this event loop turn. */
   pending(): void
@@ -43,7 +43,7 @@ export interface SharedDispatchLink {
 }
 
 interface Offer {
-  what: GroupMessage
+  groupMessage: GroupMessage
   bytes: number
   /** Nodes that this message was already offered to. */
   tried: string[]
@@ -56,7 +56,7 @@ interface Offer {
 interface Batch {
   writer: BatchWriter
   topics: Map<MatchedGroup, BatchTopic>
-  asked: Offer[]
+  offers: Offer[]
 }
 
 const MESSAGE_BYTES = 400
@@ -73,11 +73,11 @@ const scratch = new Publication()
  */
 export class SharedDispatcher {
   refused = 0
-  asked = 0
-  askedAgain = 0
+  offered = 0
+  reoffered = 0
   readonly #link: SharedDispatchLink
   readonly #random: Random
-  readonly #run: number
+  readonly #incarnation: number
   readonly #limits: SharedDispatchLimits
   /** The current turn's batch for each node. */
   readonly #batches = new Map<string, Batch>()
@@ -87,12 +87,12 @@ export class SharedDispatcher {
   #bytes = 0
 
   constructor(
-    run: number,
+    incarnation: number,
     random: Random,
     link: SharedDispatchLink,
     limits: SharedDispatchLimits = SHARED_DISPATCH_LIMITS,
   ) {
-    this.#run = run
+    this.#incarnation = incarnation
     this.#random = random
     this.#link = link
     this.#limits = limits
@@ -110,8 +110,8 @@ export class SharedDispatcher {
   }
 
   /** Starts dispatching a message. Returns false if too many are pending. */
-  dispatch(what: GroupMessage): boolean {
-    const { message } = what
+  dispatch(groupMessage: GroupMessage): boolean {
+    const { message } = groupMessage
     const bytes = MESSAGE_BYTES + message.payload.length + message.properties.length + message.topic.length
     const { messagesMax, bytesMax } = this.#limits
     if (this.#messages >= messagesMax || (this.#messages > 0 && this.#bytes + bytes > bytesMax)) {
@@ -120,7 +120,7 @@ export class SharedDispatcher {
     }
     this.#messages++
     this.#bytes += bytes
-    this.#next({ what, bytes, tried: [], full: [], force: false })
+    this.#next({ groupMessage, bytes, tried: [], full: [], force: false })
     return true
   }
 
@@ -131,42 +131,42 @@ export class SharedDispatcher {
 
   /** Drops the dispatch state of a node that is dead or has left. */
   forget(node: string): void {
-    if (this.#batches.get(node)?.asked.length === 0) this.#batches.delete(node)
+    if (this.#batches.get(node)?.offers.length === 0) this.#batches.delete(node)
   }
 
-  #next(asked: Offer): void {
-    const { what, tried } = asked
-    const member = pickMember(what.group.members, {
+  #next(offer: Offer): void {
+    const { groupMessage, tried } = offer
+    const member = pickMember(groupMessage.group.members, {
       ordered: false,
       publisherKey: '',
       random: this.#random,
       localNode: '',
-      creditOf: (node) => (tried.includes(node) ? 0 : this.credit(node, what.group)),
+      creditOf: (node) => (tried.includes(node) ? 0 : this.credit(node, groupMessage.group)),
     })
-    if (member?.kind === 'node') return this.#add(member.node, asked)
-    this.#done(asked)
-    if (what.takeHere(what.message)) return
-    const rest = this.#findFullNode(asked)
-    if (rest === null) return this.#link.lost('unroutable', what)
+    if (member?.kind === 'node') return this.#add(member.node, offer)
+    this.#done(offer)
+    if (groupMessage.takeHere(groupMessage.message)) return
+    const fullNode = this.#findFullNode(offer)
+    if (fullNode === null) return this.#link.lost('unroutable', groupMessage)
     this.#messages++
-    this.#bytes += asked.bytes
-    this.#add(rest, { ...asked, force: true })
+    this.#bytes += offer.bytes
+    this.#add(fullNode, { ...offer, force: true })
   }
 
   /** Returns a reachable node that has members but recently had no capacity, or null. */
-  #findFullNode({ what, tried, full }: Offer): string | null {
-    for (const member of what.group.members) {
+  #findFullNode({ groupMessage, tried, full }: Offer): string | null {
+    for (const member of groupMessage.group.members) {
       if (member.kind !== 'node' || !this.#link.reaches(member.node)) continue
       if (full.includes(member.node) || !tried.includes(member.node)) return member.node
     }
     return null
   }
 
-  #add(node: string, asked: Offer): void {
-    const { message, group, tenant } = asked.what
+  #add(node: string, offer: Offer): void {
+    const { message, group, tenant } = offer.groupMessage
     let batch = this.#batches.get(node)
     if (batch === undefined) {
-      batch = { writer: new BatchWriter(this.#run, this.#limits.batchBytes), topics: new Map(), asked: [] }
+      batch = { writer: new BatchWriter(this.#incarnation, this.#limits.batchBytes), topics: new Map(), offers: [] }
       this.#batches.set(node, batch)
     }
     let topic = batch.topics.get(group)
@@ -179,58 +179,58 @@ export class SharedDispatcher {
     scratch.fromMessage(message)
     if (!batch.writer.fits(batch.writer.sizeOf(topic, scratch))) {
       this.#send(node)
-      return this.#add(node, asked)
+      return this.#add(node, offer)
     }
-    if (batch.asked.length === 0) this.#link.pending()
-    asked.tried.push(node)
-    batch.writer.add(topic, scratch, asked.force)
-    batch.asked.push(asked)
+    if (batch.offers.length === 0) this.#link.pending()
+    offer.tried.push(node)
+    batch.writer.add(topic, scratch, offer.force)
+    batch.offers.push(offer)
   }
 
   #send(node: string): void {
     const batch = this.#batches.get(node)!
-    const { asked } = batch
-    if (asked.length === 0) return
-    this.asked += asked.length
-    batch.asked = []
+    const { offers } = batch
+    if (offers.length === 0) return
+    this.offered += offers.length
+    batch.offers = []
     batch.topics.clear()
-    this.#link.request(node, batch.writer.take(), (error, outcomes) => this.#onResponse(node, asked, error, outcomes))
+    this.#link.request(node, batch.writer.take(), (error, outcomes) => this.#onResponse(node, offers, error, outcomes))
   }
 
   #onResponse(node: string, batch: Offer[], error: BrokerError | null, outcomes: Uint8Array | null): void {
     for (let i = 0; i < batch.length; i++) {
-      const asked = batch[i]!
+      const offer = batch[i]!
       const outcome = outcomes?.[i]
-      if (outcome === OUTCOME.taken) this.#done(asked)
-      else if (asked.force) this.#drop(asked)
+      if (outcome === OUTCOME.taken) this.#done(offer)
+      else if (offer.force) this.#drop(offer)
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {
-        this.#skip(node, asked.what.group)
-        if (outcome === OUTCOME.full) asked.full.push(node)
-        this.#offerAgain(asked)
-      } else if (asked.what.message.qos === 1 || (error !== null && ERRORS[error.code].retry === 'always')) {
-        this.#offerAgain(asked)
-      } else this.#drop(asked)
+        this.#skip(node, offer.groupMessage.group)
+        if (outcome === OUTCOME.full) offer.full.push(node)
+        this.#offerAgain(offer)
+      } else if (offer.groupMessage.message.qos === 1 || (error !== null && ERRORS[error.code].retry === 'always')) {
+        this.#offerAgain(offer)
+      } else this.#drop(offer)
     }
   }
 
-  #offerAgain(asked: Offer): void {
-    this.askedAgain++
-    this.#next(asked)
+  #offerAgain(offer: Offer): void {
+    this.reoffered++
+    this.#next(offer)
   }
 
   #skip(node: string, group: MatchedGroup): void {
-    let resting = this.#skippedUntil.get(group)
-    if (resting === undefined) this.#skippedUntil.set(group, (resting = new Map()))
-    resting.set(node, this.#link.nowMs() + this.#limits.restMs)
+    let skipped = this.#skippedUntil.get(group)
+    if (skipped === undefined) this.#skippedUntil.set(group, (skipped = new Map()))
+    skipped.set(node, this.#link.nowMs() + this.#limits.skipMs)
   }
 
-  #drop(asked: Offer): void {
-    this.#done(asked)
-    this.#link.lost('link-lost', asked.what)
+  #drop(offer: Offer): void {
+    this.#done(offer)
+    this.#link.lost('link-lost', offer.groupMessage)
   }
 
-  #done(asked: Offer): void {
+  #done(offer: Offer): void {
     this.#messages--
-    this.#bytes -= asked.bytes
+    this.#bytes -= offer.bytes
   }
 }

@@ -33,16 +33,16 @@ export interface Credentials {
 
 /**
  * Reads and validates the PEM files. Rejects with CONFIG_INVALID and a message that names the file.
- * @param place the configuration key above `tls`, such as `mqtt.listeners.tls`, `api` or `rpc`
+ * @param endpoint the configuration key above `tls`, such as `mqtt.listeners.tls`, `api` or `rpc`
  */
-export async function loadCredentials(place: string, tls: PemFiles): Promise<Credentials> {
+export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<Credentials> {
   const stamp = await stampOf(tls)
-  const cert = await readPem(place, 'cert', tls.cert)
-  const key = await readPem(place, 'key', tls.key)
-  const caFile = tls.ca === null ? null : await readPem(place, 'ca', tls.ca)
-  const chain = certificatesIn(place, `tls.cert: "${tls.cert}"`, cert)
-  const privateKey = privateKeyIn(place, `tls.key: "${tls.key}"`, key)
-  const authorities = caFile && certificatesIn(place, `tls.ca: "${tls.ca}"`, caFile)
+  const cert = await readPem(endpoint, 'cert', tls.cert)
+  const key = await readPem(endpoint, 'key', tls.key)
+  const caFile = tls.ca === null ? null : await readPem(endpoint, 'ca', tls.ca)
+  const chain = certificatesIn(endpoint, `tls.cert: "${tls.cert}"`, cert)
+  const privateKey = privateKeyIn(endpoint, `tls.key: "${tls.key}"`, key)
+  const authorities = caFile && certificatesIn(endpoint, `tls.ca: "${tls.ca}"`, caFile)
   const leaf = chain[0]!.x509
   // OpenSSL keeps one certificate and key per algorithm, so it does not compare an RSA certificate with an EC key.
   if (!leaf.checkPrivateKey(privateKey)) {
@@ -50,14 +50,14 @@ export async function loadCredentials(place: string, tls: PemFiles): Promise<Cre
     let detail = keyType === certType ? '' : `: the key is ${keyType} and the certificate is ${certType}`
     if (chain.some(({ x509 }) => x509.checkPrivateKey(privateKey)))
       detail = ': its certificate must be first in that file'
-    throw invalid(place, `tls.key: "${tls.key}" is not the key of the certificate in "${tls.cert}"${detail}`)
+    throw invalid(endpoint, `tls.key: "${tls.key}" is not the key of the certificate in "${tls.cert}"${detail}`)
   }
   const ca = authorities && withTrustAnchors(authorities)
   try {
     createSecureContext(ca === null ? { cert, key } : { cert, key, ca })
   } catch (error) {
     const { reason, message } = error as Error & { reason?: string }
-    throw invalid(place, `tls.cert: OpenSSL cannot use "${tls.cert}": ${reason ?? message}`, error)
+    throw invalid(endpoint, `tls.cert: OpenSSL cannot use "${tls.cert}": ${reason ?? message}`, error)
   }
   return {
     cert,
@@ -88,13 +88,13 @@ export async function stampOf(tls: PemFiles): Promise<string> {
   return stamps.join(' ')
 }
 
-async function readPem(place: string, option: string, path: string | null): Promise<Buffer> {
-  if (path === null) throw invalid(place, `tls.${option}: is required: the path of a PEM file`)
+async function readPem(endpoint: string, option: string, path: string | null): Promise<Buffer> {
+  if (path === null) throw invalid(endpoint, `tls.${option}: is required: the path of a PEM file`)
   try {
     return await readFile(path)
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
-    throw invalid(place, `tls.${option}: cannot read "${path}": ${code ?? message}`, error)
+    throw invalid(endpoint, `tls.${option}: cannot read "${path}": ${code ?? message}`, error)
   }
 }
 
@@ -102,18 +102,18 @@ async function readPem(place: string, option: string, path: string | null): Prom
  * Parses the certificates of a PEM file.
  * @param file the option name and the file's path, for the error message
  */
-function certificatesIn(place: string, file: string, pem: Buffer): PemCertificate[] {
+function certificatesIn(endpoint: string, file: string, pem: Buffer): PemCertificate[] {
   let certificates: PemCertificate[]
   try {
     certificates = parseCertificates(pem)
   } catch (error) {
-    throw invalid(place, `${file}: ${(error as Error).message}`, error)
+    throw invalid(endpoint, `${file}: ${(error as Error).message}`, error)
   }
-  if (certificates.length === 0) throw invalid(place, `${file} holds no PEM certificate`)
+  if (certificates.length === 0) throw invalid(endpoint, `${file} holds no PEM certificate`)
   return certificates
 }
 
-function privateKeyIn(place: string, file: string, pem: Buffer): KeyObject {
+function privateKeyIn(endpoint: string, file: string, pem: Buffer): KeyObject {
   try {
     return createPrivateKey(pem)
   } catch (error) {
@@ -121,12 +121,12 @@ function privateKeyIn(place: string, file: string, pem: Buffer): KeyObject {
     const problem = isEncrypted
       ? 'is encrypted: remove its pass phrase with `openssl pkey`'
       : 'holds no PEM private key'
-    throw invalid(place, `${file} ${problem}`, error)
+    throw invalid(endpoint, `${file} ${problem}`, error)
   }
 }
 
-function invalid(place: string, problem: string, cause?: unknown): BrokerError {
-  return new BrokerError('CONFIG_INVALID', `${place}.${problem}`, { cause })
+function invalid(endpoint: string, problem: string, cause?: unknown): BrokerError {
+  return new BrokerError('CONFIG_INVALID', `${endpoint}.${problem}`, { cause })
 }
 
 /**

@@ -118,35 +118,35 @@ export class LocalTable {
   }
 
   /** Returns the options of one subscription, shared or not. */
-  optionsOf(tenant: TenantId, filter: string, who: Subscriber): SubscriptionOptions | undefined {
+  optionsOf(tenant: TenantId, filter: string, client: Subscriber): SubscriptionOptions | undefined {
     const shared = parseSharedFilter(filter)
-    if (shared === null) return this.subscribers(tenant, filter)?.get(who)
+    if (shared === null) return this.subscribers(tenant, filter)?.get(client)
     const group = this.group(tenant, shared.group, shared.filter, shared.ordered)
-    const member = group?.members.find(({ subscriber }) => subscriber === who)
+    const member = group?.members.find(({ subscriber }) => subscriber === client)
     if (member === undefined) return undefined
     const { noLocal, retainAsPublished, subscriptionIds } = member
     return { qos: member.qos as QoS, noLocal, retainAsPublished, subscriptionId: subscriptionIds[0] ?? 0 }
   }
 
   /** Adds or replaces a subscription. */
-  subscribe(tenant: TenantId, filter: string, who: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
+  subscribe(tenant: TenantId, filter: string, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
     const table = this.#table(tenant)
     let known = table.filters.get(filter)
     if (known === undefined) {
       known = { subscribers: new Map(), route: new RouteState() }
       table.filters.set(filter, known)
     }
-    if (!known.subscribers.has(who)) this.#count(tenant, table, 1, 0)
-    known.subscribers.set(who, options)
+    if (!known.subscribers.has(client)) this.#count(tenant, table, 1, 0)
+    known.subscribers.set(client, options)
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size === 1) known.route.begin()
     known.route.wait(done, (finished) => this.#change('add', { tenant, filter, kind: 'node' }, finished))
   }
 
-  unsubscribe(tenant: TenantId, filter: string, who: Subscriber): void {
+  unsubscribe(tenant: TenantId, filter: string, client: Subscriber): void {
     const table = this.#tenants.get(tenant)
     const known = table?.filters.get(filter)
-    if (!table || !known?.subscribers.delete(who)) return
+    if (!table || !known?.subscribers.delete(client)) return
     this.#count(tenant, table, -1, 0)
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size > 0) return
@@ -155,7 +155,7 @@ export class LocalTable {
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(tenant)
   }
 
-  join(key: GroupName, who: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
+  join(key: GroupName, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
     const table = this.#table(key.tenant)
     const name = groupKey(key.group, key.filter, key.ordered)
     let known = table.groups.get(name)
@@ -164,10 +164,10 @@ export class LocalTable {
       known = { ordered: key.ordered, members: [], suspended: new Set(), next: 0, route: new RouteState(), rate }
       table.groups.set(name, known)
     }
-    const member = known.members.findIndex((candidate) => candidate.subscriber === who)
-    if (member >= 0) known.members[member] = toTarget(who, options, key)
+    const member = known.members.findIndex((candidate) => candidate.subscriber === client)
+    if (member >= 0) known.members[member] = toTarget(client, options, key)
     else {
-      known.members.push(toTarget(who, options, key))
+      known.members.push(toTarget(client, options, key))
       this.#count(key.tenant, table, 1, 1)
       known.route.begin()
     }
@@ -175,14 +175,14 @@ export class LocalTable {
     known.route.wait(done, (finished) => this.#change('add', { ...key, kind: 'group', count }, finished))
   }
 
-  leave(key: GroupName, who: Subscriber): void {
+  leave(key: GroupName, client: Subscriber): void {
     const table = this.#tenants.get(key.tenant)
     const name = groupKey(key.group, key.filter, key.ordered)
     const known = table?.groups.get(name)
-    const index = known?.members.findIndex((candidate) => candidate.subscriber === who) ?? -1
+    const index = known?.members.findIndex((candidate) => candidate.subscriber === client) ?? -1
     if (!table || !known || index < 0) return
     known.members.splice(index, 1)
-    known.suspended.delete(who)
+    known.suspended.delete(client)
     this.#count(key.tenant, table, -1, -1)
     if (known.members.length === 0) table.groups.delete(name)
     this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(known) })
@@ -190,11 +190,11 @@ export class LocalTable {
   }
 
   /** Suspends or reinstates a member of an ordered group. See {@link LocalGroup.suspended}. */
-  setSuspended(key: GroupName, who: Subscriber, rests: boolean): void {
+  setSuspended(key: GroupName, client: Subscriber, isSuspended: boolean): void {
     const group = this.group(key.tenant, key.group, key.filter, key.ordered)
-    if (group === undefined || group.suspended.has(who) === rests) return
-    if (rests) group.suspended.add(who)
-    else group.suspended.delete(who)
+    if (group === undefined || group.suspended.has(client) === isSuspended) return
+    if (isSuspended) group.suspended.add(client)
+    else group.suspended.delete(client)
     this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(group) })
   }
 
@@ -213,9 +213,9 @@ export class LocalTable {
       for (const [name, known] of table.groups) {
         again.push((done) => {
           if (this.#tenants.get(tenant)?.groups.get(name) !== known) return done(null)
-          const what = { ...nameOfGroup(tenant, name), kind: 'group' as const, count: activeMemberCount(known) }
+          const route = { ...nameOfGroup(tenant, name), kind: 'group' as const, count: activeMemberCount(known) }
           known.route.begin()
-          known.route.wait(done, (finished) => this.#change('add', what, finished))
+          known.route.wait(done, (finished) => this.#change('add', route, finished))
         })
       }
     }
@@ -241,13 +241,13 @@ export class LocalTable {
         this.#nextDeferred = this.#deferred.values()
         continue
       }
-      const what = next.value
-      this.#deferred.delete(routeName(what))
-      if (what.kind === 'group') {
-        const group = this.group(what.tenant, what.group, what.filter, what.ordered)
-        return this.#updateInBackground({ ...what, count: group === undefined ? 0 : activeMemberCount(group) })
+      const route = next.value
+      this.#deferred.delete(routeName(route))
+      if (route.kind === 'group') {
+        const group = this.group(route.tenant, route.group, route.filter, route.ordered)
+        return this.#updateInBackground({ ...route, count: group === undefined ? 0 : activeMemberCount(group) })
       }
-      if (this.subscribers(what.tenant, what.filter) === undefined) return this.#updateInBackground(what)
+      if (this.subscribers(route.tenant, route.filter) === undefined) return this.#updateInBackground(route)
     }
   }
 
@@ -270,33 +270,34 @@ export class LocalTable {
   }
 
   /** Removes a route or updates a group's member count in the background. A failure is retried later. */
-  #updateInBackground(what: NodeRouteName): void {
+  #updateInBackground(route: NodeRouteName): void {
     if (this.#removalsInFlight >= REMOVALS_MAX) {
-      this.#deferred.set(routeName(what), what)
+      this.#deferred.set(routeName(route), route)
       return
     }
     this.#removalsInFlight++
-    const stays = what.kind === 'group' && this.group(what.tenant, what.group, what.filter, what.ordered) !== undefined
-    this.#change(stays ? 'add' : 'remove', what, (error) => {
+    const stays =
+      route.kind === 'group' && this.group(route.tenant, route.group, route.filter, route.ordered) !== undefined
+    this.#change(stays ? 'add' : 'remove', route, (error) => {
       this.#removalsInFlight--
-      if (error !== null) this.#deferred.set(routeName(what), what)
+      if (error !== null) this.#deferred.set(routeName(route), route)
     })
   }
 
-  #change(op: 'add' | 'remove', what: NodeRouteName, done: RouteDone): void {
+  #change(op: 'add' | 'remove', route: NodeRouteName, done: RouteDone): void {
     const change: RouteChange = {
       op,
-      tenant: what.tenant,
-      filter: what.filter,
+      tenant: route.tenant,
+      filter: route.filter,
       incarnation: ++this.#incarnation,
       receiver:
-        what.kind === 'node'
+        route.kind === 'node'
           ? { kind: 'node', node: this.#node }
           : {
               kind: 'group',
-              group: what.group,
-              ordered: what.ordered,
-              member: { kind: 'node', node: this.#node, count: what.count },
+              group: route.group,
+              ordered: route.ordered,
+              member: { kind: 'node', node: this.#node, count: route.count },
             },
     }
     this.#dist.changeWith(change, (error) => {
@@ -370,7 +371,7 @@ function nameOfGroup(tenant: TenantId, key: string): GroupName {
   return { tenant, ordered: key[0] === 'o', group: key.slice(2, cut), filter: key.slice(cut + 1) }
 }
 
-function routeName(what: NodeRouteName): string {
-  if (what.kind === 'node') return `${what.tenant}\0${what.filter}`
-  return `${what.tenant}\0${groupKey(what.group, what.filter, what.ordered)}\0`
+function routeName(route: NodeRouteName): string {
+  if (route.kind === 'node') return `${route.tenant}\0${route.filter}`
+  return `${route.tenant}\0${groupKey(route.group, route.filter, route.ordered)}\0`
 }

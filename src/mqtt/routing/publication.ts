@@ -41,11 +41,11 @@ export class Publication {
   qos: QoS = 0
   retain = false
   /**
-   * `expirySeconds` is the remaining expiry interval, sent in packets. `lifeSeconds` is the original one, counted from
+   * `expirySeconds` is the remaining expiry interval, sent in packets. `originalExpirySeconds` is the original one, counted from
    * `timestamp`.
    */
   expirySeconds = NO_EXPIRY
-  lifeSeconds = NO_EXPIRY
+  originalExpirySeconds = NO_EXPIRY
   timestamp = 0
   publisher = ''
   /**
@@ -67,7 +67,7 @@ export class Publication {
     this.properties = version === 5 ? forwardProperties(view) : NO_BYTES
     this.qos = view.qos as QoS
     this.retain = view.retain
-    this.expirySeconds = this.lifeSeconds = view.messageExpirySeconds
+    this.expirySeconds = this.originalExpirySeconds = view.messageExpirySeconds
     const asIs = version === 5 ? view.topicAlias === 0 : true
     if (!asIs) return
     const template = this.#templates[(version === 5 ? 2 : 0) + (view.qos > 0 ? 1 : 0)]!
@@ -96,7 +96,7 @@ export class Publication {
     this.qos = message.qos
     this.retain = message.retain
     this.expirySeconds = expirySeconds
-    this.lifeSeconds = message.expirySeconds
+    this.originalExpirySeconds = message.expirySeconds
     this.#message = message
   }
 
@@ -118,7 +118,7 @@ export class Publication {
       qos: this.qos,
       retain: this.retain,
       properties: this.properties.length === 0 ? NO_BYTES : Buffer.from(this.properties),
-      expirySeconds: this.lifeSeconds,
+      expirySeconds: this.originalExpirySeconds,
       timestamp: this.timestamp,
       publisher: this.publisher,
     }

@@ -387,8 +387,8 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
   },
   {
     file: 'inbox/store/session.ts',
-    before: 'if (how.expirySeconds !== null) session.expirySeconds = how.expirySeconds',
-    after: 'if (how.expirySeconds === 0) session.expirySeconds = how.expirySeconds',
+    before: 'if (options.expirySeconds !== null) session.expirySeconds = options.expirySeconds',
+    after: 'if (options.expirySeconds === 0) session.expirySeconds = options.expirySeconds',
     caughtBy: 'DISCONNECT may change the expiry of a session that has one',
   },
   {
@@ -423,9 +423,9 @@ const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   {
     file: 'inbox/store/queue.ts',
     before:
-      'if (tally.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null',
+      'if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null',
     after:
-      'if (tally.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, publisher) || null',
+      'if (queue.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, publisher) || null',
     caughtBy: 'a full queue drops the oldest or the newest message, as the tenant has configured',
   },
   {

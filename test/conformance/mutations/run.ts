@@ -13,7 +13,7 @@ import { MUTATIONS, type Mutation } from './list.ts'
 /** A shorter response timeout for mutated runs, in which the response often never comes. */
 const ANSWER_MS = '3000'
 
-const folder = mkdtempSync('/tmp/flockmq-mutations-')
+const directory = mkdtempSync('/tmp/flockmq-mutations-')
 const tests = new Map(listTests('test/conformance').map((each) => [plainTitle(each.title), each]))
 
 interface Report {
@@ -22,12 +22,12 @@ interface Report {
 
 /** Runs tests in the copy and returns the status of each title. */
 async function run(filter: readonly string[], environment: NodeJS.ProcessEnv = {}): Promise<Map<string, string>> {
-  const output = join(folder, 'report.json')
+  const output = join(directory, 'report.json')
   rmSync(output, { force: true })
   const child = spawn(
     process.execPath,
     ['node_modules/vitest/vitest.mjs', 'run', ...filter, '--reporter=json', `--outputFile=${output}`],
-    { cwd: folder, env: { ...process.env, ...environment }, stdio: 'ignore' },
+    { cwd: directory, env: { ...process.env, ...environment }, stdio: 'ignore' },
   )
   await once(child, 'close')
   const report = JSON.parse(readFileSync(output, 'utf8')) as Report
@@ -44,7 +44,7 @@ async function statusOf(title: string): Promise<string> {
 }
 
 async function mutated<Value>({ file, before, after }: Mutation, run: () => Promise<Value>): Promise<Value> {
-  const path = join(folder, 'src', file)
+  const path = join(directory, 'src', file)
   const source = readFileSync(path, 'utf8')
   const lines = source.split('\n').map((line) => (line.trim() === before ? line.replace(before, () => after) : line))
   writeFileSync(path, lines.join('\n'))
@@ -57,12 +57,12 @@ async function mutated<Value>({ file, before, after }: Mutation, run: () => Prom
 
 beforeAll(() => {
   for (const name of ['src', 'test', 'conf', 'proto', 'package.json', 'tsconfig.json']) {
-    cpSync(name, join(folder, name), { recursive: true })
+    cpSync(name, join(directory, name), { recursive: true })
   }
-  symlinkSync(resolve('node_modules'), join(folder, 'node_modules'))
+  symlinkSync(resolve('node_modules'), join(directory, 'node_modules'))
 })
 
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
 test('all named tests pass without a mutation', async () => {
   const statuses = await run(['test/conformance', '--exclude=**/mutations/**'])

@@ -21,7 +21,7 @@ class Apart {
   })
   readonly store = new World(undefined, undefined, this.links.node('n1').peers)
   /** The types of the front node's queries. */
-  readonly asked: string[] = []
+  readonly requested: string[] = []
   readonly front: Inbox
   observer!: InboxObserver
   /** While true, all queries of the front node fail. The next field is the deadline of the last one. */
@@ -38,7 +38,7 @@ class Apart {
       leader: (key) => ranges.leader(key),
       close: () => ranges.close(),
       query: (key, query, options) => {
-        this.asked.push(query.type)
+        this.requested.push(query.type)
         this.patienceMs = options?.deadlineMs ?? 10_000
         if (this.failing) return Promise.reject(new BrokerError('TIMEOUT', 'No response'))
         return ranges.query(key, query, options)
@@ -132,7 +132,7 @@ test('new entries are pushed by the range leader, without any reads', async () =
   client.auto = true
   await apart.insertAll(owner, numbers(50))
   expect(client.seen).toEqual(numbers(50))
-  expect(apart.asked).not.toContain('entries')
+  expect(apart.requested).not.toContain('entries')
   // Entries from one event loop turn arrive together.
   expect(client.calls.length).toBeLessThan(25)
   client.feed.close()
@@ -179,11 +179,11 @@ test('a slow session is pushed one window of entries, and reads the rest when it
   expect(client.seen).toEqual(numbers(2_000))
   // Pushing resumes once the session has caught up.
   const pushed = apart.store.inbox.stats().pushed
-  const reads = apart.asked.length
+  const reads = apart.requested.length
   await apart.insertAll(owner, numbers(20, 2_000))
   expect(client.seen).toEqual(numbers(2_020))
   expect(apart.store.inbox.stats().pushed - pushed).toBe(20)
-  expect(apart.asked.length).toBe(reads)
+  expect(apart.requested.length).toBe(reads)
 })
 
 test('a broken link loses nothing: missed entries are read afterwards', async () => {
@@ -322,29 +322,29 @@ test('QoS 0 follows a session that has moved, and an undeliverable message is co
   const home = apart.store.open(back)
   await apart.settle()
   expect(await apart.store.insert('b', [back], 0)).toEqual(['ok'])
-  const away = await apart.session('d')
-  await apart.store.insert('x', [away.owner], 0)
+  const offline = await apart.session('d')
+  await apart.store.insert('x', [offline.owner], 0)
   await apart.settle()
-  const told: string[] = []
+  const reported: string[] = []
   apart.front.start({
     publishWill: () => Promise.resolve(),
     memberLost: () => Promise.resolve(),
     nodeGone: () => Promise.resolve(),
     renewed: () => Promise.resolve(),
     sessionEnded: () => {},
-    dropped: (key: InboxKey, reason: string, count: number) => told.push(`${key.inbox} ${reason} ${count}`),
+    dropped: (key: InboxKey, reason: string, count: number) => reported.push(`${key.inbox} ${reason} ${count}`),
   })
   // The session is detached while the message is on the link.
   const deliver = apart.links.hold()
-  expect(await apart.store.insert('y', [away.owner], 0)).toEqual(['ok'])
-  await apart.giveUp(away.owner)
+  expect(await apart.store.insert('y', [offline.owner], 0)).toEqual(['ok'])
+  await apart.giveUp(offline.owner)
   deliver()
-  expect(await apart.store.insert('z', [away.owner], 0)).toEqual(['dropped'])
+  expect(await apart.store.insert('z', [offline.owner], 0)).toEqual(['dropped'])
   await apart.settle()
   expect(home.seen).toEqual(['b'])
   expect(client.seen).toEqual(['a'])
-  expect(away.client.seen).toEqual(['x'])
-  expect(told).toEqual(['d offline 1'])
+  expect(offline.client.seen).toEqual(['x'])
+  expect(reported).toEqual(['d offline 1'])
 })
 
 test('QoS 0 that cannot be sent immediately is dropped and counted', async () => {

@@ -28,14 +28,14 @@ class FakeConnection {
   readonly key: string
   readonly hasForwarded = false
   token = null
-  state: 'asks' | 'open' | 'refused' | 'closing' | 'closed' = 'asks'
+  state: 'connecting' | 'open' | 'refused' | 'closing' | 'closed' = 'connecting'
 
   constructor(node: FakeNode, key: string) {
     this.node = node
     this.key = key
     const { world, clients, hlc } = node
     void clients.claim(TENANT, key, this, hlc.next(world.clock.now())).then((granted) => {
-      if (this.state !== 'asks') return
+      if (this.state !== 'connecting') return
       this.state = granted ? 'open' : 'refused'
       if (!granted) clients.release(this)
     })
@@ -92,7 +92,7 @@ function cluster(seed = 1) {
       name: name as HostId,
       world,
       peers,
-      clients: new ClientRegistryDriver({ peers, run: 1, clock, whenThere: (done) => done() }),
+      clients: new ClientRegistryDriver({ peers, incarnation: 1, clock, whenFlushed: (done) => done() }),
       hlc: new HybridClock(),
     }
   })
@@ -117,7 +117,7 @@ test('a CONNECT on any node closes the previous connection, over real links', as
   for (const node of [...nodes, ...nodes]) {
     const connection = new FakeConnection(node, 'c')
     connections.push(connection)
-    await world.runUntil(() => connection.state !== 'asks', 1_000)
+    await world.runUntil(() => connection.state !== 'connecting', 1_000)
     await world.run(100)
   }
   expect(connections.map(({ state }) => state)).toEqual(['closed', 'closed', 'closed', 'closed', 'closed', 'open'])
@@ -133,7 +133,7 @@ test('the claim of a client that leaves before it is granted resolves with false
   wires.partition(['n1'], ['n2', 'n3'])
   const waiting = Array.from({ length: 9 }, (_, i) => new FakeConnection(nodes[0]!, `c${i}`))
   await world.run(100)
-  const asking = waiting.filter(({ state }) => state === 'asks')
+  const asking = waiting.filter(({ state }) => state === 'connecting')
   expect(asking.length).toBeGreaterThan(1)
   for (const connection of waiting) nodes[0]!.clients.abandon(connection)
   await world.run(1)

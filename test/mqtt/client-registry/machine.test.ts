@@ -14,7 +14,7 @@ function machine(name = 'n1') {
   const registry = new ClientRegistry<string>(name, 1)
   registry.setMembers(MEMBERS, 0)
   /** Returns the registry's output since the last call, without digests. */
-  const said = () => {
+  const takeSent = () => {
     const lines: string[] = []
     for (const [to, messages] of registry.messages()) {
       for (const message of messages) {
@@ -31,9 +31,9 @@ function machine(name = 'n1') {
     for (const token of evicted) lines.push(`evicted ${token}`)
     return lines
   }
-  const hear = (from: string, message: ClientMessage, nowMs = 0, run = 1) =>
+  const receive = (from: string, message: ClientMessage, nowMs = 0, run = 1) =>
     registry.received(from, run, [message], nowMs)
-  return { registry, said, hear }
+  return { registry, takeSent, receive }
 }
 
 test('the node id breaks a tie between equal timestamps, in either arrival order', () => {
@@ -41,121 +41,121 @@ test('the node id breaks a tie between equal timestamps, in either arrival order
     ['n2', 'n3'],
     ['n3', 'n2'],
   ] as const) {
-    const { said, hear } = machine()
+    const { takeSent, receive } = machine()
     const key = keyOf('n1')
-    hear(first, { type: 'claim', key, time: 5, fresh: false })
-    hear(second, { type: 'claim', key, time: 5, fresh: false })
-    expect(said()).toEqual(['n2 close 5'])
+    receive(first, { type: 'claim', key, time: 5, fresh: false })
+    receive(second, { type: 'claim', key, time: 5, fresh: false })
+    expect(takeSent()).toEqual(['n2 close 5'])
   }
 })
 
 test('a CONNECT is granted as soon as the previous claim is withdrawn', () => {
-  const { said, hear } = machine()
+  const { takeSent, receive } = machine()
   const key = keyOf('n1')
-  hear('n2', { type: 'claim', key, time: 5, fresh: true })
-  hear('n3', { type: 'claim', key, time: 6, fresh: true })
-  expect(said()).toEqual(['n2 granted 5', 'n2 close 5'])
-  hear('n2', { type: 'withdraw', key, time: 5 })
-  expect(said()).toEqual(['n3 granted 6'])
+  receive('n2', { type: 'claim', key, time: 5, fresh: true })
+  receive('n3', { type: 'claim', key, time: 6, fresh: true })
+  expect(takeSent()).toEqual(['n2 granted 5', 'n2 close 5'])
+  receive('n2', { type: 'withdraw', key, time: 5 })
+  expect(takeSent()).toEqual(['n3 granted 6'])
 })
 
 test('the later of two waiting CONNECTs wins', () => {
-  const { said, hear } = machine()
+  const { takeSent, receive } = machine()
   const key = keyOf('n1')
-  hear('n2', { type: 'claim', key, time: 1, fresh: false })
-  hear('n3', { type: 'claim', key, time: 9, fresh: true })
-  hear('n2', { type: 'claim', key, time: 8, fresh: true })
-  expect(said()).toEqual(['n2 close 1', 'n2 close 8'])
-  hear('n2', { type: 'withdraw', key, time: 1 })
-  hear('n2', { type: 'withdraw', key, time: 8 })
-  expect(said()).toEqual(['n3 granted 9'])
+  receive('n2', { type: 'claim', key, time: 1, fresh: false })
+  receive('n3', { type: 'claim', key, time: 9, fresh: true })
+  receive('n2', { type: 'claim', key, time: 8, fresh: true })
+  expect(takeSent()).toEqual(['n2 close 1', 'n2 close 8'])
+  receive('n2', { type: 'withdraw', key, time: 1 })
+  receive('n2', { type: 'withdraw', key, time: 8 })
+  expect(takeSent()).toEqual(['n3 granted 9'])
 })
 
 test('a repeated claim is granted again', () => {
-  const { said, hear } = machine()
+  const { takeSent, receive } = machine()
   const key = keyOf('n1')
   for (let i = 0; i < 2; i++) {
-    hear('n2', { type: 'claim', key, time: 5, fresh: true })
-    expect(said()).toEqual(['n2 granted 5'])
+    receive('n2', { type: 'claim', key, time: 5, fresh: true })
+    expect(takeSent()).toEqual(['n2 granted 5'])
   }
 })
 
 test('messages from an earlier incarnation of a node are ignored', () => {
-  const { registry, said, hear } = machine()
+  const { registry, takeSent, receive } = machine()
   const key = keyOf('n1')
-  hear('n2', { type: 'claim', key, time: 5, fresh: true }, 0, 2)
-  hear('n2', { type: 'claim', key, time: 9, fresh: true }, 0, 1)
-  hear('n2', { type: 'reset' }, 0, 1)
-  expect([registry.owned, registry.stale, said()]).toEqual([1, 2, ['n2 granted 5']])
-  hear('n2', { type: 'claim', key, time: 3, fresh: true }, 0, 3)
-  expect(said()).toEqual(['n2 granted 3'])
+  receive('n2', { type: 'claim', key, time: 5, fresh: true }, 0, 2)
+  receive('n2', { type: 'claim', key, time: 9, fresh: true }, 0, 1)
+  receive('n2', { type: 'reset' }, 0, 1)
+  expect([registry.owned, registry.stale, takeSent()]).toEqual([1, 2, ['n2 granted 5']])
+  receive('n2', { type: 'claim', key, time: 3, fresh: true }, 0, 3)
+  expect(takeSent()).toEqual(['n2 granted 3'])
 })
 
 test('a newer connection on the same node replaces the claim, and releasing the older one has no effect', () => {
-  const { registry, said } = machine()
+  const { registry, takeSent } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'old', 50, 0)
   // The clock went back, but the later CONNECT must still win.
   registry.claim(key, 'new', 40, 0)
-  expect(said()).toEqual(['n2 claim 50 true', 'n2 withdraw 50', 'n2 claim 51 true'])
+  expect(takeSent()).toEqual(['n2 claim 50 true', 'n2 withdraw 50', 'n2 claim 51 true'])
   registry.release(key, 'old', 0)
-  expect([said(), registry.held]).toEqual([[], 1])
+  expect([takeSent(), registry.held]).toEqual([[], 1])
   registry.release(key, 'new', 0)
-  expect([said(), registry.held]).toEqual([['n2 withdraw 51'], 0])
+  expect([takeSent(), registry.held]).toEqual([['n2 withdraw 51'], 0])
 })
 
 test('only the current owner can close a connection, and only once', () => {
-  const { registry, said, hear } = machine()
+  const { registry, takeSent, receive } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
-  hear('n2', { type: 'granted', key, time: 5 })
-  expect(said()).toEqual(['n2 claim 5 true', 'granted c'])
-  hear('n3', { type: 'close', key, time: 5 })
-  hear('n2', { type: 'close', key, time: 4 })
-  expect(said()).toEqual([])
-  for (let i = 0; i < 2; i++) hear('n2', { type: 'close', key, time: 5 })
-  expect(said()).toEqual(['evicted c'])
+  receive('n2', { type: 'granted', key, time: 5 })
+  expect(takeSent()).toEqual(['n2 claim 5 true', 'granted c'])
+  receive('n3', { type: 'close', key, time: 5 })
+  receive('n2', { type: 'close', key, time: 4 })
+  expect(takeSent()).toEqual([])
+  for (let i = 0; i < 2; i++) receive('n2', { type: 'close', key, time: 5 })
+  expect(takeSent()).toEqual(['evicted c'])
 })
 
 test('a waiting claim moves immediately when its owner leaves, and the old owner gets no withdrawal', () => {
-  const { registry, said, hear } = machine()
+  const { registry, takeSent, receive } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
-  said()
+  takeSent()
   registry.setMembers(['n1', 'n3'], 0)
   const elsewhere = new Rendezvous(['n1', 'n3']).ownerOf(key)!
-  expect(said()).toEqual(elsewhere === 'n1' ? ['granted c'] : ['n3 claim 5 true'])
-  if (elsewhere === 'n3') hear('n3', { type: 'granted', key, time: 5 })
-  said()
+  expect(takeSent()).toEqual(elsewhere === 'n1' ? ['granted c'] : ['n3 claim 5 true'])
+  if (elsewhere === 'n3') receive('n3', { type: 'granted', key, time: 5 })
+  takeSent()
   // The owner returns. Any claims that it still holds are void.
   registry.setMembers(MEMBERS, 0)
   registry.tick(200)
-  expect(said()).toEqual([...(elsewhere === 'n3' ? ['n3 withdraw 5'] : []), 'n2 claim 5 false'])
+  expect(takeSent()).toEqual([...(elsewhere === 'n3' ? ['n3 withdraw 5'] : []), 'n2 claim 5 false'])
 })
 
 test('claims made before a reset are not withdrawn after it', () => {
-  const { registry, said, hear } = machine()
+  const { registry, takeSent, receive } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
-  hear('n2', { type: 'granted', key, time: 5 })
-  said()
-  hear('n2', { type: 'resync' })
+  receive('n2', { type: 'granted', key, time: 5 })
+  takeSent()
+  receive('n2', { type: 'resync' })
   registry.release(key, 'c', 0)
-  expect(said()).toEqual(['n2 reset'])
+  expect(takeSent()).toEqual(['n2 reset'])
   registry.claim(key, 'd', 6, 0)
   registry.tick(200)
-  expect(said()).toEqual(['n2 claim 6 true'])
+  expect(takeSent()).toEqual(['n2 claim 6 true'])
 })
 
 test('a claim from a slow clock is retried with a later time, a limited number of times', () => {
-  const { registry, said, hear } = machine()
+  const { registry, takeSent, receive } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
-  said()
+  takeSent()
   for (let time = 5; time < 13; time++) {
-    hear('n2', { type: 'behind', key, time, by: time })
-    expect(said()).toEqual([`n2 withdraw ${time}`, `n2 claim ${time + 1} true`])
+    receive('n2', { type: 'behind', key, time, by: time })
+    expect(takeSent()).toEqual([`n2 withdraw ${time}`, `n2 claim ${time + 1} true`])
   }
-  hear('n2', { type: 'behind', key, time: 13, by: 13 })
-  expect(said()).toEqual(['refused c'])
+  receive('n2', { type: 'behind', key, time: 13, by: 13 })
+  expect(takeSent()).toEqual(['refused c'])
 })

@@ -64,7 +64,7 @@ describe('a CONNECT', () => {
     sim.partition([sim.nodes[2]!], 100_000)
     const all = Array.from({ length: 12 }, (_, i) => sim.connect(sim.nodes[0]!, `c${i}`))
     sim.run(500)
-    const waiting = all.filter(({ state }) => state === 'asks')
+    const waiting = all.filter(({ state }) => state === 'connecting')
     expect(waiting.length).toBeGreaterThan(1)
     sim.run(2_700)
     expect(all.every(({ state }) => state === 'open')).toBe(true)
@@ -89,7 +89,7 @@ describe('a CONNECT', () => {
     const owner = new Rendezvous(['n1', 'n2', 'n3']).ownerOf('c')!
     const later = sim.connect(others.find(({ name }) => name !== owner)!, 'c')
     sim.run(1_000)
-    expect(later.state).toBe('asks')
+    expect(later.state).toBe('connecting')
     sim.run(2_200)
     expect([later.state, stuck.state]).toEqual(['open', 'open'])
     sim.heal(0)
@@ -176,7 +176,7 @@ test.each(SEEDS)(
     sim.run(8_000)
     expect(sim.problems).toEqual([])
     for (let i = 0; i < 5; i++) expect(sim.open(`c${i}`)).toHaveLength(1)
-    expect(sim.all.filter(({ state }) => state === 'asks' || state === 'closing')).toEqual([])
+    expect(sim.all.filter(({ state }) => state === 'connecting' || state === 'closing')).toEqual([])
     expect(sim.nodes.reduce((sum, { machine }) => sum + machine.owned, 0)).toBe(5)
   },
 )
@@ -219,7 +219,7 @@ test.each(SEEDS)(
     sim.run(300 + 5_000)
     expect(sim.problems).toEqual([])
     for (const key of keys) expect(sim.open(key).map(({ id }) => id)).toEqual([wanted.get(key)])
-    expect(sim.all.filter(({ state }) => state === 'asks' || state === 'closing')).toEqual([])
+    expect(sim.all.filter(({ state }) => state === 'connecting' || state === 'closing')).toEqual([])
     expect(sim.nodes.reduce((sum, { machine }) => sum + machine.owned, 0)).toBe(8)
   },
 )
@@ -239,8 +239,8 @@ describe('on the wire', () => {
   const bytes = Buffer.from(encodeMessages(9, messages))
 
   test('every message type survives a round trip', () => {
-    expect(decodeMessages(bytes)).toEqual({ run: 9, messages })
-    expect(decodeMessages(Buffer.from(encodeMessages(1, [])))).toEqual({ run: 1, messages: [] })
+    expect(decodeMessages(bytes)).toEqual({ incarnation: 9, messages })
+    expect(decodeMessages(Buffer.from(encodeMessages(1, [])))).toEqual({ incarnation: 1, messages: [] })
   })
 
   test('decoding arbitrary bytes never throws', () => {

@@ -9,14 +9,14 @@ export interface SimConnection {
   node: SimNode
   /** Arrival time of its CONNECT, in simulated ms. */
   cameMs: number
-  state: 'asks' | 'open' | 'closing' | 'closed'
+  state: 'connecting' | 'open' | 'closing' | 'closed'
   refused: boolean
 }
 
 export class SimNode {
   readonly name: string
   readonly skewMs: number
-  run = 1
+  incarnation = 1
   alive = true
   machine: ClientRegistry<SimConnection>
   readonly connections = new Map<string, SimConnection>()
@@ -108,8 +108,8 @@ export class SimClients {
   restart(node: SimNode): void {
     for (const connection of node.connections.values()) connection.state = 'closed'
     node.connections.clear()
-    node.run++
-    node.machine = new ClientRegistry(node.name, node.run, this.#options)
+    node.incarnation++
+    node.machine = new ClientRegistry(node.name, node.incarnation, this.#options)
     this.view(node, node.members)
   }
 
@@ -121,7 +121,7 @@ export class SimClients {
       key,
       node,
       cameMs: this.nowMs,
-      state: 'asks',
+      state: 'connecting',
       refused: false,
     }
     this.all.push(connection)
@@ -183,7 +183,7 @@ export class SimClients {
   }
 
   #granted(connection: SimConnection): void {
-    if (connection.state !== 'asks') this.problems.push(`${connection.id} was granted while ${connection.state}`)
+    if (connection.state !== 'connecting') this.problems.push(`${connection.id} was granted while ${connection.state}`)
     connection.state = 'open'
     if (!this.strict) return
     const others = this.all.filter(
@@ -194,7 +194,7 @@ export class SimClients {
   }
 
   #send(node: SimNode, to: string, messages: readonly ClientMessage[]): void {
-    const { run } = node
+    const { incarnation } = node
     const way = `${node.name}>${to}`
     this.messages += messages.length
     const deliver = () => {
@@ -203,7 +203,7 @@ export class SimClients {
       this.world.clock.after(atMs - this.nowMs, () => {
         if (this.#blocked.has(way)) return this.#hold(way, deliver)
         const target = this.nodes.find(({ name }) => name === to)
-        target?.machine.received(node.name, run, messages, this.nowMs)
+        target?.machine.received(node.name, incarnation, messages, this.nowMs)
         if (target !== undefined) this.#perform(target)
       })
     }

@@ -102,7 +102,7 @@ export class Fuzz {
       const view = this.#publish
       let code = parsePublish(view, buffer, first, start, body, end, version, direction === 'from-server')
       if (code === 0 && view.topicStart < view.topicEnd) code = checkTopicName(buffer, view.topicStart, view.topicEnd)
-      check(code === refused, `parsePublish says ${code}, decodePacket ${refused}`)
+      check(code === refused, `parsePublish returns ${code}, decodePacket ${refused}`)
     } else if (type >= 4 && type <= 7) {
       const code = parseAck(this.#ack, buffer, first, body, end, version)
       check(code === refused, `parseAck says ${code}, decodePacket ${refused}`)
@@ -125,7 +125,7 @@ export class Fuzz {
     check(reader.next() === FRAME_READY, 'the encoder wrote no frame')
     const again = decodePacket(reader.buffer, reader.first, reader.body, reader.end, version, direction)
     if (again.type === 'error') throw new Error(`the encoder wrote what is refused: ${again.message}`)
-    check(encodePacket(again, version).equals(once), 'a packet changed on its way')
+    check(encodePacket(again, version).equals(once), 'a packet changed in a round trip')
   }
 
   /** Checks that an accepted message can be forwarded with all its end-to-end properties. */

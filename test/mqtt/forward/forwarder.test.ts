@@ -34,9 +34,9 @@ describe('a message', () => {
     }
     expect(overlapping.delivered).toEqual(['zero q0 [7,8]', 'one q1 retain [7,8]'])
     expect([here.plain(), here.delivered]).toEqual([['zero'], ['one q1 retain []']])
-    expect(a.figures()).toMatchObject({ sent: 4, received: 0, held_bytes: 0 })
-    expect(b.figures()).toMatchObject({ received: 2, deliveries: 100, malformed: 0, stale: 0 })
-    expect(c.figures()).toMatchObject({ received: 2, deliveries: 2 })
+    expect(a.metricValues()).toMatchObject({ sent: 4, received: 0, held_bytes: 0 })
+    expect(b.metricValues()).toMatchObject({ received: 2, deliveries: 100, malformed: 0, stale: 0 })
+    expect(c.metricValues()).toMatchObject({ received: 2, deliveries: 2 })
   })
 
   test('is accepted once it is buffered for the link, even if the node does not respond', () => {
@@ -88,13 +88,13 @@ describe('a message', () => {
     const { nodes, a, b } = three()
     const first = b.subscribe('t/1', 'first')
     a.publish('t/1', 'one')
-    nodes.until(() => b.figures().received === 1, 'one')
+    nodes.until(() => b.metricValues().received === 1, 'one')
     const second = b.subscribe('t/1', 'second')
     a.publish('t/1', 'two')
-    nodes.until(() => b.figures().received === 2, 'two')
+    nodes.until(() => b.metricValues().received === 2, 'two')
     b.table.unsubscribe(TENANT, 't/1', first)
     a.publish('t/1', 'three')
-    nodes.until(() => b.figures().received === 3, 'three')
+    nodes.until(() => b.metricValues().received === 3, 'three')
     expect([first.plain(), second.plain()]).toEqual([
       ['one', 'two'],
       ['two', 'three'],
@@ -137,17 +137,17 @@ describe('a run of packets', () => {
     const { nodes, a, b, c } = three()
     const plain = b.subscribe('t/1', 'plain', { version: 4 })
     send(a, [packet('1'), packet('2'), packet('3')])
-    nodes.until(() => b.figures().received === 3, 'three')
+    nodes.until(() => b.metricValues().received === 3, 'three')
     const five = b.subscribe('t/1', 'five', { version: 5 })
     const special = c.subscribe('t/1', 'special', { id: 3 })
     send(a, [packet('4'), packet('5')])
-    nodes.until(() => b.figures().received === 5 && c.figures().received === 2, 'two more')
+    nodes.until(() => b.metricValues().received === 5 && c.metricValues().received === 2, 'two more')
     expect([plain.plain(), five.plain(), special.delivered]).toEqual([
       ['1', '2', '3', '4', '5'],
       ['4', '5'],
       ['4 q0 [3]', '5 q0 [3]'],
     ])
-    expect(b.figures()).toMatchObject({ deliveries: 7 })
+    expect(b.metricValues()).toMatchObject({ deliveries: 7 })
   })
 
   test('skips a packet that is too large for a subscriber, and is reported to retained streams', () => {
@@ -157,7 +157,7 @@ describe('a run of packets', () => {
     const streaming = c.subscribe('t/1', 'streaming', { version: 4 })
     streaming.streaming = true
     send(a, [packet('1'), packet('x'.repeat(40)), packet('2')])
-    nodes.until(() => b.figures().received === 3 && c.figures().received === 3, 'three')
+    nodes.until(() => b.metricValues().received === 3 && c.metricValues().received === 3, 'three')
     expect([narrow.plain(), narrow.drops]).toEqual([['1', '2'], ['1 too-large']])
     expect([streaming.plain().length, streaming.live]).toEqual([3, ['t/1 5']])
   })
@@ -175,9 +175,9 @@ describe('a run of packets', () => {
     const { nodes, a, b } = three()
     const subscriber = b.subscribe('t/1', 's', { version: 4 })
     send(a, [...packets], version, count)
-    nodes.until(() => b.figures().malformed === 1, 'it is refused')
+    nodes.until(() => b.metricValues().malformed === 1, 'it is refused')
     send(a, [packet('good')])
-    nodes.until(() => b.figures().received === 1, 'the next batch is read')
+    nodes.until(() => b.metricValues().received === 1, 'the next batch is read')
     expect(subscriber.plain()).toEqual(['good'])
   })
 })
@@ -194,30 +194,30 @@ describe('a node that is', () => {
       a.publish('t/1', payload)
       if (i % 50 === 0) nodes.run(40)
     }
-    nodes.until(() => b.figures().received === 1_000, 'the one alive gets all')
+    nodes.until(() => b.metricValues().received === 1_000, 'the one alive gets all')
     expect(alive.plain()).toHaveLength(1_000)
     expect(a.drops.every((drop) => drop === 'slow-node t t/1 q0 x1')).toBe(true)
     expect(a.drops.length).toBeGreaterThan(700)
     expect(a.peers.bufferedBytes(c.name, 'deliveries')).toBeLessThan(25_000)
-    const told: string[][] = []
+    const reported: string[][] = []
     for (let i = 1; i <= 1_000; i++) {
-      told.push(a.publish('t/1', payload, { qos: 1 }))
+      reported.push(a.publish('t/1', payload, { qos: 1 }))
       if (i % 50 === 0) nodes.run(40)
     }
-    const accepted = told.filter(([text]) => text === 'ok 2').length
-    const refused = told.filter(([text]) => text?.startsWith('Cannot send')).length
-    const waiting = told.filter((list) => list.length === 0).length
+    const accepted = reported.filter(([text]) => text === 'ok 2').length
+    const refused = reported.filter(([text]) => text?.startsWith('Cannot send')).length
+    const waiting = reported.filter((list) => list.length === 0).length
     expect([accepted > 50, refused > 500, waiting > 20, accepted + refused + waiting]).toEqual([
       true,
       true,
       true,
       1_000,
     ])
-    expect(a.figures().waiting).toBe(waiting)
+    expect(a.metricValues().waiting).toBe(waiting)
     // Messages for the reachable node only are not delayed.
     expect(a.publish('t/2', 'free', { qos: 1 })).toEqual(['ok 1'])
     nodes.run(2_200)
-    expect(told.every((list) => list.length === 1)).toBe(true)
+    expect(reported.every((list) => list.length === 1)).toBe(true)
     expect(alive.delivered).toHaveLength(1_001)
   })
 
@@ -227,26 +227,26 @@ describe('a node that is', () => {
     })
     const subscriber = c.subscribe('t/1', 's')
     nodes.wires.partition(['n3'], ['n1'])
-    const told = Array.from({ length: 1_000 }, (_, i) => a.publish('t/1', `${i}`.padEnd(100), { qos: 1 }))
+    const reported = Array.from({ length: 1_000 }, (_, i) => a.publish('t/1', `${i}`.padEnd(100), { qos: 1 }))
     nodes.run(2_000)
     nodes.wires.heal()
     nodes.until(() => subscriber.delivered.length === 1_000, 'all arrive')
     expect(subscriber.delivered.map((line) => Number.parseInt(line, 10))).toEqual(
       Array.from({ length: 1_000 }, (_, i) => i),
     )
-    expect(told.flat()).toEqual(Array.from({ length: 1_000 }, () => 'ok 1'))
+    expect(reported.flat()).toEqual(Array.from({ length: 1_000 }, () => 'ok 1'))
   })
 
   test('dead blocks no publisher, and its lost messages are counted', () => {
     const { nodes, a, c } = three({ limits: { heldBytesMax: 2_000 } })
     c.subscribe('t/1', 's')
     nodes.wires.partition(['n3'], ['n1'])
-    const told = Array.from({ length: 20 }, () => a.publish('t/1', 'x'.repeat(200), { qos: 1 }))
+    const reported = Array.from({ length: 20 }, () => a.publish('t/1', 'x'.repeat(200), { qos: 1 }))
     nodes.run(100)
-    expect(told.filter((list) => list.length === 0).length).toBeGreaterThan(5)
+    expect(reported.filter((list) => list.length === 0).length).toBeGreaterThan(5)
     a.peers.forget(c.name)
     a.deliveries.left(c.name)
-    expect(told.flat()).toEqual(Array.from({ length: 20 }, () => 'ok 1'))
+    expect(reported.flat()).toEqual(Array.from({ length: 20 }, () => 'ok 1'))
     expect(a.drops).toEqual(Array.from({ length: 20 }, () => 'link-lost t t/1 q1 x1'))
     expect(a.publish('t/1', 'y', { qos: 1 })).toEqual(['ok 1'])
     expect(a.publish('t/1', 'y')).toEqual(['ok 1'])
@@ -260,13 +260,13 @@ describe('a node that is', () => {
       { op: 'add', tenant: TENANT, filter: 't/1', incarnation: 1, receiver: { kind: 'node', node: 'n4' } },
       () => {},
     )
-    const told = a.publish('t/1', 'x', { qos: 1 })
+    const reported = a.publish('t/1', 'x', { qos: 1 })
     nodes.run(1_000)
-    expect(told).toEqual([])
+    expect(reported).toEqual([])
     const d = nodes.start('n4', 1)
     const subscriber = d.subscribe('t/1', 's4')
     nodes.until(() => subscriber.delivered.length === 1, 'it arrives')
-    expect(told).toEqual(['ok 2'])
+    expect(reported).toEqual(['ok 2'])
     a.dist.changeWith(
       { op: 'add', tenant: TENANT, filter: 't/1', incarnation: 1, receiver: { kind: 'node', node: 'n5' } },
       () => {},
@@ -307,23 +307,23 @@ describe('a batch from another node', () => {
   test('is dropped and counted if it is from an earlier incarnation', () => {
     const { nodes, a, b, subscriber, batches, original } = rawPeer()
     a.publish('t/1', 'one')
-    nodes.until(() => b.figures().received === 1, 'one')
+    nodes.until(() => b.metricValues().received === 1, 'one')
     const later = Buffer.from(batches[0]!)
     later.writeDoubleBE(2, 2)
     expect(original(b.name, raw, later)).toBe('accepted')
-    nodes.until(() => b.figures().received === 2, 'of a later run')
+    nodes.until(() => b.metricValues().received === 2, 'of a later incarnation')
     a.publish('t/1', 'old')
-    nodes.until(() => b.figures().stale === 1, 'of an earlier run')
+    nodes.until(() => b.metricValues().stale === 1, 'of an earlier incarnation')
     b.deliveries.left('n1')
     a.publish('t/1', 'known no more')
-    nodes.until(() => b.figures().received === 3, 'forgotten')
+    nodes.until(() => b.metricValues().received === 3, 'forgotten')
     expect(subscriber.plain()).toEqual(['one', 'one', 'known no more'])
   })
 
   test('is counted if it is malformed, and later batches are still read', () => {
     const { nodes, a, b, subscriber, batches, original } = rawPeer()
     a.publish('t/1', 'one')
-    nodes.until(() => b.figures().received === 1, 'one')
+    nodes.until(() => b.metricValues().received === 1, 'one')
     const [good] = batches
     const bad = [
       Buffer.alloc(0),
@@ -336,9 +336,9 @@ describe('a batch from another node', () => {
     wild[wild.indexOf('t/1') + 1] = 0x2b
     bad.push(wild)
     for (const batch of bad) expect(original(b.name, raw, batch)).toBe('accepted')
-    nodes.until(() => b.figures().malformed === bad.length, 'all are counted')
+    nodes.until(() => b.metricValues().malformed === bad.length, 'all are counted')
     a.publish('t/1', 'two')
-    nodes.until(() => b.figures().received === 2, 'two')
+    nodes.until(() => b.metricValues().received === 2, 'two')
     expect(subscriber.plain()).toEqual(['one', 'two'])
   })
 })
@@ -351,14 +351,14 @@ test.each(seeds(15))('every accepted message arrives once and in order over link
     node.subscribe('t/1', `${node.name}-one`, { id: 1 }),
   ])
   const sent = [0, 0, 0]
-  const told: string[][] = []
+  const reported: string[][] = []
   for (let round = 0; round < 60; round++) {
     for (let i = world.random.below(40); i > 0; i--) {
       const from = world.random.below(3)
       const topic = `t/${world.random.below(3)}`
       // Topics of one publisher are numbered together, so that a gap shows anywhere.
       const payload = `${from}:${sent[from]!++}:${topic}`.padEnd(world.random.below(60) === 0 ? 70_000 : 20)
-      told.push(
+      reported.push(
         nodes.all[from]!.publish(topic, payload, { qos: (1 + world.random.below(2)) as QoS, publisher: `p${from}` }),
       )
     }
@@ -369,7 +369,7 @@ test.each(seeds(15))('every accepted message arrives once and in order over link
   }
   nodes.wires.heal()
   const total = sent.reduce((sum, count) => sum + count, 0)
-  const missing = () => nodes.all.some((node, i) => node.figures().received !== total - sent[i]!)
+  const missing = () => nodes.all.some((node, i) => node.metricValues().received !== total - sent[i]!)
   for (let rounds = 0; missing() && rounds < 600; rounds++) nodes.run(100)
   expect(missing()).toBe(false)
   for (const subscriber of subscribers) {
@@ -384,6 +384,6 @@ test.each(seeds(15))('every accepted message arrives once and in order over link
   }
   const all = subscribers.filter(({ clientId }) => clientId.endsWith('all'))
   for (const subscriber of all) expect(subscriber.delivered).toHaveLength(total)
-  expect(told.every((list) => list.length === 1 && list[0]!.startsWith('ok'))).toBe(true)
+  expect(reported.every((list) => list.length === 1 && list[0]!.startsWith('ok'))).toBe(true)
   expect(nodes.all.flatMap(({ drops }) => drops)).toEqual([])
 })

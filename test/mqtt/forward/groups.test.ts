@@ -20,14 +20,14 @@ test('a message goes to one member: a local one with capacity, or else a remote 
   for (const qos of [0, 1, 2] as const) expect(a.publish('t/1', 'x', { qos })).toEqual(['ok 1'])
   nodes.run(100)
   expect(counts(here, ...there)).toEqual([3, 0, 0, 0])
-  here.room = 0
+  here.capacity = 0
   for (let i = 0; i < 300; i++) expect(a.publish('t/1', 'x', { qos: (i % 3) as QoS })).toEqual(['ok 1'])
   nodes.run(100)
   const after = counts(here, ...there)
   expect(after[0]).toBe(3)
   expect(after.slice(1).reduce((sum, count) => sum + count, 0)).toBe(300)
   for (const count of after.slice(1)) expect(count).toBeGreaterThan(50)
-  expect(a.figures()).toMatchObject({ asks: 0, asked: 200, asked_again: 0 })
+  expect(a.metricValues()).toMatchObject({ asks: 0, asked: 200, asked_again: 0 })
 })
 
 test('members on all nodes get an equal share if the tenant has that strategy', () => {
@@ -54,26 +54,26 @@ test('if a node has no capacity, the message is offered to another', () => {
   const { nodes, a, b, c } = three()
   const full = b.join('g', 't/1', 'full')
   const free = c.join('g', 't/1', 'free')
-  full.room = 0
+  full.capacity = 0
   for (let i = 0; i < 60; i++) expect(a.publish('t/1', `${i}`, { qos: 1 })).toEqual(['ok 1'])
   nodes.run(100)
   expect([full.delivered, free.delivered.length]).toEqual([[], 60])
-  expect(a.figures().asked_again).toBeGreaterThan(10)
-  expect(a.figures().asks).toBe(0)
+  expect(a.metricValues().asked_again).toBeGreaterThan(10)
+  expect(a.metricValues().asks).toBe(0)
   // The node is skipped briefly, and then tried again.
   nodes.run(100)
-  const rested = a.figures().asked_again!
-  while (a.figures().asked_again === rested) {
+  const rested = a.metricValues().asked_again!
+  while (a.metricValues().asked_again === rested) {
     a.publish('t/1', 'w', { qos: 1 })
     nodes.run(20)
   }
-  const again = a.figures().asked_again
+  const again = a.metricValues().asked_again
   const before = free.delivered.length
   for (let i = 0; i < 30; i++) a.publish('t/1', 'y', { qos: 1 })
   nodes.run(50)
-  expect([a.figures().asked_again, free.delivered.length]).toEqual([again, before + 30])
+  expect([a.metricValues().asked_again, free.delivered.length]).toEqual([again, before + 30])
   nodes.run(200)
-  full.room = 1
+  full.capacity = 1
   for (let i = 0; i < 40; i++) a.publish('t/1', 'z', { qos: 2 })
   nodes.run(100)
   expect(full.delivered.length).toBeGreaterThan(5)
@@ -83,12 +83,12 @@ test('if a node has no capacity, the message is offered to another', () => {
 test('if no member has capacity, one is forced to take the message, preferably a local one', () => {
   const { nodes, a, b, c } = three()
   const members = [b.join('g', 't/1', 'b'), c.join('g', 't/1', 'c')]
-  for (const member of members) member.room = 0
+  for (const member of members) member.capacity = 0
   for (let i = 0; i < 20; i++) a.publish('t/1', 'x', { qos: 1 })
   nodes.run(200)
   expect(counts(...members).reduce((sum, count) => sum + count, 0)).toBe(20)
   const here = a.join('g', 't/1', 'a')
-  here.room = 0
+  here.capacity = 0
   for (let i = 0; i < 20; i++) a.publish('t/1', 'x', { qos: 1 })
   nodes.run(200)
   expect(here.delivered).toHaveLength(20)
@@ -107,7 +107,7 @@ test('a node whose members have left is skipped', () => {
   nodes.wires.heal()
   nodes.until(() => stays.delivered.length === 40, 'all go to who stays', 5_000)
   nodes.run(100)
-  expect([left.delivered, a.figures().asks, a.drops]).toEqual([[], 0, []])
+  expect([left.delivered, a.metricValues().asks, a.drops]).toEqual([[], 0, []])
 })
 
 test('the group inbox takes QoS 1 and 2 that no local member has capacity for, and QoS 0 goes by credit', () => {
@@ -134,7 +134,7 @@ test('an ordered group gives one publisher to one member, whichever node it publ
     node.join('g', 't/1', `${node.name}-2`, true),
   ])
   const [, full] = members
-  full!.room = 0
+  full!.capacity = 0
   for (let i = 0; i < 300; i++) {
     const publisher = `p${i % 30}`
     const node = nodes.all[Math.floor(i / 100)]!
@@ -207,30 +207,30 @@ test('an ordered group skips a suspended member on any node, unless all are susp
 test('an ordered group reassigns the publishers of a dead node before its routes are removed', () => {
   const { nodes, a, b, c } = three()
   b.join('g', 't/1', 'b', true)
-  const lives = c.join('g', 't/1', 'c', true)
+  const survivor = c.join('g', 't/1', 'c', true)
   a.deliveries.left(b.name)
   for (let i = 0; i < 20; i++) a.publish('t/1', `${i}`, { qos: 1, publisher: `p${i}` })
   nodes.run(100)
-  expect([lives.delivered.length, a.drops]).toEqual([20, []])
+  expect([survivor.delivered.length, a.drops]).toEqual([20, []])
 })
 
 test('when a node dies, its in-flight QoS 1 goes to another member of an ordered group, but its QoS 2 does not', () => {
   const { nodes, a, b, c } = three()
   b.join('g', 't/1', 'dies', true)
-  const lives = c.join('g', 't/1', 'lives', true)
+  const survivor = c.join('g', 't/1', 'lives', true)
   nodes.wires.partition(['n1'], ['n2'])
   for (let i = 0; i < 100; i++) a.publish('t/1', `${i}`, { qos: (1 + (i % 2)) as QoS, publisher: `p${i % 20}` })
   nodes.run(500)
-  const before = lives.delivered.length
+  const before = survivor.delivered.length
   expect(before).toBeLessThan(90)
   a.peers.forget(b.name)
   a.deliveries.left(b.name)
   nodes.run(500)
   expect(a.drops.length).toBeGreaterThan(5)
   expect(new Set(a.drops)).toEqual(new Set(['link-lost t t/1 q2 x1']))
-  expect(lives.delivered).toHaveLength(100 - a.drops.length)
+  expect(survivor.delivered).toHaveLength(100 - a.drops.length)
   // In the order of each publisher.
-  const numbers = lives.delivered.slice(before).map((line) => Number.parseInt(line, 10))
+  const numbers = survivor.delivered.slice(before).map((line) => Number.parseInt(line, 10))
   expect(numbers).toEqual(numbers.toSorted((x, y) => x - y))
 })
 
@@ -275,34 +275,34 @@ test('a message for a group inbox whose last session is leaving goes to a clean 
   a.dist.changeWith({ op: 'add', tenant: TENANT, filter: 't/1', incarnation: 4, receiver }, () => {})
   a.inbox.insertResult = 'absent'
   a.inbox.inserts.shut()
-  const told = Array.from({ length: 30 }, (_, i) => a.publish('t/1', `${i}`, { qos: 1, publisher: `p${i}` }))
+  const reported = Array.from({ length: 30 }, (_, i) => a.publish('t/1', `${i}`, { qos: 1, publisher: `p${i}` }))
   expect(here.delivered.length).toBeLessThan(30)
   a.inbox.inserts.open()
   expect(here.delivered).toHaveLength(30)
-  expect(told.flat()).toEqual(Array.from({ length: 30 }, () => 'ok 1'))
+  expect(reported.flat()).toEqual(Array.from({ length: 30 }, () => 'ok 1'))
 })
 
 test('an ordered group makes its publisher wait if its member is behind a full link', () => {
   const { nodes, a, b } = three({ limits: { heldBytesMax: 1_000 } })
   const member = b.join('g', 't/1', 'b', true)
   nodes.wires.partition(['n1'], ['n2'])
-  const told = Array.from({ length: 20 }, (_, i) => a.publish('t/1', `${i}`.padEnd(100), { qos: 1 }))
+  const reported = Array.from({ length: 20 }, (_, i) => a.publish('t/1', `${i}`.padEnd(100), { qos: 1 }))
   nodes.run(100)
-  expect(told.filter((list) => list.length === 0).length).toBeGreaterThan(5)
+  expect(reported.filter((list) => list.length === 0).length).toBeGreaterThan(5)
   nodes.wires.heal()
   nodes.until(() => member.delivered.length === 20, 'all arrive, in order')
   expect(member.delivered.map((line) => Number.parseInt(line, 10))).toEqual(Array.from({ length: 20 }, (_, i) => i))
-  expect(told.flat()).toEqual(Array.from({ length: 20 }, () => 'ok 1'))
+  expect(reported.flat()).toEqual(Array.from({ length: 20 }, () => 'ok 1'))
 })
 
 test('when a node dies with messages in flight, QoS 1 goes to another node, and QoS 2 is dropped and counted', () => {
   const { nodes, a, b, c } = three()
   b.join('g', 't/1', 'dies')
-  const lives = c.join('g', 't/1', 'lives')
+  const survivor = c.join('g', 't/1', 'lives')
   nodes.wires.partition(['n1'], ['n2'])
   for (let i = 0; i < 100; i++) a.publish('t/1', `${i}`, { qos: (1 + (i % 2)) as QoS })
   nodes.run(500)
-  const before = lives.delivered.length
+  const before = survivor.delivered.length
   expect(before).toBeLessThan(90)
   a.peers.forget(b.name)
   a.deliveries.left(b.name)
@@ -310,17 +310,17 @@ test('when a node dies with messages in flight, QoS 1 goes to another node, and 
   const lost = a.drops.length
   expect(lost).toBeGreaterThan(5)
   expect(new Set(a.drops)).toEqual(new Set(['link-lost t t/1 q2 x1']))
-  expect(lives.delivered).toHaveLength(100 - lost)
-  expect(lives.delivered.filter((line) => line.includes(' q1'))).toHaveLength(50)
-  expect(a.figures().asks).toBe(0)
+  expect(survivor.delivered).toHaveLength(100 - lost)
+  expect(survivor.delivered.filter((line) => line.includes(' q1'))).toHaveLength(50)
+  expect(a.metricValues().asks).toBe(0)
 })
 
 test('messages are refused when too many are pending', () => {
   const { nodes, a, b } = three({ groupLimits: { messagesMax: 10 } })
   const member = b.join('g', 't/1', 'b')
-  const told = Array.from({ length: 15 }, () => a.publish('t/1', 'x', { qos: 1 })[0])
-  expect(told.filter((text) => text === 'ok 1')).toHaveLength(10)
-  expect(told.at(-1)).toContain('too many messages are pending')
+  const reported = Array.from({ length: 15 }, () => a.publish('t/1', 'x', { qos: 1 })[0])
+  expect(reported.filter((text) => text === 'ok 1')).toHaveLength(10)
+  expect(reported.at(-1)).toContain('too many messages are pending')
   nodes.run(100)
   expect(member.delivered).toHaveLength(10)
   expect(a.publish('t/1', 'x', { qos: 1 })).toEqual(['ok 1'])
@@ -337,7 +337,7 @@ test.each(seeds(10))(
     ])
     let sent = 0
     for (let round = 0; round < 40; round++) {
-      for (const member of members) member.room = world.random.below(3) === 0 ? 0 : 1
+      for (const member of members) member.capacity = world.random.below(3) === 0 ? 0 : 1
       for (let i = world.random.below(30); i > 0; i--) {
         nodes.all[world.random.below(3)]!.publish(`t/${i % 3}`, `${sent++}`, {
           qos: (1 + world.random.below(2)) as QoS,
@@ -346,7 +346,8 @@ test.each(seeds(10))(
       if (world.random.below(4) === 0) nodes.wires.cutSome(50)
       nodes.run(world.random.below(60))
     }
-    for (let rounds = 0; rounds < 100 && nodes.all.some((node) => node.figures().asks! > 0); rounds++) nodes.run(100)
+    for (let rounds = 0; rounds < 100 && nodes.all.some((node) => node.metricValues().asks! > 0); rounds++)
+      nodes.run(100)
     const numbers = members.flatMap(({ delivered }) => delivered.map((line) => Number.parseInt(line, 10)))
     expect(numbers.sort((x, y) => x - y)).toEqual(Array.from({ length: sent }, (_, i) => i))
     expect(nodes.all.flatMap(({ drops }) => drops)).toEqual([])

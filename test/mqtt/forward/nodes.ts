@@ -128,7 +128,7 @@ export class DeliveryNode {
   readonly #end: () => void
   readonly #publication = new Publication()
 
-  constructor(nodes: Nodes, process: SimulatedProcess, run: number, limits: Partial<ForwarderOptions>) {
+  constructor(nodes: Nodes, process: SimulatedProcess, incarnation: number, limits: Partial<ForwarderOptions>) {
     const { world, wires, shared } = nodes
     const clock = process.clock()
     this.name = process.name as HostId
@@ -136,7 +136,7 @@ export class DeliveryNode {
     this.peers = new LinkedPeers({
       cluster: 'sim',
       node,
-      incarnation: run,
+      incarnation,
       authenticator: secretOf(world, 'secret'),
       clock,
       transport: wires.transport(node),
@@ -152,23 +152,23 @@ export class DeliveryNode {
     this.#end = wires.listen(node, (wire) => this.peers.accept(wire))
     this.dist = new FakeDist(shared)
     const dist = this.dist as unknown as Dist
-    this.table = new LocalTable(dist, node, run * 1_000_000)
+    this.table = new LocalTable(dist, node, incarnation * 1_000_000)
     this.deliveries = new Forwarder({
       peers: this.peers,
-      run,
+      incarnation,
       table: this.table,
       clock,
       random: world.random,
-      lifeOf: (tenant, topic) => this.dist.match(tenant, topic),
-      passOn: (...unfinished) => this.router.redeliver(...unfinished),
+      matchOf: (tenant, topic) => this.dist.match(tenant, topic),
+      redeliver: (...unfinished) => this.router.redeliver(...unfinished),
       events: {
         drop: (reason, tenant, _client, topic, qos, count = 1) =>
           void this.drops.push(`${reason} ${tenant} ${topic} q${qos} x${count}`),
       },
       ...limits,
     })
-    const whenThere = (done: () => void) => this.deliveries.whenFlushed(done)
-    this.clients = new ClientRegistryDriver({ peers: this.peers, run, clock, whenThere })
+    const whenFlushed = (done: () => void) => this.deliveries.whenFlushed(done)
+    this.clients = new ClientRegistryDriver({ peers: this.peers, incarnation, clock, whenFlushed })
     this.router = new Router({
       dist,
       inbox: this.inbox,
@@ -207,22 +207,22 @@ export class DeliveryNode {
 
   /** Publishes a message. The publisher's outcome is added to the returned list. */
   publish(topic: string, payload: string, fields: Partial<Message> = {}): string[] {
-    const told: string[] = []
+    const reported: string[] = []
     this.#publication.fromMessage(messageOf({ topic, payload, timestamp: 1, ...fields } as never))
     const entry = this.dist.match(TENANT, topic)
     this.router.publish(TENANT, this.#publication, entry, null, (error, matched) =>
-      told.push(error === null ? `ok ${matched}` : error.message),
+      reported.push(error === null ? `ok ${matched}` : error.message),
     )
-    return told
+    return reported
   }
 
-  figures(): Record<string, number> {
-    const figures: Record<string, number> = {}
+  metricValues(): Record<string, number> {
+    const metricValues: Record<string, number> = {}
     const add = (name: string, _help: string, value: number) => {
-      figures[name.replace('flockmq_deliver_', '').replace('_total', '')] = value
+      metricValues[name.replace('flockmq_deliver_', '').replace('_total', '')] = value
     }
     this.deliveries.collect({ counter: add, gauge: add, histogram: () => {} })
-    return figures
+    return metricValues
   }
 
   end(): void {
@@ -251,10 +251,10 @@ export class Nodes {
   }
 
   /** Starts a node, or starts it again; all nodes know each other. */
-  start(name: string, run: number): DeliveryNode {
+  start(name: string, incarnation: number): DeliveryNode {
     let process = this.#processes.get(name)
     if (process === undefined) this.#processes.set(name, (process = this.world.process(name)))
-    const node = new DeliveryNode(this, process, run, this.#options)
+    const node = new DeliveryNode(this, process, incarnation, this.#options)
     const others = this.all.filter((other) => other.name !== name)
     this.all.splice(0, this.all.length, ...others, node)
     for (const other of others) {

@@ -53,21 +53,21 @@ function setup(limits = LIMITS) {
       pending: () => link.pendings++,
       waiting: () => link.waits++,
       dropped: (reason, tenant, topic, qos, count) => link.drops.push(`${reason} ${tenant} ${topic} q${qos} x${count}`),
-      passOn: () => {},
+      redeliver: () => {},
     },
     limits,
   )
   const topic = broker.topic({ tenant: 't', topic: 'a', filters: ['a'], group: null })
-  const told: string[] = []
+  const reported: string[] = []
   const publication = new Publication()
   const send = (qos: QoS, bytes = 100) => {
     const message = messageOf({ qos, payload: 'x'.repeat(bytes) })
     publication.fromMessage(message)
     const sent = topic.send(publication)
-    if (sent === 'full') topic.wait(message, (error) => told.push(error?.message ?? 'ok'))
+    if (sent === 'full') topic.wait(message, (error) => reported.push(error?.message ?? 'ok'))
     return sent
   }
-  return { link, broker, topic, send, told }
+  return { link, broker, topic, send, reported }
 }
 
 test('the messages of one turn are sent in one batch', () => {
@@ -89,7 +89,7 @@ test('the messages of one turn are sent in one batch', () => {
 })
 
 test('for a slow node, QoS 0 is dropped and counted, and QoS 1 and 2 wait in order for capacity', () => {
-  const { link, broker, send, told } = setup()
+  const { link, broker, send, reported } = setup()
   broker.joined()
   link.buffered = 10_000
   expect([send(0), send(1)]).toEqual(['dropped', 'accepted'])
@@ -100,25 +100,25 @@ test('for a slow node, QoS 0 is dropped and counted, and QoS 1 and 2 wait in ord
   link.buffered = 0
   // Nothing overtakes those that wait.
   expect(send(1)).toBe('full')
-  expect([told, link.waits > 0, broker.busy]).toEqual([[], true, true])
+  expect([reported, link.waits > 0, broker.busy]).toEqual([[], true, true])
   broker.tick(1)
-  expect([told, broker.busy]).toEqual([['ok', 'ok', 'ok'], false])
+  expect([reported, broker.busy]).toEqual([['ok', 'ok', 'ok'], false])
   broker.flush()
   expect(link.batches).toEqual(['1', '121'])
 })
 
 test('waiting messages are refused above a byte limit or after a timeout', () => {
-  const { link, broker, send, told } = setup()
+  const { link, broker, send, reported } = setup()
   broker.joined()
   link.buffered = 20_000
   send(1, 10_000)
   send(1, 100)
-  expect(told).toEqual(['Cannot send to node "n2": its send buffer is full; try again later'])
+  expect(reported).toEqual(['Cannot send to node "n2": its send buffer is full; try again later'])
   link.ms = 500
   broker.tick(999)
-  expect(told).toHaveLength(1)
+  expect(reported).toHaveLength(1)
   broker.tick(1_000)
-  expect(told).toHaveLength(2)
+  expect(reported).toHaveLength(2)
   expect(broker.waitingMessages).toBe(0)
   expect(link.drops).toEqual(['slow-node t a q1 x1', 'slow-node t a q1 x1'])
 })
@@ -149,18 +149,18 @@ test('a batch that was accepted stays until the link takes it', () => {
 })
 
 test('for a node whose address is not known QoS 1 and 2 wait, QoS 0 does not', () => {
-  const { link, broker, send, told } = setup()
+  const { link, broker, send, reported } = setup()
   expect([send(0), send(1)]).toEqual(['dropped', 'full'])
   broker.tick(500)
-  expect(told).toEqual([])
+  expect(reported).toEqual([])
   broker.joined()
-  expect(told).toEqual(['ok'])
+  expect(reported).toEqual(['ok'])
   broker.flush()
   expect(link.batches).toEqual(['1'])
 })
 
 test('publishers do not wait for a dead node, and the node may rejoin', () => {
-  const { link, broker, send, told } = setup()
+  const { link, broker, send, reported } = setup()
   broker.joined()
   send(0)
   link.result = 'buffer-full'
@@ -170,7 +170,7 @@ test('publishers do not wait for a dead node, and the node may rejoin', () => {
   link.buffered = 20_000
   send(2)
   broker.gone()
-  expect(told).toEqual(['ok'])
+  expect(reported).toEqual(['ok'])
   expect(link.drops.sort()).toEqual(['link-lost t a q0 x1', 'link-lost t a q1 x1', 'link-lost t a q2 x1'])
   expect([send(1), broker.busy, broker.heldBytes]).toEqual(['dropped', false, 0])
   link.result = 'accepted'

@@ -19,11 +19,11 @@ test('subscriber lists are cached by topic, up to a byte limit', () => {
     table.subscribe('t' as TenantId, '#', subscriber, options, () => {})
   }
   let found = 0
-  const lifeOf = () => {
+  const matchOf = () => {
     found++
     return { alive: true }
   }
-  const receiver = new Receiver({ node: 'n1', table, lifeOf, nowMs: () => 0, dropped: () => {}, passOn: () => {} })
+  const receiver = new Receiver({ node: 'n1', table, matchOf, nowMs: () => 0, dropped: () => {}, redeliver: () => {} })
   const publish = (topic: string) => {
     const writer = new BatchWriter(1, 60_000)
     const publication = new Publication()

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { afterAll, describe, expect, test } from 'vitest'
 import { loadCredentials } from '../../../src/mqtt/listener/certificates.ts'
-import { Authority, Client, NO_TLS, open, type Pem, temporaryFolder, until } from './harness.ts'
+import { Authority, Client, NO_TLS, open, type Pem, temporaryDirectory, until } from './harness.ts'
 
 const root = new Authority('Root')
 const issuing = new Authority('Issuing', root)
@@ -20,7 +20,7 @@ const textOf = (path: string) => readFileSync(path, 'utf8')
 const expiryOf = (path: string) => Date.parse(new X509Certificate(textOf(path)).validTo)
 
 function fileWith(content: string | Buffer): string {
-  const path = join(temporaryFolder(), 'file.pem')
+  const path = join(temporaryDirectory(), 'file.pem')
   writeFileSync(path, content)
   return path
 }
@@ -112,7 +112,7 @@ test('a tls.ca with only an intermediate accepts the devices that it issued, and
 })
 
 test('a swapped Kubernetes volume is reloaded, unless its key is of another type than its certificate', async () => {
-  const volume = temporaryFolder()
+  const volume = temporaryDirectory()
   const publish = (version: string, { cert, key }: Pem) => {
     mkdirSync(join(volume, version))
     copyFileSync(cert, join(volume, version, 'tls.crt'))

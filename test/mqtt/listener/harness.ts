@@ -152,10 +152,10 @@ export async function until(condition: () => unknown, what = 'condition'): Promi
   }
 }
 
-export function temporaryFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'flockmq-listener-'))
-  cleanup(() => rmSync(folder, { recursive: true, force: true }))
-  return folder
+export function temporaryDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'flockmq-listener-'))
+  cleanup(() => rmSync(directory, { recursive: true, force: true }))
+  return directory
 }
 
 export interface Pem {
@@ -165,7 +165,7 @@ export interface Pem {
 
 /** A test CA that issues server and client certificates with openssl. */
 export class Authority {
-  readonly folder = mkdtempSync(join(tmpdir(), 'flockmq-certs-'))
+  readonly directory = mkdtempSync(join(tmpdir(), 'flockmq-certs-'))
   readonly ca: Pem
   #serial = 1
 
@@ -180,8 +180,8 @@ export class Authority {
   /** `chain` appends this CA's certificate to the issued one. */
   issue(name: string, subject: string, { rsa = false, days = 2, chain = false } = {}): Pem {
     const { cert, key } = this.#paths(name)
-    const request = join(this.folder, `${name}.csr`)
-    const extensions = join(this.folder, 'extensions')
+    const request = join(this.directory, `${name}.csr`)
+    const extensions = join(this.directory, 'extensions')
     writeFileSync(extensions, 'subjectAltName=DNS:localhost,DNS:hooks.test,IP:127.0.0.1\n')
     openssl(['req', ...(rsa ? RSA_KEY : KEY), '-keyout', key, '-out', request, '-subj', subject])
     const signer = ['-CA', this.ca.cert, '-CAkey', this.ca.key, '-set_serial', String(++this.#serial)]
@@ -191,11 +191,11 @@ export class Authority {
   }
 
   remove(): void {
-    rmSync(this.folder, { recursive: true, force: true })
+    rmSync(this.directory, { recursive: true, force: true })
   }
 
   #paths(name: string): Pem {
-    return { cert: join(this.folder, `${name}.pem`), key: join(this.folder, `${name}.key`) }
+    return { cert: join(this.directory, `${name}.pem`), key: join(this.directory, `${name}.key`) }
   }
 }
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
-import { cleanup, dial, listenerContext, listenerOptions, open, temporaryFolder, until } from './harness.ts'
+import { cleanup, dial, listenerContext, listenerOptions, open, temporaryDirectory, until } from './harness.ts'
 
 test('what a client sent before it closed is still read after a write to it has failed', async () => {
   const { listener, seen } = await open({}, { bareHandles: true }, ({ transport }) => transport.pause())
@@ -410,7 +410,7 @@ describe('unix', () => {
   test.each([true, false])(
     'bytes pass, and the socket file is removed when the listener closes',
     async (bareHandles) => {
-      const path = join(temporaryFolder(), 'mqtt.sock')
+      const path = join(temporaryDirectory(), 'mqtt.sock')
       const { listener, seen } = await open({ type: 'unix', path }, { bareHandles })
       expect(listener.address).toBe(path)
       const client = dial({ path })
@@ -425,7 +425,7 @@ describe('unix', () => {
   )
 
   test('a socket that a crashed process left is removed', async () => {
-    const path = join(temporaryFolder(), 'mqtt.sock')
+    const path = join(temporaryDirectory(), 'mqtt.sock')
     await leaveSocket(path)
     expect(existsSync(path)).toBe(true)
     const { listener, seen } = await open({ type: 'unix', path })
@@ -435,8 +435,8 @@ describe('unix', () => {
   })
 
   test('a socket in use, a file, a missing folder and a long path are refused in one sentence', async () => {
-    const folder = temporaryFolder()
-    const used = join(folder, 'used.sock')
+    const directory = temporaryDirectory()
+    const used = join(directory, 'used.sock')
     await open({ type: 'unix', path: used })
     await expect(open({ type: 'unix', path: used })).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
@@ -444,14 +444,16 @@ describe('unix', () => {
     })
     const probe = dial({ path: used })
     await until(() => probe.socket.readyState === 'open')
-    const file = join(folder, 'file')
+    const file = join(directory, 'file')
     writeFileSync(file, 'precious')
     await expect(open({ type: 'unix', path: file })).rejects.toThrow('exists and is not a socket')
     expect(existsSync(file)).toBe(true)
-    await expect(open({ type: 'unix', path: join(folder, 'no', 'mqtt.sock') })).rejects.toMatchObject({
+    await expect(open({ type: 'unix', path: join(directory, 'no', 'mqtt.sock') })).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
     })
-    await expect(open({ type: 'unix', path: join(folder, 'x'.repeat(108)) })).rejects.toThrow('longer than 107 bytes')
+    await expect(open({ type: 'unix', path: join(directory, 'x'.repeat(108)) })).rejects.toThrow(
+      'longer than 107 bytes',
+    )
     await expect(open({ type: 'unix' })).rejects.toThrow('path: is required')
   })
 })
@@ -479,7 +481,7 @@ describe('listening', () => {
   })
 
   test('several named listeners open together', async () => {
-    const path = join(temporaryFolder(), 's')
+    const path = join(temporaryDirectory(), 's')
     const names: string[] = []
     const listeners = await openListeners(
       [listenerOptions({ name: 'one' }), listenerOptions({ name: 'two', type: 'unix', path })],

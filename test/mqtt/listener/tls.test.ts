@@ -7,7 +7,7 @@ import { type Clock, systemClock } from '../../../src/base/clock.ts'
 import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { CURVES, groupsServed } from '../../support/tls-groups.ts'
-import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryFolder, until } from './harness.ts'
+import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryDirectory, until } from './harness.ts'
 
 const authority = new Authority()
 const otherAuthority = new Authority('Somebody Else')
@@ -258,8 +258,8 @@ function replaceFile(path: string, by: string): void {
 
 describe('certificates', () => {
   test('changed files are used for new connections; unusable ones are not, and the old ones stay', async () => {
-    const folder = temporaryFolder()
-    const files = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
+    const directory = temporaryDirectory()
+    const files = { cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') }
     copyFileSync(server.cert, files.cert)
     copyFileSync(server.key, files.key)
     const warnings: string[] = []
@@ -314,8 +314,8 @@ describe('certificates', () => {
   })
 
   test('reload on demand, without a change of time or size', async () => {
-    const folder = temporaryFolder()
-    const files = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
+    const directory = temporaryDirectory()
+    const files = { cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') }
     copyFileSync(server.cert, files.cert)
     copyFileSync(server.key, files.key)
     const { listener } = await open({ type: 'tls', tls: { ...NO_TLS, ...files } })

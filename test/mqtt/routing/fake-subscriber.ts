@@ -15,7 +15,7 @@ export class FakeSubscriber implements Subscriber {
   outputBytesMax = 1 << 20
   individual = false
   streaming = false
-  room = 1
+  capacity = 1
   readonly transport = new FakeTransport()
   readonly queue = new FlushQueue(() => {})
   readonly traffic = new TrafficCounters()
@@ -47,7 +47,7 @@ export class FakeSubscriber implements Subscriber {
   }
 
   credit(): number {
-    return this.room
+    return this.capacity
   }
 
   /** The payloads that arrived as plain QoS 0 packets. */

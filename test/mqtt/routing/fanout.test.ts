@@ -151,7 +151,7 @@ describe("a shared group's member", () => {
   test('has capacity', () => {
     const all = members()
     const group = groupOf(all)
-    all[1]!.room = 0
+    all[1]!.capacity = 0
     const picked = Array.from({ length: 4 }, () => pickLocalMember(group, 'p', true)!.subscriber.clientId)
     expect(picked.join('')).toBe('acac')
   })
@@ -159,7 +159,7 @@ describe("a shared group's member", () => {
   test('is none if all are full and there is a fallback, and otherwise the next in order', () => {
     const all = members()
     const group = groupOf(all)
-    for (const each of all) each.room = 0
+    for (const each of all) each.capacity = 0
     expect(pickLocalMember(group, 'p', false)).toBeNull()
     const picked = Array.from({ length: 4 }, () => pickLocalMember(group, 'p', true)!.subscriber.clientId)
     expect(picked.join('')).toBe('abca')

@@ -86,11 +86,11 @@ function publish(
 ): string[] {
   const publication = new Publication()
   publication.fromMessage(message)
-  const told: string[] = []
+  const reported: string[] = []
   router.publish(TENANT, publication, entry, dedup, (error, matched) =>
-    told.push(`${error?.message ?? 'ok'} ${matched}`),
+    reported.push(`${error?.message ?? 'ok'} ${matched}`),
   )
-  return told
+  return reported
 }
 
 describe('a publish completes', () => {
@@ -112,15 +112,15 @@ describe('a publish completes', () => {
       inboxes: [inboxOf('a'), inboxOf('b')],
       plugins: [{ broker: 'b', receiver: 'r', filter: 'x', incarnation: 1 }],
     })
-    const told = publish(parts, entry, messageOf({ qos: 1, retain: true }))
+    const reported = publish(parts, entry, messageOf({ qos: 1, retain: true }))
     await settle()
-    expect([told, parts.delivered]).toEqual([[], ['r']])
+    expect([reported, parts.delivered]).toEqual([[], ['r']])
     parts.inbox.inserts.open()
     await settle()
-    expect(told).toEqual([])
+    expect(reported).toEqual([])
     parts.retain.sets.open()
     await settle()
-    expect(told).toEqual(['ok 3'])
+    expect(reported).toEqual(['ok 3'])
     expect(parts.inbox.inserted).toHaveLength(1)
     expect(parts.retain.topics.get('t/1')!.retain).toBe(true)
   })
@@ -132,28 +132,28 @@ describe('a publish completes', () => {
   ] as const)('without waiting with QoS 0 or with durability %s', async (durability, qos) => {
     const parts = setup({ durability })
     parts.inbox.inserts.shut()
-    const told = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos, retain: true }))
-    expect(told).toEqual(['ok 1'])
+    const reported = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos, retain: true }))
+    expect(reported).toEqual(['ok 1'])
     parts.inbox.insertError = new Error('no quorum')
     parts.inbox.inserts.open()
     await settle()
-    expect(told).toEqual(['ok 1'])
+    expect(reported).toEqual(['ok 1'])
   })
 
   test('once, with durability quorum-mem, when a quorum has received it', async () => {
     const parts = setup({ durability: 'quorum-mem' })
     parts.inbox.inserts.shut()
     parts.retain.sets.shut()
-    const told = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 1, retain: true }))
+    const reported = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 1, retain: true }))
     await settle()
     parts.inbox.inserted[0]!.received!()
-    expect(told).toEqual([])
+    expect(reported).toEqual([])
     parts.retain.lastOptions!.received!()
-    expect(told).toEqual(['ok 1'])
+    expect(reported).toEqual(['ok 1'])
     parts.inbox.insertError = new Error('no quorum')
     parts.inbox.inserts.open()
     await settle()
-    expect(told).toEqual(['ok 1'])
+    expect(reported).toEqual(['ok 1'])
     // The publisher was acknowledged, so the later failure counts as a drop.
     expect(parts.dropped).toEqual(['unavailable p t/1'])
   })
@@ -161,9 +161,9 @@ describe('a publish completes', () => {
   test('with the error if that comes before a quorum has received it', async () => {
     const parts = setup({ durability: 'quorum-mem' })
     parts.inbox.insertError = new Error('no quorum')
-    const told = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 1 }))
+    const reported = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 1 }))
     await settle()
-    expect([told, parts.dropped]).toEqual([['no quorum 1'], []])
+    expect([reported, parts.dropped]).toEqual([['no quorum 1'], []])
   })
 
   test('once, with the first error, even while other writes are pending', async () => {
@@ -171,24 +171,24 @@ describe('a publish completes', () => {
     parts.inbox.insertError = new Error('inbox failed')
     parts.retain.setError = new Error('retain failed')
     parts.inbox.inserts.shut()
-    const told = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 2, retain: true }))
+    const reported = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 2, retain: true }))
     await settle()
-    expect(told).toEqual(['retain failed 1'])
+    expect(reported).toEqual(['retain failed 1'])
     parts.inbox.inserts.open()
     await settle()
-    expect(told).toEqual(['retain failed 1'])
+    expect(reported).toEqual(['retain failed 1'])
   })
 
   test('with the error of a plugin', async () => {
     const parts = setup()
     parts.failPlugin()
-    const told = publish(
+    const reported = publish(
       parts,
       entryOf({ plugins: [{ broker: 'b', receiver: 'r', filter: 'x', incarnation: 1 }] }),
       messageOf({ qos: 1 }),
     )
     await settle()
-    expect(told).toEqual(['plugin failed 1'])
+    expect(reported).toEqual(['plugin failed 1'])
   })
 
   test('with a counted drop if its sub-broker is not installed', () => {
@@ -280,9 +280,9 @@ describe('inboxes', () => {
   test('that are full emit a drop event', async () => {
     const parts = setup()
     parts.inbox.insertResult = 'dropped'
-    const told = publish(parts, entryOf({ inboxes: [inboxOf('full')] }), messageOf({ qos: 1 }))
+    const reported = publish(parts, entryOf({ inboxes: [inboxOf('full')] }), messageOf({ qos: 1 }))
     await settle()
-    expect([told, parts.dropped, parts.changes]).toEqual([['ok 1'], ['queue-full full t/1'], []])
+    expect([reported, parts.dropped, parts.changes]).toEqual([['ok 1'], ['queue-full full t/1'], []])
     const inbox = groupInbox({ tenant: TENANT, group: 'g', filter: 't/+', ordered: true })
     const member = { kind: 'inbox', inbox, incarnation: 9 } as const
     publish(
@@ -308,9 +308,9 @@ describe('a QoS 2 publish that may have been routed before', () => {
       plugins: [{ broker: 'b', receiver: 'r', filter: 'x', incarnation: 1 }],
     })
     const dedup = { publisher: 'p' as InboxId, number: 5, floor: 2, repeated: true }
-    const told = publish(parts, entry, messageOf({ qos: 2 }), dedup)
+    const reported = publish(parts, entry, messageOf({ qos: 2 }), dedup)
     await settle()
-    expect(told).toEqual(['ok 2'])
+    expect(reported).toEqual(['ok 2'])
     expect(parts.inbox.inserted).toMatchObject([{ dedup: { publisher: 'p', number: 5 } }])
     expect([subscriber.delivered, member.delivered, parts.delivered]).toEqual([[], [], []])
     publish(parts, entry, messageOf({ qos: 2 }), { ...dedup, repeated: false })
@@ -341,7 +341,7 @@ describe('a shared group', () => {
     parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, subscriber, OPTIONS, () => {})
     expect(publish(parts, entryOf({ groups }), messageOf({ qos: 1 }))).toEqual(['ok 1'])
     expect([subscriber.delivered, parts.inbox.inserted.length]).toEqual([['hello q1 []'], 0])
-    subscriber.room = 0
+    subscriber.capacity = 0
     publish(parts, entryOf({ groups }), messageOf({ qos: 1, payload: 'two' }))
     expect(subscriber.delivered).toHaveLength(1)
     expect(parts.inbox.inserted[0]!.targets).toMatchObject([{ inbox: 'g-inbox', incarnation: 9, qos: 1 }])
@@ -350,7 +350,7 @@ describe('a shared group', () => {
   test('without an inbox gives the message to a member even without capacity', () => {
     const parts = setup()
     const subscriber = new FakeSubscriber('s')
-    subscriber.room = 0
+    subscriber.capacity = 0
     parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, subscriber, OPTIONS, () => {})
     publish(parts, entryOf({ groups: [{ ...groups[0]!, members: [node] }] }), messageOf({ qos: 1 }))
     expect(subscriber.delivered).toEqual(['hello q1 []'])
@@ -482,8 +482,8 @@ describe('a message over the fan-out limits of its tenant', () => {
 
   test('is delivered if it is exactly at the limit', async () => {
     const parts = setup({ queueFanoutMax: 3, queueFanoutBytesMax: 15, groupFanoutMax: 2 })
-    const told = publish(parts, entry(), messageOf({ qos: 1, payload: 'hello' }))
+    const reported = publish(parts, entry(), messageOf({ qos: 1, payload: 'hello' }))
     await settle()
-    expect(told).toEqual(['ok 3'])
+    expect(reported).toEqual(['ok 3'])
   })
 })

@@ -22,14 +22,14 @@ export interface ChannelOptions {
   /** Runs a callback after the reads of this turn, like `setImmediate`. */
   defer(callback: () => void): void
   /** Receives a control message from the other end, in order with the streams' data. */
-  noted(id: number, note: unknown): void
+  onControl(id: number, note: unknown): void
 }
 
 export class Channel implements Carrier {
   readonly clock: Clock
   readonly defer: (callback: () => void) => void
   readonly #pipe: ChannelOptions['pipe']
-  readonly #onControlMessage: ChannelOptions['noted']
+  readonly #onControlMessage: ChannelOptions['onControl']
   readonly #streams = new Map<number, Slot<Stream>>()
   /** Streams that wait for buffer space in the pipe, in order. */
   readonly #waiting = new Set<Stream>()
@@ -50,11 +50,11 @@ export class Channel implements Carrier {
     this.#flush()
   }
 
-  constructor({ pipe, clock, defer, noted }: ChannelOptions) {
+  constructor({ pipe, clock, defer, onControl }: ChannelOptions) {
     this.clock = clock
     this.defer = defer
     this.#pipe = pipe
-    this.#onControlMessage = noted
+    this.#onControlMessage = onControl
     pipe.onData = (chunk) => this.#read(chunk)
     pipe.onDrain = () => this.#drained()
   }
@@ -75,7 +75,7 @@ export class Channel implements Carrier {
   note(id: number, note: object): boolean {
     const payload = Buffer.from(JSON.stringify(note))
     if (payload.length > PAYLOAD_BYTES_MAX) return false
-    this.put(id, KIND.NOTE, payload)
+    this.put(id, KIND.CONTROL, payload)
     return true
   }
 
@@ -100,7 +100,7 @@ export class Channel implements Carrier {
     this.defer(this.#onTurn)
   }
 
-  hasRoom(stream: Stream): boolean {
+  hasCapacity(stream: Stream): boolean {
     if (this.#pipe.writableBytes < UNSENT_BYTES_MAX) return true
     this.#waiting.add(stream)
     return false
@@ -157,7 +157,7 @@ export class Channel implements Carrier {
       const kind = input[at + 4]!
       const payload = input.subarray(at + HEADER_BYTES, end)
       at = end
-      if (kind === KIND.NOTE) this.#onControlMessage(id, JSON.parse(payload.toString()))
+      if (kind === KIND.CONTROL) this.#onControlMessage(id, JSON.parse(payload.toString()))
       // Frames may still arrive for a stream that is already closed on this side.
       else this.#streams.get(id)?.item?.receive(kind, payload)
     }

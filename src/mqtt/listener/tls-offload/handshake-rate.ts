@@ -4,7 +4,7 @@ import { TokenBucket } from '../../../base/token-bucket.ts'
  * TLS handshakes per second that the main thread handles itself. At this rate they take under 1 % of its time and do
  * not affect p99 latency.
  */
-const CALM_PER_SECOND = 2
+const STEADY_PER_SECOND = 2
 /** Number of TLS handshakes allowed above the steady rate before new clients are offloaded to a child process. */
 const BURST = 20
 
@@ -13,7 +13,7 @@ const BURST = 20
  * time.
  */
 export class HandshakeBurstDetector {
-  readonly #bucket = new TokenBucket(CALM_PER_SECOND, 0, 2 * BURST)
+  readonly #bucket = new TokenBucket(STEADY_PER_SECOND, 0, 2 * BURST)
 
   /**
    * Records one new TLS client. A burst of any length ends after ten idle seconds.

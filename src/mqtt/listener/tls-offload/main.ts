@@ -15,7 +15,7 @@ import { bridge } from './pipe.ts'
 const nothing = () => {}
 const stagesByListener = new Map<string, Stages>()
 const pipe = new SocketTransport()
-const channel = new Channel({ pipe, clock, defer: setImmediate, noted: pong })
+const channel = new Channel({ pipe, clock, defer: setImmediate, onControl: pong })
 
 process.title = 'flockmq tls'
 // Ignore signals sent to the process group. The node handles them, and still needs this process to send DISCONNECT to

@@ -114,9 +114,11 @@ export class Offload implements MetricSource {
    * loaded.
    */
   #choose(): TlsProcess | null {
-    const [emptiest = null] = this.processes.filter(({ takes }) => takes).sort((a, b) => a.connections - b.connections)
-    if (emptiest?.connections === 0) return emptiest
-    return this.#start() ?? emptiest
+    const [leastLoaded = null] = this.processes
+      .filter(({ takes }) => takes)
+      .sort((a, b) => a.connections - b.connections)
+    if (leastLoaded?.connections === 0) return leastLoaded
+    return this.#start() ?? leastLoaded
   }
 
   #start(): TlsProcess | null {

@@ -16,7 +16,7 @@ export const KIND = {
   /** Closes the stream immediately and discards pending data. */
   RESET: 3,
   /** A control message between the node and the TLS child process, as opposed to client data. */
-  NOTE: 4,
+  CONTROL: 4,
 } as const
 
 export const PAYLOAD_BYTES_MAX = 32 * 1024
@@ -34,7 +34,7 @@ export interface Carrier {
   /** Copies `source[start, end)` into a frame. */
   put(id: number, kind: number, source?: Buffer, start?: number, end?: number): void
   /** Whether the pipe has buffer space. If not, {@link Stream.pump} is called once it has. */
-  hasRoom(stream: Stream): boolean
+  hasCapacity(stream: Stream): boolean
   forget(stream: Stream): void
 }
 
@@ -180,7 +180,7 @@ export class Stream implements Transport {
   /** Sends as much of the buffer as fits, and returns the offset reached. */
   #send(buffer: Buffer, from: number): number {
     let at = from
-    while (at < buffer.length && this.#windowBytes > 0 && this.#carrier.hasRoom(this)) {
+    while (at < buffer.length && this.#windowBytes > 0 && this.#carrier.hasCapacity(this)) {
       const length = Math.min(buffer.length - at, PAYLOAD_BYTES_MAX)
       this.#carrier.put(this.id, KIND.DATA, buffer, at, at + length)
       this.#windowBytes -= length + FRAME_COST_BYTES

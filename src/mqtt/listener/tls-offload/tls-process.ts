@@ -72,8 +72,8 @@ export class TlsProcess {
     this.ended = new Promise((resolve) => {
       this.#resolve = resolve
     })
-    const noted = (id: number, note: unknown) => this.#onControlMessage(id, note as TlsControlMessage)
-    this.#channel = new Channel({ pipe: this.#pipe, clock, defer: setImmediate, noted })
+    const onControl = (id: number, note: unknown) => this.#onControlMessage(id, note as TlsControlMessage)
+    this.#channel = new Channel({ pipe: this.#pipe, clock, defer: setImmediate, onControl })
     this.#child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe'] })
     this.#child.on('error', (error) => this.#end(error))
     if (this.#child.pid === undefined) throw new Error('The system could not create a process')

@@ -41,13 +41,13 @@ class End {
   readonly stream: Stream
   readonly sent: Buffer[] = []
   readonly received: Buffer[] = []
-  readonly told: string[] = []
+  readonly reported: string[] = []
   paused = false
 
   constructor(channel: Channel, id: number) {
-    this.stream = channel.open(id, () => this.told.push('released'))
-    this.stream.onClose = (error) => this.told.push(`closed ${(error as NodeJS.ErrnoException)?.code ?? error}`)
-    this.stream.onDrain = () => this.told.push('drained')
+    this.stream = channel.open(id, () => this.reported.push('released'))
+    this.stream.onClose = (error) => this.reported.push(`closed ${(error as NodeJS.ErrnoException)?.code ?? error}`)
+    this.stream.onDrain = () => this.reported.push('drained')
     this.listen()
   }
 
@@ -86,7 +86,7 @@ class Rig {
   readonly channels = this.pipes.map((pipe, i) => {
     pipe.other = this.pipes[1 - i]!
     const defer = (callback: () => void) => void this.#deferred.push(callback)
-    return new Channel({ pipe, clock: this.clock, defer, noted: (id, note) => this.notes.push([id, note]) })
+    return new Channel({ pipe, clock: this.clock, defer, onControl: (id, note) => this.notes.push([id, note]) })
   })
   #lastId = 0
 
@@ -140,7 +140,8 @@ describe('with random writes, pauses and splits', () => {
     }
     rig.settle()
     for (const [a, b] of pairs) expect([a.hasAllOf(b), b.hasAllOf(a)]).toEqual([true, true])
-    for (const { told } of ends) expect(told.filter((word) => word !== 'drained')).toEqual(['released', 'closed null'])
+    for (const { reported } of ends)
+      expect(reported.filter((word) => word !== 'drained')).toEqual(['released', 'closed null'])
     expect(rig.channels.map(({ streams }) => streams)).toEqual([0, 0])
   })
 })
@@ -177,11 +178,11 @@ test.each([
   rig.settle()
   expect(reader.hasAllOf(other)).toBe(true)
   expect(writer.sent.length * size - writer.stream.writableBytes).toBeLessThanOrEqual(heldMax)
-  expect(writer.told).toEqual([])
+  expect(writer.reported).toEqual([])
   deaf.pause(false)
   expect(deaf.bytes).toBe(0)
   rig.settle()
-  expect([deaf.hasAllOf(writer), writer.stream.writableBytes, writer.told]).toEqual([true, 0, ['drained']])
+  expect([deaf.hasAllOf(writer), writer.stream.writableBytes, writer.reported]).toEqual([true, 0, ['drained']])
 })
 
 test('the pipe buffer is bounded: excess output stays in the streams, and all of them make progress', () => {
@@ -204,10 +205,10 @@ test('a paused stream gets the end and its error after the last bytes, however l
   rig.settle()
   rig.clock.advance(3_600_000)
   rig.settle()
-  expect(node.told).toEqual([])
+  expect(node.reported).toEqual([])
   node.pause(false)
   rig.settle()
-  expect([node.hasAllOf(client), node.told]).toEqual([true, ['released', 'closed ECONNRESET']])
+  expect([node.hasAllOf(client), node.reported]).toEqual([true, ['released', 'closed ECONNRESET']])
   expect(rig.channels.map(({ streams }) => streams)).toEqual([0, 0])
 })
 
@@ -236,7 +237,7 @@ test('end times out if the other side never reads', () => {
   rig.settle()
   rig.clock.advance(LINGER_MS)
   rig.settle()
-  expect([node.told, client.told]).toEqual(Array(2).fill(['released', 'closed null']))
+  expect([node.reported, client.reported]).toEqual(Array(2).fill(['released', 'closed null']))
 })
 
 test('a closed stream gets one asynchronous onClose and no further data', () => {
@@ -246,9 +247,9 @@ test('a closed stream gets one asynchronous onClose and no further data', () => 
   node.stream.destroy()
   node.stream.destroy()
   rig.channels[0]!.fail(new Error('gone'))
-  expect(node.told).toEqual([])
+  expect(node.reported).toEqual([])
   rig.settle()
-  expect([node.told, node.bytes]).toEqual([['released', 'closed null'], 0])
+  expect([node.reported, node.bytes]).toEqual([['released', 'closed null'], 0])
 })
 
 test('a control message that does not fit in a frame is not sent', () => {

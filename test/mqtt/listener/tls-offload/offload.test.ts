@@ -9,7 +9,7 @@ import { type Listener, type ListenerOptions, Offload } from '../../../../src/mq
 import { builtMain } from '../../../build.ts'
 import { ManualClock, recordingLogger } from '../../../plugin/helpers.ts'
 import { CURVES, groupsServed } from '../../../support/tls-groups.ts'
-import { Authority, Client, cleanup, dial, NO_TLS, open, type Seen, temporaryFolder, until } from '../harness.ts'
+import { Authority, Client, cleanup, dial, NO_TLS, open, type Seen, temporaryDirectory, until } from '../harness.ts'
 
 const authority = new Authority()
 const server = authority.issue('server', '/CN=broker')
@@ -77,7 +77,7 @@ function secure({ port }: Listener, options: ConnectionOptions = {}) {
   return new Client(connect({ host: '127.0.0.1', port, ca, ...options })) as Client & { socket: TLSSocket }
 }
 
-function lives(pid: number): boolean {
+function isRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch {
@@ -145,7 +145,7 @@ describe('a TLS process serves a client like the node does', () => {
   })
 
   test('with the certificate that is in use now', async () => {
-    const files = { cert: join(temporaryFolder(), 'cert.pem'), key: join(temporaryFolder(), 'key.pem') }
+    const files = { cert: join(temporaryDirectory(), 'cert.pem'), key: join(temporaryDirectory(), 'key.pem') }
     const use = (pem: typeof files) => [copyFileSync(pem.cert, files.cert), copyFileSync(pem.key, files.key)]
     use(server)
     const rig = await start({ listener: { tls: { ...NO_TLS, ...files } } })
@@ -171,14 +171,14 @@ describe('a TLS process serves a client like the node does', () => {
     await fillUp()
     const ws = new WebSocket(`wss://127.0.0.1:${listener.port}/mqtt`, ['mqtt'], { ca })
     cleanup(() => ws.terminate())
-    const told: unknown[] = []
+    const reported: unknown[] = []
     ws.on('open', () => ws.send(Buffer.from('hello')))
-    ws.on('message', (data) => told.push(String(data)))
-    ws.on('close', (status) => told.push(status))
+    ws.on('message', (data) => reported.push(String(data)))
+    ws.on('close', (status) => reported.push(status))
     await until(() => seen[0]?.text() === 'hello')
     seen[0]!.transport.end(Buffer.from('bye'))
-    await until(() => told.length === 2 && seen[0]!.closed === null)
-    expect([offload.processes.length, ...told]).toEqual([1, 'bye', 1000])
+    await until(() => reported.length === 2 && seen[0]!.closed === null)
+    expect([offload.processes.length, ...reported]).toEqual([1, 'bye', 1000])
   })
 
   test('a silent one is closed in time', async () => {
@@ -276,7 +276,7 @@ describe('the processes', () => {
     manual.advance(20_000)
     expect(listener.counters).toMatchObject({ handshakeTimeouts: 5, open: 1 })
     manual.advance(5_000)
-    await until(() => !lives(pid) && [client, ...waiting].every(({ closed }) => closed))
+    await until(() => !isRunning(pid) && [client, ...waiting].every(({ closed }) => closed))
     expect([errors(), listener.counters.open]).toEqual([['The process does not respond to pings'], 0])
   })
 
@@ -292,7 +292,7 @@ describe('the processes', () => {
     await pass(60)
     expect(offload.processes).toHaveLength(1)
     manual.advance(5_000)
-    await until(() => !lives(pid))
+    await until(() => !isRunning(pid))
     expect([offload.processes, errors()]).toEqual([[], []])
   })
 
@@ -310,7 +310,7 @@ describe('the processes', () => {
   })
 
   test('a program that has changed since the start is not started', async () => {
-    const program = join(temporaryFolder(), 'main.js')
+    const program = join(temporaryDirectory(), 'main.js')
     const rig = await start({ program })
     writeFileSync(program, '')
     await rig.fillUp()
