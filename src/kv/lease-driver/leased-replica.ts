@@ -3,7 +3,8 @@ import { type LeaseOptions, type MatchMessage, MatchReplica } from '../lease/ind
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Frozen } from '../range/merge.ts'
 import type { RaftGroup } from '../store/replica/raft-group.ts'
-import type { HeldResponse, ReplicaWatcher, WatchedReplica } from '../store/replica-observer.ts'
+import type { HeldResponse, ReplicaWatcher } from '../store/replica/watcher.ts'
+import type { WatchedReplica } from '../store/replica-observer.ts'
 
 /** What {@link MatchLeases} provides to the leased replicas of one store. */
 export interface LeasedReplicaContext {

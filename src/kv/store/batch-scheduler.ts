@@ -1,7 +1,9 @@
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type { Engine } from '../engine/engine.ts'
+import type { FamilyWrite } from '../snapshot/index.ts'
 import { BatchMeter } from './health/batch-metrics.ts'
+import type { RunQueue } from './run-queue.ts'
 import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-batch.ts'
 
 /**
@@ -10,13 +12,18 @@ import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-ba
  */
 const LAZY_MS = 20
 
+/** Is notified of the result of each write batch. `StoreLoop` implements it. */
+export interface BatchListener {
+  /** `callbacks` are the functions that were waiting for the batch to be written. */
+  onBatchWritten(callbacks: readonly (() => void)[]): void
+  onBatchFailed(error: Error): void
+}
+
 export interface BatchSchedulerOptions {
   engine: Engine
   clock: Clock
-  /** Schedules an iteration of the store loop. */
-  wake(): void
-  onPersisted(landings: readonly (() => void)[]): void
-  failed(error: Error): void
+  runQueue: Pick<RunQueue, 'schedule'>
+  listener: BatchListener
 }
 
 /**
@@ -45,13 +52,20 @@ export class BatchScheduler {
     return hasWrites(this.writeBatch)
   }
 
+  /** Adds writes to the end of the next batch, which will be synced. */
+  writeLast(writes: readonly FamilyWrite[]): void {
+    for (const write of writes) this.writeBatch.last.push(write)
+    this.writeBatch.sync = true
+    this.#options.runQueue.schedule()
+  }
+
   /**
-   * Called at the end of a loop iteration. Writes the batch unless it can be deferred. `ends` means that the store is
-   * closing.
+   * Called at the end of a loop iteration. Writes the batch unless it can be deferred. Nothing is deferred
+   * while the store is closing.
    */
-  endIteration(ends: boolean): void {
+  endIteration(closing: boolean): void {
     if (!hasWrites(this.writeBatch)) return
-    if (mayWait(this.writeBatch) && this.#lazyWaitMs(this.#options.clock.monotonic()) > 0 && !ends) return
+    if (mayWait(this.writeBatch) && this.#lazyWaitMs(this.#options.clock.monotonic()) > 0 && !closing) return
     this.#due = true
     this.write()
   }
@@ -60,7 +74,7 @@ export class BatchScheduler {
   write(): void {
     const { writeBatch } = this
     if (this.writing || !hasWrites(writeBatch)) return
-    const { engine, clock, onPersisted, failed } = this.#options
+    const { engine, clock, listener } = this.#options
     this.writeBatch = emptyWriteBatch()
     this.#due = false
     this.#lazyMs = 0
@@ -70,11 +84,11 @@ export class BatchScheduler {
       () => {
         this.writing = false
         this.#meter.persisted(clock.monotonic())
-        onPersisted(writeBatch.onPersisted)
+        listener.onBatchWritten(writeBatch.onPersisted)
       },
       (error: Error) => {
         this.writing = false
-        failed(error)
+        listener.onBatchFailed(error)
       },
     )
   }
@@ -95,7 +109,7 @@ export class BatchScheduler {
     const lazy = !others && mayWait(this.writeBatch)
     const waitMs = lazy ? this.#lazyWaitMs(nowMs) : 0
     if (waitMs > 0) this.#wakeIn(waitMs, nowMs)
-    else if (!this.writing) this.#options.wake()
+    else if (!this.writing) this.#options.runQueue.schedule()
   }
 
   collect(sink: MetricSink): void {
@@ -120,7 +134,7 @@ export class BatchScheduler {
     this.#timerMs = atMs
     this.#stopTimer = this.#options.clock.after(Math.ceil(waitMs), () => {
       this.#stopTimer = null
-      this.#options.wake()
+      this.#options.runQueue.schedule()
     })
   }
 }

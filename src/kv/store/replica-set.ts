@@ -1,17 +1,15 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
-import { overlaps, subtract, within } from '../engine/bytes.ts'
+import { overlaps, subtract } from '../engine/bytes.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
-import { type Message, NO_CONFIG, type ReplicaId } from '../raft/index.ts'
+import { NO_CONFIG, type ReplicaId } from '../raft/index.ts'
 import type { RangeChild } from '../range/apply-result.ts'
-import { cutFor, engineReader } from '../range/boundary.ts'
-import type { Coprocessor, RangeDescriptor, RangeObserver } from '../range/coprocessor.ts'
+import { engineReader } from '../range/boundary.ts'
+import type { RangeDescriptor, RangeObserver } from '../range/coprocessor.ts'
 import type { MergeCommitEntry } from '../range/entry.ts'
 import { type FrozenRange, Range } from '../range/range.ts'
 import { emptyRange, type FamilyWrite, FIRST_KEY, findMarker, LATE_KEY, type SnapshotOffer } from '../snapshot/index.ts'
-import { rejectIfNeedsSpace } from './health/admission.ts'
-import { queryFailed } from './health/corruption.ts'
+import type { ErasedCoprocessor } from './erased-types.ts'
 import {
   beginRanges,
   FIRST_TERM,
@@ -30,7 +28,7 @@ import {
 import { absorbedBy, isNeeded, isOutgrown } from './lifecycle/overlap.ts'
 import { destroyReplicaWrites, receiverOf } from './lifecycle/replica-lifecycle.ts'
 import type { SnapshotAdmission } from './lifecycle/snapshots.ts'
-import { whenPrefetched } from './replica/prefetch.ts'
+import type { ReplicaOwner } from './replica/apply.ts'
 import { RaftGroup } from './replica/raft-group.ts'
 import {
   type Absorption,
@@ -43,47 +41,45 @@ import { RangeLog } from './replica/range-log.ts'
 import { Replica } from './replica/replica.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import { UninitializedReplica, uninitializedRecord } from './replica/uninitialized-replica.ts'
-import { watched } from './replica-observer.ts'
-import type { StoreContext } from './store-context.ts'
+import { type WatchReplicas, watched } from './replica-observer.ts'
+import type { ReplicaOpenListener, StoreContext } from './store-context.ts'
+import { RESPONSE_CODEC } from './transport/response-codec.ts'
 
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
 /** Maximum boundaries carried over from interrupted snapshot installs. An install marker can hold only a few. */
 const BOUNDARIES_KEPT_MAX = 3
 
-/**
- * The replicas of one service on this store. It also serves as the transport for clients in this process, which call it
- * directly without serialization.
- */
-export class ReplicaSet<Command, Response, Query, Answer, Effect>
-  implements RangeTransport<Command, Response, Query, Answer>
-{
-  readonly coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
-  readonly observer: RangeObserver<Effect>
+/** The replicas of one service on this store. It opens, creates and destroys them, and keeps their keys from overlapping. */
+export class ReplicaSet implements ReplicaOwner {
+  readonly coprocessor: ErasedCoprocessor
+  readonly observer: RangeObserver<unknown>
+  readonly #watch: WatchReplicas | undefined
   readonly #context: StoreContext
-  readonly #initialized = new Map<string, Replica<Command, Response, Query, Answer, Effect>>()
+  readonly #router: ReplicaOpenListener
+  readonly #initialized = new Map<string, Replica>()
   readonly #uninitialized = new Map<string, UninitializedReplica>()
   /**
    * Tombstones created since startup, which may not be on disk yet. Recreating a replica under a removed id could let
    * it vote twice.
    */
-  readonly #gone = new Map<string, ReplicaTombstone>()
+  readonly #tombstones = new Map<string, ReplicaTombstone>()
 
   constructor(
-    coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
-    observer: RangeObserver<Effect>,
+    coprocessor: ErasedCoprocessor,
+    observer: RangeObserver<unknown>,
+    watch: WatchReplicas | undefined,
     context: StoreContext,
+    router: ReplicaOpenListener,
   ) {
     this.coprocessor = coprocessor
     this.observer = observer
+    this.#watch = watch
     this.#context = context
+    this.#router = router
   }
 
-  get decodeAlways(): boolean {
-    return this.#context.decodeAlways
-  }
-
-  get initializedReplicas(): Iterable<Replica<Command, Response, Query, Answer, Effect>> {
+  get initializedReplicas(): Iterable<Replica> {
     return this.#initialized.values()
   }
 
@@ -97,12 +93,8 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     return this.#initialized.get(range) ?? this.#uninitialized.get(range)
   }
 
-  initializedReplica(range: string): Replica<Command, Response, Query, Answer, Effect> | undefined {
+  initializedReplica(range: string): Replica | undefined {
     return this.#initialized.get(range)
-  }
-
-  wake(localReplica: ReplicaHandle): void {
-    this.#context.wake(localReplica)
   }
 
   /**
@@ -112,8 +104,8 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
   open({ splits, stores }: InitialRanges, meta: Write[], raft: Write[]): void {
     const { engine, storeId } = this.#context
     const { service } = this.coprocessor
-    const { ranges, newcomers, damaged } = loadRanges(engine, service, storeId, meta, raft)
-    const isEmpty = ranges.length === 0 && newcomers.length === 0 && damaged.length === 0
+    const { ranges, uninitialized, damaged } = loadRanges(engine, service, storeId, meta, raft)
+    const isEmpty = ranges.length === 0 && uninitialized.length === 0 && damaged.length === 0
     const begins = isEmpty && !hadFirst(engine, service, splits.length + 1)
     if (begins) ranges.push(...beginRanges(engine, service, { splits, stores }, meta, raft))
     const lossy = this.#context.lossy && !begins
@@ -134,13 +126,13 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       const own = descriptor.replicas.find(({ store }) => store === storeId)
       this.#dropUntrusted(descriptor, own?.replica ?? 0, reason)
     }
-    for (const each of newcomers) {
+    for (const each of uninitialized) {
       if (lossy) this.#dropUntrusted(each.descriptor, each.replica, LOSS)
       else this.#openUninitialized(each)
     }
     for (const localReplica of this.#initialized.values()) {
       this.observer.opened(localReplica.descriptor, localReplica.range.reader)
-      this.#context.wake(localReplica)
+      this.#context.runQueue.wake(localReplica)
     }
   }
 
@@ -150,7 +142,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
   }
 
   /** Opens the child of a split once its records are written. */
-  openChild(child: RangeChild, leads: boolean): Replica<Command, Response, Query, Answer, Effect> {
+  openChild(child: RangeChild, leads: boolean): Replica {
     const { id } = child.descriptor
     const log = RangeLog.open(this.#context.engine, id)
     assert(log !== null, `The split must have created the log of range "${id}"`)
@@ -158,19 +150,8 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     // The parent's leader campaigns first, to avoid an election timeout. It still needs the votes of the other
     // replicas.
     if (leads) localReplica.group.step({ type: 'campaign' })
-    this.#context.opened(localReplica)
+    this.#router.opened(localReplica)
     return localReplica
-  }
-
-  /**
-   * Sends a Raft message to the recipient's store. If that store is unknown the message is dropped, which Raft
-   * tolerates.
-   */
-  send(localReplica: Replica<Command, Response, Query, Answer, Effect>, message: Message): void {
-    const store = localReplica.group.storeOf(message.to)
-    if (store === undefined) return
-    if (message.type === 'snapshot') this.#context.requestSnapshot(localReplica as never, message.to, store)
-    else this.#context.send(store, { type: 'raft', range: localReplica.id, message })
   }
 
   /**
@@ -187,7 +168,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       if (here.group.replica < own.replica) this.remove(here)
       return 0
     }
-    const gone = this.gone(descriptor.id)
+    const gone = this.tombstone(descriptor.id)
     if (gone !== null && gone.absorption !== null) return 0
     if (gone !== null && gone.replica >= own.replica) return own.replica
     const proof = { into: descriptor.id, version: descriptor.epoch.version }
@@ -204,8 +185,8 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
   }
 
   /** Returns the tombstone of the range's destroyed local replica, if there is one. */
-  gone(range: string): ReplicaTombstone | null {
-    return this.#gone.get(range) ?? storedTombstone(this.#context.engine, range)
+  tombstone(range: string): ReplicaTombstone | null {
+    return this.#tombstones.get(range) ?? storedTombstone(this.#context.engine, range)
   }
 
   /** Creates a service's initial ranges. Only the node that bootstraps the cluster does this, once. */
@@ -217,7 +198,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     for (const each of beginRanges(this.#context.engine, this.coprocessor.service, beginning, meta, raft)) {
       const localReplica = this.#openRange(each)
       this.observer.opened(localReplica.descriptor, localReplica.range.reader)
-      this.#context.wake(localReplica)
+      this.#context.runQueue.wake(localReplica)
     }
   }
 
@@ -225,9 +206,9 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
   remove(localReplica: ReplicaHandle, absorption: Absorption | null = null): void {
     const { id } = localReplica
     if (this.replica(id) !== localReplica) return
-    if (localReplica instanceof Replica && !localReplica.settled) {
-      localReplica.leave()
-      return this.wake(localReplica)
+    if (localReplica instanceof Replica && !localReplica.applier.settled) {
+      localReplica.applier.markRemoved()
+      return this.#context.runQueue.wake(localReplica)
     }
     this.#closeReplica(
       localReplica,
@@ -256,11 +237,11 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     if (localReplica === undefined)
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
-    if (isFrozen && localReplica.settled && localReplica.range.settled) return localReplica.range
+    if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
     // The log up to the freeze is on this disk. Wake the right replica only once: each of its steps wakes `by`, so they
     // would loop.
     localReplica.group.learnCommitted(index, term)
-    if (localReplica.awaitedBy !== by) this.wake(localReplica)
+    if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'
   }
@@ -270,14 +251,9 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     const localReplica = this.#initialized.get(range)!
     this.#closeReplica(localReplica, `was merged into range "${by.id}"`, false)
     const gone = { replica: localReplica.group.replica, absorption: { into: by.id, version: by.epoch.version } }
-    this.#gone.set(range, gone)
+    this.#tombstones.set(range, gone)
     const record = encodeTombstone(gone.replica, gone.absorption)
-    this.#context.writeLast(destroyReplicaWrites(localReplica.service, range, localReplica.group.log, record))
-  }
-
-  /** Notifies the merge loop that the replica's merge state changed or that it became leader. */
-  merging(localReplica: Replica<Command, Response, Query, Answer, Effect>): void {
-    this.#context.merging(localReplica as never)
+    this.#context.batches.writeLast(destroyReplicaWrites(localReplica.service, range, localReplica.group.log, record))
   }
 
   /** Deletes all replicas without leaving tombstones, to abandon a cluster that this node bootstrapped. */
@@ -301,7 +277,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       // A replica that was cleared for a newer snapshot still needs one, but cannot use this one.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
-    if (localReplica instanceof Replica && !localReplica.settled)
+    if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
     // The snapshot includes the data of ranges that were merged into this one, so their local replicas are obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
@@ -309,14 +285,14 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {
       return { refused: 'the snapshot overlaps another replica' }
     }
-    if (!absorbed.every(({ settled }) => settled))
+    if (!absorbed.every(({ applier }) => applier.settled))
       return { refused: 'an overlapping replica is still writing applied entries' }
     this.#closeReplica(localReplica, 'is being replaced by a snapshot')
     const proof = { into: descriptor.id, version: descriptor.epoch.version }
     for (const each of absorbed) this.remove(each, proof)
     const { log } = localReplica.group
     const boundaries = this.#spansToClear(localReplica, descriptor)
-    const receiver = receiverOf(offer, log, boundaries, this.#context.monotonic())
+    const receiver = receiverOf(offer, log, boundaries, this.#context.clock.monotonic())
     return {
       receiver,
       ended: (outcome) => {
@@ -330,82 +306,17 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     for (const localReplica of this.#initialized.values()) this.observer.closed(localReplica.descriptor)
   }
 
-  /** At that key, or near it: where the service may be cut. */
-  split(near: Uint8Array, child: string, answer: (error: Error | null) => void): void {
-    const key = cutFor(this.coprocessor, near) ?? FIRST_KEY
-    const localReplica = [...this.#initialized.values()].find((each) => within(key, each.descriptor))
-    if (localReplica === undefined) return answer(this.#notFound('that contains the key'))
-    localReplica.enqueueSplit(key, child, answer)
-    this.#context.wake(localReplica)
-  }
-
-  propose(_store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void {
-    const localReplica = this.#initialized.get(batch.range)
-    const error =
-      this.#context.refusal() ??
-      rejectIfNeedsSpace(this.#context.pressure(), this.coprocessor, batch.commands) ??
-      (localReplica === undefined
-        ? this.#notFound(`"${batch.range}"`, batch.keys[0])
-        : localReplica.enqueue(batch, answer))
-    if (error === null) this.#context.wake(localReplica!)
-    else this.#context.schedule(() => answer(error, []))
-  }
-
-  query(_store: string, request: QueryRequest<Query>, answer: QueryCallback<Answer>): void {
-    const read = () => this.schedule(() => this.#query(request, answer))
-    whenPrefetched(this.#context.engine, this.coprocessor, request.query, read)
-  }
-
-  knownRanges(): readonly RangeDescriptor[] {
-    return [...this.#initialized.values()].map((localReplica) => localReplica.descriptor)
-  }
-
-  schedule(flush: () => void): void {
-    this.#context.schedule(flush)
-  }
-
-  #query(request: QueryRequest<Query>, answer: QueryCallback<Answer>): void {
-    const localReplica = this.#initialized.get(request.range)
-    const refusal =
-      this.#context.refusal() ?? (localReplica === undefined ? this.#notFound(`"${request.range}"`, request.key) : null)
-    if (refusal !== null) return answer(refusal, null)
-    const run = (error: BrokerError | null) =>
-      error ? answer(error, null) : this.#read(localReplica!, request, answer)
-    if (!request.linearizable || localReplica!.read(run)) run(null)
-    else this.#context.wake(localReplica!)
-  }
-
-  #read(
-    localReplica: Replica<Command, Response, Query, Answer, Effect>,
-    request: QueryRequest<Query>,
-    answer: QueryCallback<Answer>,
-  ): void {
-    const { range, traffic } = localReplica
-    const error = range.checkQuery(request.epochVersion, request.key, request.linearizable)
-    // A halted range still serves non-linearizable reads from its applied state.
-    if (error !== null && (error.code !== 'RANGE_HALTED' || request.linearizable)) return answer(error, null)
-    traffic.queries++
-    let found: Answer
-    try {
-      found = range.query(request.query, this.#context.now())
-    } catch (cause) {
-      return answer(queryFailed(localReplica, cause, this.#context.log), null)
-    }
-    answer(null, found)
-  }
-
-  #openRange({ descriptor, applied, log }: StoredRange, streams?: RangeChild['streams']) {
-    const { engine, codec, streamLimits, limits, storeId, random, raftLimits } = this.#context
+  #openRange({ descriptor, applied, log }: StoredRange, streams?: RangeChild['streams']): Replica {
+    const { engine, streamLimits, storeId, random, raftLimits, runQueue } = this.#context
     const { id, service } = descriptor
     assert(!this.#initialized.has(id), `Range "${id}" is already open`)
-    const landed = engineReader(engine, service)
     const range = new Range(
       {
         coprocessor: this.coprocessor,
         descriptor,
         applied,
-        stored: landed,
-        codec,
+        stored: engineReader(engine, service),
+        codec: engine.persistent ? RESPONSE_CODEC : null,
         limits: streamLimits,
         merge: storedMerge(engine, descriptor),
       },
@@ -425,16 +336,16 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       random,
       limits: raftLimits,
     })
-    const localReplica = new Replica(this, range, group, limits)
+    const localReplica = new Replica(range, group, this, this.#context)
     this.#initialized.set(id, localReplica)
-    group.watcher = this.#context.watch?.(watched(localReplica, () => this.wake(localReplica))) ?? null
+    group.watcher = this.#watch?.(watched(localReplica, runQueue)) ?? null
     return localReplica
   }
 
   #reopen(id: string): void {
     const localReplica = this.#openRange(loadRange(this.#context.engine, this.coprocessor.service, id))
     this.observer.opened(localReplica.descriptor, localReplica.range.reader)
-    this.#context.opened(localReplica)
+    this.#router.opened(localReplica)
   }
 
   #addUninitialized(
@@ -442,9 +353,9 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     replica: ReplicaId,
     log: RangeLog,
     emptiedFor: { index: number; term: number } | null,
-    known: boolean,
+    recorded: boolean,
   ): void {
-    const { random, raftLimits } = this.#context
+    const { random, raftLimits, outbox, runQueue } = this.#context
     const group = new RaftGroup({
       replica,
       replicas: descriptor.replicas,
@@ -456,16 +367,9 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       random,
       limits: raftLimits,
     })
-    const send = (message: Message) => {
-      const store = group.storeOf(message.to)
-      if (store !== undefined) this.#context.send(store, { type: 'raft', range: descriptor.id, message })
-    }
-    const localReplica = new UninitializedReplica(
-      { descriptor, group, emptiedFor, send, wake: (each) => this.wake(each) },
-      known,
-    )
+    const localReplica = new UninitializedReplica({ descriptor, group, emptiedFor, outbox, runQueue }, recorded)
     this.#uninitialized.set(descriptor.id, localReplica)
-    this.#context.opened(localReplica)
+    this.#router.opened(localReplica)
   }
 
   /**
@@ -480,7 +384,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
 
   /** Deletes a replica's data, metadata and log, leaving the tombstone `gone` (none if null). */
   #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: ReplicaTombstone | null): void {
-    if (gone !== null) this.#gone.set(id, gone)
+    if (gone !== null) this.#tombstones.set(id, gone)
     const writes: FamilyWrite[] = []
     const bounds = { start: from, end: to }
     // Spare the keys that another replica now owns after a split or merge.
@@ -488,12 +392,12 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end } })
     }
     const record = gone === null ? null : encodeTombstone(gone.replica, gone.absorption)
-    this.#context.writeLast([...writes, ...destroyReplicaWrites(this.coprocessor.service, id, log, record)])
+    this.#context.batches.writeLast([...writes, ...destroyReplicaWrites(this.coprocessor.service, id, log, record)])
   }
 
   /** Closes a replica: cancels its snapshots, fails its pending requests and stops routing to it. */
   #closeReplica(localReplica: ReplicaHandle, why: string, notifyObserver = true): void {
-    this.#context.cancelSnapshots(localReplica, `the replica ${why}`)
+    this.#context.snapshots.cancel(localReplica, `the replica ${why}`)
     localReplica.abort(
       new BrokerError('REPLICA_GONE', `The replica of range "${localReplica.id}" on this store ${why}`),
     )
@@ -503,7 +407,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
   }
 
   #isInstalling(range: string): boolean {
-    for (const { id } of this.#context.arriving()) if (id === range) return true
+    for (const { id } of this.#context.snapshots.arriving()) if (id === range) return true
     return false
   }
 
@@ -534,7 +438,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
       if (!but.includes(localReplica))
         for (const each of localReplica.boundaries) if (overlaps(each, bounds)) covering.push(each)
     }
-    for (const arriving of this.#context.arriving()) {
+    for (const arriving of this.#context.snapshots.arriving()) {
       if (arriving.service === this.coprocessor.service && overlaps(arriving, bounds)) covering.push(arriving)
     }
     return covering
@@ -547,7 +451,7 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     // A snapshot install was interrupted. Delete the partial data, but keep the uninitialized replica's record.
     if (marker !== null) {
       const own = marker.boundaries.flatMap((each) => subtract(each, this.#covering(FULL)))
-      this.#context.writeLast([
+      this.#context.batches.writeLast([
         ...emptyRange(descriptor, marker, own),
         uninitializedRecord(descriptor, replica, emptiedFor),
       ])
@@ -555,12 +459,5 @@ export class ReplicaSet<Command, Response, Query, Answer, Effect>
     const log = RangeLog.open(engine, id)
     assert(log !== null, `The uninitialized replica of range "${id}" has no log`)
     this.#addUninitialized(descriptor, replica, log, emptiedFor, true)
-  }
-
-  /** Builds a RANGE_NOT_FOUND error, with the local range that now contains `key` as a hint. */
-  #notFound(which: string, key: Uint8Array = FIRST_KEY): BrokerError {
-    const descriptors = this.knownRanges().filter((each) => within(key, each))
-    const hint = descriptors.length === 0 ? null : { descriptors }
-    return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#context.storeId}" has no range ${which}`, { hint })
   }
 }

@@ -111,8 +111,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /^Violation: Linearizability/,
     plant: () => {
       const { read } = Replica.prototype
-      type Host = Replica<never, unknown, never, unknown, unknown>
-      return replace(Replica.prototype, 'read', function (this: Host, run: Parameters<typeof read>[0]) {
+      return replace(Replica.prototype, 'read', function (this: Replica, run: Parameters<typeof read>[0]) {
         return this.group.leads || read.call(this, run)
       })
     },

@@ -3,8 +3,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { refusesGrowth } from '../../../src/kv/client/transport.ts'
 import type { EnginePressure, EngineStats } from '../../../src/kv/engine/engine.ts'
-import { checkDiskPressure, PRESSURE_LIMITS } from '../../../src/kv/store/health/admission.ts'
-import { FreeSpaceMonitor } from '../../../src/kv/store/health/free-space-monitor.ts'
+import { checkDiskPressure, FreeSpaceMonitor, PRESSURE_LIMITS } from '../../../src/kv/store/health/admission.ts'
 import type { StoreOptions } from '../../../src/kv/store/options.ts'
 import { World } from '../../sim/world.ts'
 
@@ -46,7 +45,7 @@ test('a slow disk is logged once a minute, separately from a full disk', async (
   let oldestWriteMs = 1_500
   const engine = { stats: () => stats(50 * GIB, 100 * GIB, { oldestWriteMs }) } as StoreOptions['engine']
   const log = { ...silentLogger, warn: tell, info: tell }
-  const watch = new FreeSpaceMonitor({ engine, log, clock: world.clock, random: world.random, storeId: 's1' })
+  const watch = new FreeSpaceMonitor({ engine, log, clock: world.clock })
   await world.run(50_000)
   expect(told).toEqual([expect.stringContaining('Slow disk')])
   await world.run(20_000)

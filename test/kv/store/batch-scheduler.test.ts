@@ -16,12 +16,11 @@ function setup() {
     return new Promise((resolve) => land.push(resolve))
   }
   let wakes = 0
-  const batches = new BatchScheduler({
+  const batches: BatchScheduler = new BatchScheduler({
     engine,
     clock: world.clock,
-    wake: () => wakes++,
-    onPersisted: () => batches.follow(),
-    failed: () => {},
+    runQueue: { schedule: () => wakes++ },
+    listener: { onBatchWritten: () => batches.follow(), onBatchFailed: () => {} },
   })
   const turn = (sync: boolean, ends = false) => {
     const { writeBatch } = batches

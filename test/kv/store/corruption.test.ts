@@ -2,14 +2,28 @@ import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { type Logger, silentLogger } from '../../../src/base/logging.ts'
 import { readFailed } from '../../../src/kv/engine/disk/errors.ts'
-import { queryFailed } from '../../../src/kv/store/health/corruption.ts'
+import { LoadStats } from '../../../src/kv/store/replica/load-stats.ts'
+import { Queries } from '../../../src/kv/store/replica/queries.ts'
 
 function replica(singleVoter: boolean) {
   const said: string[] = []
   const halted: string[] = []
   const log = { ...silentLogger, error: (_fields: object, text: string) => void said.push(text) } as Logger
-  const host = { id: 'r', group: { singleVoter }, range: { halt: (reason: string) => void halted.push(reason) } }
-  return { said, halted, fail: (cause: unknown) => queryFailed(host, cause, log) }
+  const range = {
+    latest: { id: 'r' },
+    halt: (reason: string) => void halted.push(reason),
+    checkQuery: () => null,
+    query: (cause: unknown) => {
+      throw cause
+    },
+  }
+  const queries = new Queries(range as never, { singleVoter } as never, new LoadStats(), log)
+  const fail = (cause: unknown) => {
+    let failure: BrokerError | null = null
+    queries.execute({ query: cause } as never, 0, (error) => (failure = error))
+    return failure
+  }
+  return { said, halted, fail }
 }
 
 test('a replica with corrupt data is halted, unless it is the only voter', () => {

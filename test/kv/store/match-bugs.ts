@@ -1,6 +1,6 @@
 import { MatchReplica } from '../../../src/kv/lease/index.ts'
 import { LeasedReplica } from '../../../src/kv/lease-driver/leased-replica.ts'
-import type { HeldResponse } from '../../../src/kv/store/replica-observer.ts'
+import type { HeldResponse } from '../../../src/kv/store/replica/watcher.ts'
 
 /** Replaces a method, or a getter, of a class. */
 function replace<Class extends object>(prototype: Class, name: keyof Class & string, by: PropertyDescriptor) {

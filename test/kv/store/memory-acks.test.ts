@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { sendEarlyAcks } from '../../../src/kv/store/replica/memory-acks.ts'
+import { sendEarlyAcks } from '../../../src/kv/store/replica/apply.ts'
 import type { Completion } from '../../../src/kv/store/write-batch.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
@@ -124,7 +124,7 @@ function acknowledged(
   const heard: number[] = []
   const underWay = new Map()
   const proposalOf = (each: (typeof entries)[number]) => {
-    if (each === 'split') return { type: 'act' }
+    if (each === 'split') return { type: 'admin' }
     const [previous, first] = each
     const batch = { epochVersion: 1, run: { stream: 'c', previous, first, count: 1 } }
     const taken = [{ batch, early: true, answer: () => heard.push(first) }]

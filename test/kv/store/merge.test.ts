@@ -29,7 +29,7 @@ describe('a merge', () => {
         proposeMerge: (make: () => unknown) => made.push(make),
       } as unknown as MergingReplica)
       const ask = { type: 'merge-ask', range: RIGHT, left: LEFT, version: 1, stores: ['s1'], thaw } as const
-      expect(right.asked(ask)).toBeNull()
+      expect(right.handleRequest(ask)).toBeNull()
       expect(made[0]!()).toMatchObject({ type: thaw ? 'thaw' : 'freeze' })
       version = 2
       expect(made[0]!).toThrow('its boundary has changed')
@@ -49,11 +49,10 @@ describe('a merge', () => {
     const loop = new MergeLoop({
       storeId: 's1',
       clock: world.clock,
-      schedule: () => {},
-      isAbsorbed: () => false,
-      host: (range) => (range === LEFT ? left : undefined),
+      runQueue: { schedule: () => {} },
+      registry: { initializedReplica: (range) => (range === LEFT ? left : undefined), tombstone: () => null },
       stores: () => ['s1', 's2', 's3'],
-      send: (store) => void asked.set(store, (asked.get(store) ?? 0) + 1),
+      outbox: { send: (store) => void asked.set(store, (asked.get(store) ?? 0) + 1) },
     })
     loop.watch(left)
     await world.run(1_990)

@@ -22,7 +22,7 @@ function proposals(): Proposals<string, string, never, never, never> {
 test('the entry of a scheduled command is not dated before its due time, even if the clock is set back', () => {
   const queue = proposals()
   queue.push(batchOf('client'), ignore)
-  queue.pushOwn(batchOf(''), ignore, 5_000)
+  queue.pushScheduled(batchOf(''), ignore, 5_000)
   expect(queue.next(4_000)!.entry.nowMs).toBe(5_000)
   expect(queue.next(3_000)!.entry.nowMs).toBe(5_000)
   // The next entry uses the clock again.

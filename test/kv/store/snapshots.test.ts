@@ -15,14 +15,16 @@ test('a sender with slow reads leaves half of the time for writes, whatever its 
     log: silentLogger,
     limits: LIMITS,
     bytesPerSecond: undefined,
-    now: () => nowMs,
-    send: (_store, _service, _toSender, { type }) => {
-      if (type !== 'chunk') return
-      chunksAtMs.push(nowMs)
-      nowMs += 10
+    clock: { monotonic: () => nowMs },
+    outbox: {
+      send: (_store, packet) => {
+        if (packet.type !== 'snapshot' || packet.message.type !== 'chunk') return
+        chunksAtMs.push(nowMs)
+        nowMs += 10
+      },
     },
-    admit: () => 'needless',
-    wake: () => {},
+    registry: { admit: () => 'needless' },
+    runQueue: { schedule: () => {}, wake: () => {} },
   })
   const host = {
     descriptor: DESCRIPTOR,

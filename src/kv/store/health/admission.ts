@@ -1,6 +1,8 @@
+import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { GROWTH_REFUSED } from '../../client/transport.ts'
-import type { EngineStats } from '../../engine/engine.ts'
+import type { Logger } from '../../../base/logging.ts'
+import { GROWTH_REFUSED, refusesGrowth } from '../../client/transport.ts'
+import type { Engine, EngineStats } from '../../engine/engine.ts'
 
 const GIB = 1024 ** 3
 
@@ -29,6 +31,61 @@ export const PRESSURE_LIMITS: PressureLimits = {
 const RELIEF_SHARE = 0.1
 /** The fraction that must stay free on a disk smaller than 4 GiB. */
 const SMALL_DISK_SHARE = 0.25
+const POLL_MS = 1_000
+/** Poll interval during a compaction backlog, which is usually brief. */
+const BACKLOG_POLL_MS = 100
+/** A write slower than this is logged, because clients are waiting for it. */
+const SLOW_MS = 1_000
+/** Minimum interval between slow-disk warnings. */
+const WARN_INTERVAL_MS = 60_000
+
+export interface FreeSpaceMonitorOptions {
+  engine: Engine
+  clock: Clock
+  log: Logger
+  pressureLimits?: Partial<PressureLimits>
+}
+
+/** Polls the engine for free space and write latency. */
+export class FreeSpaceMonitor {
+  /** The error for commands that need space, while the disk is almost full or overloaded. Otherwise null. */
+  refusal: BrokerError | null = null
+  /** Equal to `refusal` if the condition is likely to last, so that retrying is pointless. Otherwise null. */
+  lastingRefusal: BrokerError | null = null
+  readonly #options: FreeSpaceMonitorOptions
+  #stopTimer: (() => void) | null = null
+  #warnedSlowMs = Number.NEGATIVE_INFINITY
+
+  constructor(options: FreeSpaceMonitorOptions) {
+    this.#options = options
+    if (options.engine.stats().pressure !== undefined) this.#poll()
+  }
+
+  stop(): void {
+    this.#stopTimer?.()
+  }
+
+  #poll(): void {
+    const { engine, pressureLimits, log, clock } = this.#options
+    const before = this.lastingRefusal
+    const stats = engine.stats()
+    this.#warnIfSlow(stats.pressure?.oldestWriteMs ?? 0)
+    this.refusal = checkDiskPressure(stats, before, { ...PRESSURE_LIMITS, ...pressureLimits })
+    this.lastingRefusal = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
+    if (this.lastingRefusal !== null && before === null)
+      log.warn({ err: this.lastingRefusal }, 'Disk almost full or stalled: rejecting writes')
+    if (this.lastingRefusal === null && before !== null) log.info({}, 'Disk recovered: accepting writes again')
+    this.#stopTimer = clock.after(this.refusal === this.lastingRefusal ? POLL_MS : BACKLOG_POLL_MS, () => this.#poll())
+  }
+
+  #warnIfSlow(waitMs: number): void {
+    const { log, clock } = this.#options
+    const nowMs = clock.monotonic()
+    if (waitMs < SLOW_MS || nowMs - this.#warnedSlowMs < WARN_INTERVAL_MS) return
+    this.#warnedSlowMs = nowMs
+    log.warn({ waitMs: Math.round(waitMs) }, 'Slow disk: a write is delaying clients; see flockmq_store_sync_seconds')
+  }
+}
 
 /**
  * Returns the error for commands that need disk space, or null if they are accepted. The store recovers without a

@@ -2,7 +2,7 @@ import type { HealthReason } from '../../../base/health.ts'
 import type { MetricSink } from '../../../base/metrics.ts'
 import { type Engine, FAMILIES } from '../../engine/engine.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import type { Range } from '../../range/range.ts'
+import type { ErasedRange } from '../erased-types.ts'
 import type { LoadStats } from '../replica/load-stats.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
@@ -41,19 +41,19 @@ export interface RangeStats {
   lag: Readonly<Record<string, number | null>>
 }
 
-type Served = Pick<ReplicaHandle, 'group' | 'halted'> & {
+type MeasuredReplica = Pick<ReplicaHandle, 'group' | 'halted'> & {
   readonly descriptor: RangeDescriptor
   readonly load: { commands: number; bytes: number }
-  readonly traffic: LoadStats
-  readonly range: Pick<Range<never, unknown, never, unknown, unknown>, 'applied' | 'streams'>
+  readonly loadStats: LoadStats
+  readonly range: Pick<ErasedRange, 'applied' | 'streams'>
 }
 
-export function statsOf({ range, descriptor, halted, load, group, traffic }: Served): RangeStats {
+export function statsOf({ range, descriptor, halted, load, group, loadStats }: MeasuredReplica): RangeStats {
   const { index, hash } = range.applied
   const { leads, term, log, leaderStore, replica } = group
   const { commit, lastIndex, role, quiescent, config } = group.status()
   const learner = config.learners.includes(replica) || config.learnersNext.includes(replica)
-  const { commands, queries, refused } = traffic
+  const { commands, queries, refused } = loadStats
   return {
     descriptor,
     index,
@@ -73,7 +73,7 @@ export function statsOf({ range, descriptor, halted, load, group, traffic }: Ser
     role: role === 'leader' ? 'leader' : learner ? 'learner' : role === 'follower' ? 'follower' : 'candidate',
     taken: { commands, queries },
     refused,
-    splitHint: leads ? traffic.middle(descriptor) : null,
+    splitHint: leads ? loadStats.middle(descriptor) : null,
     lag: leads ? lagOf(group) : {},
   }
 }

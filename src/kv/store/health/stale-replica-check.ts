@@ -1,11 +1,7 @@
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
-import type { Packet } from '../transport/packet.ts'
-
-export interface StaleReplicaCheckOptions {
-  storeId: string
-  send(store: string, packet: Packet): void
-}
+import type { ReplicaRegistry } from '../replica-registry.ts'
+import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
  * Detects replicas that missed their own removal, by asking their peers whenever they have received no message for a
@@ -16,18 +12,22 @@ export interface StaleReplicaCheckOptions {
  * arrives.
  */
 export class StaleReplicaCheck {
-  readonly #options: StaleReplicaCheckOptions
+  readonly #storeId: string
+  readonly #registry: ReplicaRegistry
+  readonly #outbox: PacketOutbox
   #rounds = 0
 
-  constructor(options: StaleReplicaCheckOptions) {
-    this.#options = options
+  constructor(storeId: string, registry: ReplicaRegistry, outbox: PacketOutbox) {
+    this.#storeId = storeId
+    this.#registry = registry
+    this.#outbox = outbox
   }
 
   /** Runs one round over all local replicas. Returns false if none of them has peers. */
-  ask(replicas: Iterable<ReplicaHandle>): boolean {
+  round(): boolean {
     let any = false
     this.#rounds++
-    for (const replica of replicas) {
+    for (const replica of this.#registry.replicas()) {
       const { group } = replica
       if (group.singleReplica) continue
       any = true
@@ -41,16 +41,16 @@ export class StaleReplicaCheck {
 
   /** Silence is normal in a quiesced group, so only one peer is asked per round, in rotation. */
   #queryPeers({ id, group }: ReplicaHandle, replicas: RangeDescriptor['replicas']): void {
-    const others = replicas.filter(({ store }) => store !== this.#options.storeId)
-    const asked = group.quiescent ? this.#oneOf(others) : others
-    for (const { store } of asked) {
-      this.#options.send(store, { type: 'stranger', range: id, replica: group.replica })
+    const others = replicas.filter(({ store }) => store !== this.#storeId)
+    const peers = group.quiescent ? this.#oneOf(others) : others
+    for (const { store } of peers) {
+      this.#outbox.send(store, { type: 'stranger', range: id, replica: group.replica })
     }
   }
 
   #sendDescriptor(descriptor: RangeDescriptor): void {
-    const others = descriptor.replicas.filter(({ store }) => store !== this.#options.storeId)
-    for (const { store } of this.#oneOf(others)) this.#options.send(store, { type: 'introduction', descriptor })
+    const others = descriptor.replicas.filter(({ store }) => store !== this.#storeId)
+    for (const { store } of this.#oneOf(others)) this.#outbox.send(store, { type: 'introduction', descriptor })
   }
 
   #oneOf<Item>(items: readonly Item[]): readonly Item[] {

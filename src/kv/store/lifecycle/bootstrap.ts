@@ -71,15 +71,15 @@ export function loadRanges(
   storeId: string,
   meta: Write[],
   raft: Write[],
-): { ranges: StoredRange[]; newcomers: UninitializedRecord[]; damaged: Damaged[] } {
+): { ranges: StoredRange[]; uninitialized: UninitializedRecord[]; damaged: Damaged[] } {
   const prefix = servicePrefix(service)
   const cursor = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
   const ranges: StoredRange[] = []
-  const newcomers: UninitializedRecord[] = []
+  const uninitialized: UninitializedRecord[] = []
   const damaged: Damaged[] = []
   while (cursor.next()) {
     const { kind, range: id } = recordOf(cursor.key, service)
-    if (kind === 'n') newcomers.push(decodeUninitialized(new Uint8Array(cursor.value)))
+    if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(cursor.value)))
     // A range with an install marker has only part of a snapshot, so ignore its other records.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(cursor.value))
@@ -91,7 +91,7 @@ export function loadRanges(
     }
   }
   cursor.close()
-  return { ranges, newcomers, damaged }
+  return { ranges, uninitialized, damaged }
 }
 
 /** Returns the stored ranges that have no voter on another store, and so could not be rebuilt. */

@@ -1,18 +1,24 @@
 import type { Clock } from '../../../base/clock.ts'
-import type { MergeRequest, MergeResponse, Packet } from '../transport/packet.ts'
+import type { ReplicaTombstone } from '../replica/raft-schema.ts'
+import type { RunQueue } from '../run-queue.ts'
+import type { PacketOutbox } from '../transport/outbox.ts'
+import type { MergeRequest, MergeResponse } from '../transport/packet.ts'
 import type { MergingReplica } from './merge.ts'
+
+/** Finds the local replicas that take part in a merge. `ReplicaRegistry` implements it. */
+export interface MergeParticipants {
+  initializedReplica(range: string): MergingReplica | undefined
+  tombstone(range: string): ReplicaTombstone | null
+}
 
 export interface MergeLoopOptions {
   storeId: string
   clock: Clock
-  send(store: string, packet: Packet): void
-  host(range: string): MergingReplica | undefined
-  /** Whether the range was merged into another one. */
-  isAbsorbed(range: string): boolean
-  /** Returns all known stores. */
+  registry: MergeParticipants
+  outbox: Pick<PacketOutbox, 'send'>
+  runQueue: Pick<RunQueue, 'schedule'>
+  /** Returns the ids of all known stores in the cluster. */
   stores(): readonly string[]
-  /** Schedules an iteration of the store loop. */
-  schedule(): void
 }
 
 /** Retry interval for merge requests. It is short because the right range is unavailable during a merge. */
@@ -35,20 +41,20 @@ export class MergeLoop {
   }
 
   /** Starts driving the replica's merge, if it leads one. */
-  watch(host: MergingReplica): void {
-    if (!host.merger.busy) return
-    this.#replicas.add(host)
+  watch(replica: MergingReplica): void {
+    if (!replica.merger.busy) return
+    this.#replicas.add(replica)
     this.#stop ??= this.#options.clock.after(0, () => this.#tick())
   }
 
-  take(from: string, packet: MergeRequest | MergeResponse): void {
-    const { host, isAbsorbed } = this.#options
-    const found = host(packet.range)
-    if (packet.type === 'merge-answer') return found?.merger.answered(packet)
+  receive(from: string, packet: MergeRequest | MergeResponse): void {
+    const { registry } = this.#options
+    const found = registry.initializedReplica(packet.range)
+    if (packet.type === 'merge-answer') return found?.merger.handleResponse(packet)
     const { left, version, range: right, thaw } = packet
-    const answer = found?.merger.asked(packet) ?? null
-    if (answer !== null) this.#send(from, answer)
-    else if (found === undefined && thaw && isAbsorbed(right)) {
+    const response = found?.merger.handleRequest(packet) ?? null
+    if (response !== null) this.#send(from, response)
+    else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
       // The range was merged into a different range, so it must have been thawed first.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
@@ -62,28 +68,28 @@ export class MergeLoop {
 
   #tick(): void {
     this.#stop = null
-    const { clock, host, stores, schedule } = this.#options
+    const { clock, registry, stores, runQueue } = this.#options
     const nowMs = clock.monotonic()
     const broadcast = nowMs - this.#broadcastMs >= BROADCAST_MS
     if (broadcast) this.#broadcastMs = nowMs
     for (const left of this.#replicas) {
       const { taking } = left.range.merge
-      if (!left.merger.busy || taking === null || host(left.id) !== left) {
+      if (!left.merger.busy || taking === null || registry.initializedReplica(left.id) !== left) {
         this.#replicas.delete(left)
         continue
       }
-      const ask = left.merger.tick(nowMs, host(taking.right))
-      if (ask === null) continue
-      for (const store of broadcast && ask.thaw ? new Set([...ask.stores, ...stores()]) : ask.stores) {
-        this.#send(store, ask)
+      const request = left.merger.tick(nowMs, registry.initializedReplica(taking.right))
+      if (request === null) continue
+      for (const store of broadcast && request.thaw ? new Set([...request.stores, ...stores()]) : request.stores) {
+        this.#send(store, request)
       }
     }
-    schedule()
+    runQueue.schedule()
     if (this.#replicas.size > 0) this.#stop ??= clock.after(RETRY_MS, () => this.#tick())
   }
 
   #send(store: string, packet: MergeRequest | MergeResponse): void {
-    if (store === this.#options.storeId) this.take(store, packet)
-    else this.#options.send(store, packet)
+    if (store === this.#options.storeId) this.receive(store, packet)
+    else this.#options.outbox.send(store, packet)
   }
 }

@@ -1,12 +1,8 @@
 import { BrokerError } from '../../../base/errors.ts'
-import type { Entry } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import { decodeEntry } from '../../range/entry.ts'
 import { areAdjacent, type MergeState, sameStores, storesOf } from '../../range/merge.ts'
-import type { FrozenRange, MergeProposal } from '../../range/range.ts'
+import type { MergeProposal } from '../../range/range.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
-import type { Replica } from '../replica/replica.ts'
-import type { ReplicaSet } from '../replica-set.ts'
 import type { MergeRequest, MergeResponse } from '../transport/packet.ts'
 
 /** The view of a replica that the merge protocol needs. */
@@ -29,7 +25,7 @@ export interface MergingReplica {
  */
 const ATTEMPT_MS_MAX = 5_000
 
-type Answer = (error: Error | null) => void
+type Callback = (error: Error | null) => void
 
 /**
  * The leader's side of the merge protocol, for both the left and the right range. It keeps no essential state: a new
@@ -51,7 +47,7 @@ export class Merger {
   /** Whether a merge entry is in flight. The next step waits for its result. */
   #proposing = false
   /** The callback of the caller that started the merge. */
-  #waiting: Answer | null = null
+  #waiting: Callback | null = null
   #reason = ''
 
   constructor(replica: MergingReplica) {
@@ -64,7 +60,7 @@ export class Merger {
   }
 
   /** Returns an error if a merge currently forbids changing the replica set, and otherwise null. */
-  bound(): BrokerError | null {
+  changeRefusal(): BrokerError | null {
     const { id, range } = this.#replica
     const { taking, frozen } = range.merge
     if (!this.#proposing && frozen === null && (taking === null || taking.cancelled)) return null
@@ -75,7 +71,7 @@ export class Merger {
    * Starts merging the right neighbour. `done` is called when the merge commits or is cancelled, or this replica stops
    * leading.
    */
-  begin(right: RangeDescriptor, done: Answer): void {
+  begin(right: RangeDescriptor, done: Callback): void {
     this.#propose(
       () => {
         const left = this.#replica.range.latest
@@ -112,7 +108,7 @@ export class Merger {
    * Handles a freeze or thaw request on the right range. Returns null if this replica does not lead or has no response
    * yet.
    */
-  asked({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
+  handleRequest({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
     const { range, group } = this.#replica
     if (!group.leads || !group.established || this.#proposing) return null
     const { latest, merge } = range
@@ -141,7 +137,7 @@ export class Merger {
     if (merge.taking !== null) return refused(`it is already merging with range "${merge.taking.right}"`)
     if (storesOf(latest).join('\0') !== [...stores].sort().join('\0'))
       return refused('its replicas are on different stores')
-    if (this.#replica.unsettled() !== null || !this.#allFollow()) return null
+    if (this.#replica.unsettled() !== null || !this.#allReplicating()) return null
     this.#propose(() => {
       const objection = this.#replica.unsettled()
       if (objection !== null) throw refusal(left, latest.id, objection)
@@ -154,7 +150,7 @@ export class Merger {
     return null
   }
 
-  answered({ right, version, state, descriptor, index, term, reason }: MergeResponse): void {
+  handleResponse({ right, version, state, descriptor, index, term, reason }: MergeResponse): void {
     const { range, group } = this.#replica
     const { taking } = range.merge
     if (taking === null || this.#proposing || !group.established) return
@@ -179,7 +175,7 @@ export class Merger {
   }
 
   /** Fails the caller's request because this replica no longer leads. The next leader finishes the merge. */
-  lost(error: BrokerError): void {
+  leadershipLost(error: BrokerError): void {
     const waiting = this.#waiting
     this.#waiting = null
     this.#sinceMs = null
@@ -192,7 +188,7 @@ export class Merger {
     this.#propose(() => ({ type, right, version }))
   }
 
-  #propose(make: () => MergeProposal, answer: Answer = () => {}): void {
+  #propose(make: () => MergeProposal, answer: Callback = () => {}): void {
     this.#proposing = true
     this.#replica.proposeMerge(make, (error) => {
       this.#proposing = false
@@ -229,29 +225,11 @@ export class Merger {
     )
   }
 
-  #allFollow(): boolean {
+  #allReplicating(): boolean {
     return this.#replica.group.peers().every(({ active, state, lost }) => active && state === 'replicate' && !lost)
   }
 }
 
 function refusal(left: string, right: string, reason: string): BrokerError {
   return new BrokerError('CONFLICT', `Cannot merge range "${right}" into range "${left}": ${reason}`)
-}
-
-/**
- * Returns the local right range for a merge commit, 'waits' until that range is fully applied, or null if the entry has
- * no effect. If the right replica is missing, halts the left range rather than merge without its data.
- */
-export function rightOf<Command, Response, Query, Answer, Effect>(
-  { data, index }: Entry,
-  replica: Replica<Command, Response, Query, Answer, Effect>,
-  service: ReplicaSet<Command, Response, Query, Answer, Effect>,
-): FrozenRange | 'waits' | null {
-  const merge = decodeEntry(data, (payload) => service.coprocessor.decode(payload))
-  if (merge.type !== 'merge-commit' || !replica.range.takes(merge)) return null
-  const right = service.rightOf(replica, merge)
-  if (right === null) {
-    replica.range.halt(`entry ${index} merges range "${merge.right.id}", which has no replica on this node`)
-  }
-  return right
 }

@@ -5,7 +5,7 @@ import { FIRST_KEY } from '../../snapshot/index.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
 
 /** An initialized replica, with its persisted and its latest applied descriptor. */
-interface Holder {
+interface InitializedReplica {
   readonly descriptor: RangeDescriptor
   readonly range: { readonly latest: RangeDescriptor }
 }
@@ -17,12 +17,12 @@ interface Holder {
  * A range owns its start key for its whole lifetime, and the boundary version at any key only increases. So if another
  * range with a higher version covers that key, the range no longer exists.
  */
-export function absorbedBy<Host extends Holder>(
-  hosts: Iterable<Host>,
+export function absorbedBy<Local extends InitializedReplica>(
+  replicas: Iterable<Local>,
   by: RangeDescriptor,
   replaced: readonly unknown[],
-): Host[] {
-  const all = [...hosts]
+): Local[] {
+  const all = [...replicas]
   const absorbed = all.filter(({ range: { latest } }) => {
     const isLater = latest.id !== by.id && latest.epoch.version < by.epoch.version
     return isLater && within(latest.start ?? FIRST_KEY, by)
@@ -37,12 +37,12 @@ export function absorbedBy<Host extends Holder>(
  * `start`.
  */
 export function isNeeded(
-  hosts: Iterable<Holder>,
+  replicas: Iterable<InitializedReplica>,
   { start }: Bounds,
   { into, version }: Absorption,
   gone: readonly unknown[],
 ): boolean {
-  for (const left of hosts) {
+  for (const left of replicas) {
     const { id, end, epoch } = left.range.latest
     const isLeft = id === into || (end !== undefined && start !== undefined && compareBytes(end, start) === 0)
     if (isLeft && !gone.includes(left) && epoch.version < version) return true

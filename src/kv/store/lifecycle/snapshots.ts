@@ -1,9 +1,10 @@
 import { crc32 } from 'node:zlib'
+import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
 import { TokenBucket } from '../../../base/token-bucket.ts'
 import type { Engine } from '../../engine/engine.ts'
 import type { ReplicaId } from '../../raft/index.ts'
-import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
+import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { afterPrefix } from '../../range/schema.ts'
 import {
   recordsPrefix,
@@ -15,6 +16,8 @@ import {
   SnapshotSender,
 } from '../../snapshot/index.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
+import type { RunQueue } from '../run-queue.ts'
+import type { PacketOutbox } from '../transport/outbox.ts'
 import type { WriteBatch } from '../write-batch.ts'
 
 /** A replica that can be the source of a snapshot. */
@@ -30,16 +33,22 @@ export interface SnapshotAdmission {
   ended(outcome: 'installed' | 'emptied'): void
 }
 
+/** The response to a snapshot offer: accepted, not needed by the replica, or refused with a reason. */
+export type SnapshotDecision = SnapshotAdmission | 'needless' | { refused: string }
+
+/** The local replicas, as the destination of incoming snapshots. `ReplicaRegistry` implements it. */
+export interface SnapshotTarget {
+  /** Closes the replica so that the snapshot can be installed, or returns the reason for declining the snapshot. */
+  admit(offer: SnapshotOffer): SnapshotDecision
+}
+
 export interface SnapshotsOptions {
   engine: Engine
   log: Logger
-  /** Monotonic ms. */
-  now(): number
-  send(store: string, service: ServiceName, toSender: boolean, message: SnapshotMessage): void
-  /** Closes the replica so that the snapshot can be installed, or returns the reason for declining it. */
-  admit(offer: SnapshotOffer, from: string): SnapshotAdmission | 'needless' | { refused: string }
-  /** Schedules the store loop, and the given replica if there is one. */
-  wake(host: ReplicaHandle | null): void
+  clock: Pick<Clock, 'monotonic'>
+  registry: SnapshotTarget
+  outbox: Pick<PacketOutbox, 'send'>
+  runQueue: Pick<RunQueue, 'schedule' | 'wake'>
   bytesPerSecond: number | undefined
   limits?: Partial<SnapshotLimits>
 }
@@ -61,7 +70,7 @@ const REST_MS_MAX = 100
 const ELECTION_SILENCE_MS_MAX = 1_000
 
 interface Outgoing {
-  host: SnapshotSourceReplica
+  source: SnapshotSourceReplica
   to: ReplicaId
   store: string
   /** Null while the snapshot is queued. */
@@ -91,7 +100,11 @@ export class Snapshots {
   constructor(options: SnapshotsOptions) {
     this.#options = options
     this.#limits = { ...SNAPSHOT_LIMITS, ...options.limits }
-    this.#bucket = new TokenBucket(options.bytesPerSecond ?? SNAPSHOT_BYTES_PER_SECOND, options.now(), BURST_BYTES)
+    this.#bucket = new TokenBucket(
+      options.bytesPerSecond ?? SNAPSHOT_BYTES_PER_SECOND,
+      options.clock.monotonic(),
+      BURST_BYTES,
+    )
   }
 
   get busy(): boolean {
@@ -111,32 +124,32 @@ export class Snapshots {
 
   /** Called when a replica of the range campaigns. Aborts the incoming snapshot if its sender has also gone silent. */
   abortIfSenderSilent(range: string): void {
-    const nowMs = this.#options.now()
+    const nowMs = this.#options.clock.monotonic()
     for (const { offer, admission } of this.#incoming.values()) {
       if (offer.descriptor.id !== range || admission.receiver.silentMs(nowMs) < ELECTION_SILENCE_MS_MAX) continue
       admission.receiver.cancel('the sender is unresponsive and the range is electing a leader')
-      this.#options.wake(null)
+      this.#options.runQueue.schedule()
     }
   }
 
   /** Queues a snapshot from the local leader to replica `to`. */
-  request(host: SnapshotSourceReplica, to: ReplicaId, store: string): void {
-    for (const each of this.#outgoing.values()) if (each.host === host && each.to === to) return
-    this.#outgoing.set(++this.#streams, { host, to, store, sender: null, term: host.group.term })
-    this.#options.wake(null)
+  request(source: SnapshotSourceReplica, to: ReplicaId, store: string): void {
+    for (const each of this.#outgoing.values()) if (each.source === source && each.to === to) return
+    this.#outgoing.set(++this.#streams, { source, to, store, sender: null, term: source.group.term })
+    this.#options.runQueue.schedule()
   }
 
   /** Cancels all outgoing snapshots of a replica. */
-  cancel(host: ReplicaHandle, reason: string): void {
+  cancel(source: ReplicaHandle, reason: string): void {
     for (const [stream, each] of this.#outgoing) {
-      if (each.host !== host) continue
+      if (each.source !== source) continue
       if (each.sender === null) this.#outgoing.delete(stream)
       else each.sender.cancel(reason)
     }
   }
 
   receive(from: string, toSender: boolean, message: SnapshotMessage): void {
-    const nowMs = this.#options.now()
+    const nowMs = this.#options.clock.monotonic()
     if (toSender) {
       const outgoing = this.#outgoing.get(message.stream)
       if (outgoing?.store !== from) return
@@ -147,7 +160,7 @@ export class Snapshots {
     else if (message.type === 'chunk' || message.type === 'end' || message.type === 'cancel') {
       this.#incoming.get(`${from} ${message.stream}`)?.admission.receiver.receive(message, nowMs)
     }
-    this.#options.wake(null)
+    this.#options.runQueue.schedule()
   }
 
   /**
@@ -168,7 +181,7 @@ export class Snapshots {
 
   /** Sends the chunks that are ready, and adds received data to the next batch. */
   pump(writeBatch: WriteBatch): void {
-    const nowMs = this.#options.now()
+    const nowMs = this.#options.clock.monotonic()
     for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, writeBatch)
     if (nowMs >= this.#restUntilMs) this.#sendAll(nowMs)
     for (const [name, incoming] of this.#incoming) this.#write(name, incoming, nowMs, writeBatch)
@@ -179,51 +192,58 @@ export class Snapshots {
    * whole ms, so that the timer does not fire early.
    */
   waitMs(): number | null {
-    const nowMs = this.#options.now()
+    const nowMs = this.#options.clock.monotonic()
     let waitMs = this.#incoming.size > 0 ? 1_000 : Number.POSITIVE_INFINITY
     for (const { sender } of this.#outgoing.values()) waitMs = Math.min(waitMs, sender?.waitMs(nowMs) ?? 1_000)
     return waitMs === Number.POSITIVE_INFINITY ? null : Math.ceil(Math.max(1, waitMs, this.#restUntilMs - nowMs))
   }
 
-  #open(stream: number, { host, to, term }: Outgoing): SnapshotSender | null {
-    const { engine, now } = this.#options
-    const snapshot = host.group.leads && host.group.term === term ? host.snapshot() : null
+  #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
+    const { engine, clock } = this.#options
+    const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
     // The persisted state may predate the recipient's membership. Report a failure, so that Raft retries later.
-    if (snapshot === null || !host.descriptor.replicas.some(({ replica }) => replica === to)) {
-      host.group.step({ type: 'snapshot-report', id: to, arrived: false })
+    if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
+      source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null
     }
-    const { descriptor } = host
+    const { descriptor } = source
     const { start, end, service, id } = descriptor
     const prefix = recordsPrefix(service, id)
     const records = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
-    const source = { data: engine.cursor(service, { start, end }), records }
-    const offer: SnapshotOffer = { type: 'offer', stream, from: host.group.replica, to, term, snapshot, descriptor }
-    const nowMs = now()
-    return new SnapshotSender({ offer, source, bucket: this.#bucket, limits: this.#limits, checksum: crc32, nowMs })
+    const cursors = { data: engine.cursor(service, { start, end }), records }
+    const offer: SnapshotOffer = { type: 'offer', stream, from: source.group.replica, to, term, snapshot, descriptor }
+    const nowMs = clock.monotonic()
+    return new SnapshotSender({
+      offer,
+      source: cursors,
+      bucket: this.#bucket,
+      limits: this.#limits,
+      checksum: crc32,
+      nowMs,
+    })
   }
 
   #sendAll(nowMs: number): void {
     for (const [stream, outgoing] of this.#outgoing) this.#send(stream, outgoing, nowMs)
-    const tookMs = this.#options.now() - nowMs
+    const tookMs = this.#options.clock.monotonic() - nowMs
     if (tookMs >= READ_MS) this.#restUntilMs = nowMs + tookMs + Math.min(tookMs, REST_MS_MAX)
   }
 
-  #send(stream: number, { host, to, store, sender, term }: Outgoing, nowMs: number): void {
+  #send(stream: number, { source, to, store, sender, term }: Outgoing, nowMs: number): void {
     if (sender === null) return
-    if (!host.group.leads || host.group.term !== term) sender.cancel('the leader has changed')
+    if (!source.group.leads || source.group.term !== term) sender.cancel('the leader has changed')
     for (let next = sender.next(nowMs); next !== null; next = sender.next(nowMs)) {
-      this.#options.send(store, host.service, false, next)
-      if (this.#options.now() - nowMs >= READ_MS) break
+      this.#options.outbox.send(store, { type: 'snapshot', service: source.service, toSender: false, message: next })
+      if (this.#options.clock.monotonic() - nowMs >= READ_MS) break
     }
     if (sender.outcome === null) return
     this.#outgoing.delete(stream)
     const arrived = sender.outcome !== 'failed'
     this.counts[arrived ? 'sent' : 'failed']++
-    const fields = { range: host.id, store, reason: sender.reason }
-    if (!arrived) this.#options.log.warn(fields, 'Failed to send a snapshot')
-    host.group.step({ type: 'snapshot-report', id: to, arrived })
-    this.#options.wake(host)
+    const fields = { range: source.id, host: store, reason: sender.reason }
+    if (!arrived) this.#options.log.warn(fields, `Failed to send a snapshot to node ${store}`)
+    source.group.step({ type: 'snapshot-report', id: to, arrived })
+    this.#options.runQueue.wake(source)
   }
 
   #offered(from: string, offer: SnapshotOffer, writeBatch: WriteBatch): void {
@@ -231,15 +251,16 @@ export class Snapshots {
     const { stream } = offer
     const name = `${from} ${stream}`
     if (this.#incoming.has(name)) return
-    const answer = (message: SnapshotMessage) => this.#options.send(from, service, true, message)
+    const answer = (message: SnapshotMessage) =>
+      this.#options.outbox.send(from, { type: 'snapshot', service, toSender: true, message })
     const tooMany = this.#incoming.size >= RECEIVERS_MAX
-    const admission = tooMany ? { refused: 'too many incoming snapshots' } : this.#options.admit(offer, from)
+    const admission = tooMany ? { refused: 'too many incoming snapshots' } : this.#options.registry.admit(offer)
     if (admission === 'needless') answer({ type: 'done', stream, outcome: 'needless' })
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
     // Add the first writes now, so that they directly follow the closed replica's last writes in the same batch.
-    this.#write(name, this.#incoming.get(name)!, this.#options.now(), writeBatch)
+    this.#write(name, this.#incoming.get(name)!, this.#options.clock.monotonic(), writeBatch)
   }
 
   #write(name: string, { from, offer, admission }: Incoming, nowMs: number, writeBatch: WriteBatch): void {
@@ -250,20 +271,20 @@ export class Snapshots {
       if (batch.sync) writeBatch.sync = true
       writeBatch.urgent = true
       writeBatch.onPersisted.push(() => {
-        receiver.persisted(this.#options.now())
-        this.#options.wake(null)
+        receiver.persisted(this.#options.clock.monotonic())
+        this.#options.runQueue.schedule()
       })
     }
     const { service } = offer.descriptor
     for (let answer = receiver.answer(); answer !== null; answer = receiver.answer()) {
-      this.#options.send(from, service, true, answer)
+      this.#options.outbox.send(from, { type: 'snapshot', service, toSender: true, message: answer })
     }
     if (receiver.outcome === null || !receiver.idle) return
     this.#incoming.delete(name)
     const installed = receiver.outcome === 'installed'
     this.counts[installed ? 'installed' : 'failed']++
-    const fields = { range: offer.descriptor.id, from, reason: receiver.reason }
-    if (!installed) this.#options.log.warn(fields, 'Failed to receive a snapshot')
+    const fields = { range: offer.descriptor.id, host: from, reason: receiver.reason }
+    if (!installed) this.#options.log.warn(fields, `Failed to receive a snapshot from node ${from}`)
     admission.ended(installed ? 'installed' : 'emptied')
   }
 }

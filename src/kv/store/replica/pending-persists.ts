@@ -6,9 +6,15 @@ interface PendingPersist {
   /** The report for Raft, if the batch contains log entries or hard state. */
   persisted: Persisted | null
   /** Raft messages that may be sent only once this batch and all earlier ones are durable. */
-  promises: Message[]
+  messages: Message[]
   /** The last entry whose writes are in this batch or an earlier one. */
   applied: number
+}
+
+/** The part of `Replica` that continues once a write batch is durable. */
+export interface PersistingReplica {
+  send(message: Message): void
+  onPersisted(persisted: Persisted | null, applied: number): void
 }
 
 /**
@@ -16,33 +22,31 @@ interface PendingPersist {
  * durable.
  */
 export class PendingPersists {
-  readonly #send: (message: Message) => void
-  readonly #onPersisted: (persisted: Persisted | null, applied: number) => void
+  readonly #replica: PersistingReplica
   /** The latest pending write of log entries or hard state. */
   #lastWrite: PendingPersist | null = null
   #closed = false
 
-  constructor(send: (message: Message) => void, landed: (persisted: Persisted | null, applied: number) => void) {
-    this.#send = send
-    this.#onPersisted = landed
+  constructor(replica: PersistingReplica) {
+    this.#replica = replica
   }
 
   /** Records that the next batch contains log entries or hard state, and so must be synced. */
-  write(writeBatch: WriteBatch, persisted: Persisted, promises: readonly Message[], applied: number): void {
+  write(writeBatch: WriteBatch, persisted: Persisted, messages: readonly Message[], applied: number): void {
     writeBatch.sync = true
-    this.#lastWrite = { persisted, promises: [...promises], applied }
+    this.#lastWrite = { persisted, messages: [...messages], applied }
     this.#register(writeBatch, this.#lastWrite)
   }
 
   /** Records that the next batch contains only the writes of entries up to `applied`, which need no sync. */
-  effects(writeBatch: WriteBatch, applied: number): void {
-    this.#register(writeBatch, { persisted: null, promises: [], applied })
+  appliedOnly(writeBatch: WriteBatch, applied: number): void {
+    this.#register(writeBatch, { persisted: null, messages: [], applied })
   }
 
   /** Sends messages after the latest pending log write completes, or immediately if there is none. */
-  promise(promises: readonly Message[]): void {
-    if (this.#lastWrite !== null) this.#lastWrite.promises.push(...promises)
-    else for (const message of promises) this.#send(message)
+  sendWhenDurable(messages: readonly Message[]): void {
+    if (this.#lastWrite !== null) this.#lastWrite.messages.push(...messages)
+    else for (const message of messages) this.#replica.send(message)
   }
 
   /** Ignores all batches that complete from now on. */
@@ -54,8 +58,8 @@ export class PendingPersists {
     writeBatch.onPersisted.push(() => {
       if (this.#lastWrite === pending) this.#lastWrite = null
       if (this.#closed) return
-      this.#onPersisted(pending.persisted, pending.applied)
-      for (const message of pending.promises) this.#send(message)
+      this.#replica.onPersisted(pending.persisted, pending.applied)
+      for (const message of pending.messages) this.#replica.send(message)
     })
   }
 }

@@ -1,42 +1,30 @@
 import { BrokerError } from '../../../base/errors.ts'
 import { Fifo } from '../../../base/fifo.ts'
 import type { BatchCallback, CommandBatch } from '../../client/transport.ts'
-import type { ApplyResult } from '../../range/apply-result.ts'
 import type { Entry } from '../../range/entry.ts'
-import type { Range } from '../../range/range.ts'
+import type { ErasedRange, ErasedResult } from '../erased-types.ts'
 import type { StoreLimits } from '../limits.ts'
 import type { RaftGroup } from './raft-group.ts'
 
-interface ProposedBatch<Command, Response> {
-  batch: CommandBatch<Command>
-  answer: BatchCallback<Response>
+interface ProposedBatch {
+  batch: CommandBatch<unknown>
+  answer: BatchCallback<unknown>
   /** Whether the client wants an early acknowledgement when a quorum has received the entry. */
   early: boolean
 }
 
 /** An entry proposed by this replica, with the callbacks that wait for it. */
-export type Proposal<Command, Response> =
-  | { type: 'commands'; entry: Entry<Command>; taken: readonly ProposedBatch<Command, Response>[]; early: boolean }
-  | { type: 'act'; entry: Entry<Command>; answer: (error: Error | null) => void }
+export type Proposal =
+  | { type: 'commands'; entry: Entry<unknown>; taken: readonly ProposedBatch[]; early: boolean }
+  | { type: 'admin'; entry: Entry<unknown>; answer: (error: Error | null) => void }
 
-/** An applied entry whose observers and clients have not been notified yet. */
-export interface Applied<Command, Response, Effect> {
-  outcome: ApplyResult<Response, Effect>
-  committed: boolean
-  /** Whether its writes must be in the engine before the notifications are sent. */
-  waits: boolean
-  proposal: Proposal<Command, Response> | null
-}
-
-type Queued<Command, Response> =
-  | { type: 'commands'; batch: CommandBatch<Command>; answer: BatchCallback<Response> }
-  | AdminOperation<Command>
+type Queued = { type: 'commands'; batch: CommandBatch<unknown>; answer: BatchCallback<unknown> } | AdminOperation
 
 /** A queued split or merge step. */
-interface AdminOperation<Command> {
-  type: 'act'
+interface AdminOperation {
+  type: 'admin'
   /** Builds the entry. Throws if it cannot be proposed now. */
-  make: (nowMs: number) => Entry<Command>
+  make: (nowMs: number) => Entry<unknown>
   answer: (error: Error | null) => void
 }
 
@@ -48,11 +36,11 @@ const FULL_BYTES = 256 * 1024
  * The proposal queue of one range. It batches commands into entries and counts them against the limits until they
  * complete.
  */
-export class Proposals<Command, Response, Query, Answer, Effect> {
-  readonly #range: Range<Command, Response, Query, Answer, Effect>
+export class Proposals {
+  readonly #range: ErasedRange
   readonly #limits: StoreLimits
   readonly #group: RaftGroup
-  readonly #queue = new Fifo<Queued<Command, Response>>()
+  readonly #queue = new Fifo<Queued>()
   #commands = 0
   #bytes = 0
   /** Totals for the queue: commands, bytes, and batches that want an early acknowledgement. */
@@ -63,7 +51,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
    */
   #dueMs = Number.NEGATIVE_INFINITY
 
-  constructor(range: Range<Command, Response, Query, Answer, Effect>, limits: StoreLimits, group: RaftGroup) {
+  constructor(range: ErasedRange, limits: StoreLimits, group: RaftGroup) {
     this.#range = range
     this.#limits = limits
     this.#group = group
@@ -89,7 +77,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 
   /** Queues a client batch. Returns an error if it is rejected, and otherwise null. */
-  push(batch: CommandBatch<Command>, answer: BatchCallback<Response>): BrokerError | null {
+  push(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): BrokerError | null {
     const error = this.#range.check(batch.epochVersion, batch.keys)
     if (error !== null) return error
     const { commandsMax, bytesMax } = this.#limits
@@ -106,36 +94,36 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
    * Queues the range's scheduled commands, ignoring the limits. They were due at `nowMs` and stay due even if the clock
    * is set back.
    */
-  pushOwn(batch: CommandBatch<Command>, answer: BatchCallback<Response>, nowMs: number): void {
+  pushScheduled(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>, nowMs: number): void {
     this.#dueMs = Math.max(this.#dueMs, nowMs)
     this.#push(batch, answer)
   }
 
-  pushAct(make: (nowMs: number) => Entry<Command>, answer: (error: Error | null) => void): void {
-    this.#queue.push({ type: 'act', make, answer })
+  pushAdmin(make: (nowMs: number) => Entry<unknown>, answer: (error: Error | null) => void): void {
+    this.#queue.push({ type: 'admin', make, answer })
   }
 
   /** Builds the next entry from the queue. Returns null if the queue is empty. */
-  next(nowMs: number): Proposal<Command, Response> | null {
+  next(nowMs: number): Proposal | null {
     while (this.#queue.length > 0) {
-      const proposal = this.#queue.peek()!.type === 'act' ? this.#nextAdminEntry(nowMs) : this.#nextCommands(nowMs)
+      const proposal = this.#queue.peek()!.type === 'admin' ? this.#nextAdminEntry(nowMs) : this.#nextCommands(nowMs)
       if (proposal !== null) return proposal
     }
     return null
   }
 
   /** Sends the responses for an applied proposal. The replica's watcher may delay them. */
-  answer(proposal: Proposal<Command, Response>, outcome: ApplyResult<Response, Effect>): void {
+  answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
-    if (watcher?.answers === undefined || proposal.type === 'act') return this.#answer(proposal, outcome)
+    if (watcher?.answers === undefined || proposal.type === 'admin') return this.#answer(proposal, outcome)
     watcher.answers(outcome.index, {
       release: () => this.#answer(proposal, outcome),
       giveUp: (error) => this.fail(proposal, error),
     })
   }
 
-  fail(proposal: Proposal<Command, Response>, error: BrokerError): void {
-    if (proposal.type === 'act') return proposal.answer(error)
+  fail(proposal: Proposal, error: BrokerError): void {
+    if (proposal.type === 'admin') return proposal.answer(error)
     for (const { batch, answer } of proposal.taken) {
       this.#release(batch)
       answer(error, [])
@@ -157,8 +145,8 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     this.#group.watcher?.closed()
   }
 
-  #answer(proposal: Proposal<Command, Response>, outcome: ApplyResult<Response, Effect>): void {
-    if (proposal.type === 'act') return proposal.answer(outcome.error)
+  #answer(proposal: Proposal, outcome: ErasedResult): void {
+    if (proposal.type === 'admin') return proposal.answer(outcome.error)
     proposal.taken.forEach(({ batch, answer }, i) => {
       this.#release(batch)
       const { error, responses } = outcome.runs[i]!
@@ -166,32 +154,32 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     })
   }
 
-  #push(batch: CommandBatch<Command>, answer: BatchCallback<Response>): void {
+  #push(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): void {
     this.#commands += batch.run.count
     this.#bytes += batch.bytes
     this.#countWaiting(batch, 1)
     this.#queue.push({ type: 'commands', batch, answer })
   }
 
-  #countWaiting({ run, bytes, early }: CommandBatch<Command>, sign: 1 | -1): void {
+  #countWaiting({ run, bytes, early }: CommandBatch<unknown>, sign: 1 | -1): void {
     this.#waiting.commands += sign * run.count
     this.#waiting.bytes += sign * bytes
     if (early) this.#waiting.early += sign
   }
 
-  #nextAdminEntry(nowMs: number): Proposal<Command, Response> | null {
+  #nextAdminEntry(nowMs: number): Proposal | null {
     const queued = this.#queue.shift()
-    if (queued?.type !== 'act') return null
+    if (queued?.type !== 'admin') return null
     try {
-      return { type: 'act', entry: queued.make(nowMs), answer: queued.answer }
+      return { type: 'admin', entry: queued.make(nowMs), answer: queued.answer }
     } catch (error) {
       queued.answer(error as Error)
       return null
     }
   }
 
-  #nextCommands(nowMs: number): Proposal<Command, Response> | null {
-    const taken: ProposedBatch<Command, Response>[] = []
+  #nextCommands(nowMs: number): Proposal | null {
+    const taken: ProposedBatch[] = []
     let count = 0
     let bytes = 0
     for (let head = this.#queue.peek(); head?.type === 'commands'; head = this.#queue.peek()) {
@@ -219,16 +207,16 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     return { type: 'commands', entry, taken, early: taken.some(({ early }) => early) }
   }
 
-  #release(batch: CommandBatch<Command>): void {
+  #release(batch: CommandBatch<unknown>): void {
     this.#commands -= batch.run.count
     this.#bytes -= batch.bytes
   }
 }
 
 /** Concatenates the commands with loops, because `flatMap` costs 0.15 us per command. */
-function commandsOf<Command, Response>(taken: readonly ProposedBatch<Command, Response>[]): readonly Command[] {
+function commandsOf(taken: readonly ProposedBatch[]): readonly unknown[] {
   if (taken.length === 1) return taken[0]!.batch.commands
-  const commands: Command[] = []
+  const commands: unknown[] = []
   for (const { batch } of taken) for (const command of batch.commands) commands.push(command)
   return commands
 }

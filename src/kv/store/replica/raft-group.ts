@@ -16,8 +16,8 @@ import {
 } from '../../raft/index.ts'
 import type { ReplicaDescriptor } from '../../range/coprocessor.ts'
 import type { StoreLimits } from '../limits.ts'
-import type { ReplicaWatcher } from '../replica-observer.ts'
 import type { RangeLog } from './range-log.ts'
+import type { ReplicaWatcher } from './watcher.ts'
 
 export interface RaftGroupOptions {
   replica: number
@@ -61,7 +61,7 @@ export class RaftGroup {
   watcher: ReplicaWatcher | null = null
   readonly #raft: RaftNode
   readonly #stores = new Map<number, string>()
-  readonly #pendingRequests = new Map<number, (asked: RaftRequestResult) => void>()
+  readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
   /** For a single replica: the Ready returned by {@link take} whose entries {@link write} has yet to append. */
   #unwritten: Ready | null = null
   #config: ConfState
@@ -188,10 +188,10 @@ export class RaftGroup {
       | Omit<Extract<Input, { type: 'change' }>, 'context'>
       | { type: 'read' }
       | { type: 'transfer'; to: number },
-    asked: (asked: RaftRequestResult) => void,
+    done: (result: RaftRequestResult) => void,
   ): void {
     const context = ++this.#contexts
-    this.#pendingRequests.set(context, asked)
+    this.#pendingRequests.set(context, done)
     this.#raft.step({ context, ...request } as Input)
   }
 
@@ -348,9 +348,9 @@ export class RaftGroup {
     return this.#raft.peers()
   }
 
-  #complete(context: number, asked: RaftRequestResult): void {
+  #complete(context: number, result: RaftRequestResult): void {
     const answer = this.#pendingRequests.get(context)
     this.#pendingRequests.delete(context)
-    answer?.(asked)
+    answer?.(result)
   }
 }

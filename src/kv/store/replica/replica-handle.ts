@@ -3,7 +3,7 @@ import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import type { RaftGroup } from './raft-group.ts'
 
-/** The store loop's view of a replica, without the service's type parameters. */
+/** The store loop's view of a replica, whether initialized or still waiting for its first snapshot. */
 export interface ReplicaHandle {
   readonly id: string
   readonly service: ServiceName

@@ -1,5 +1,5 @@
 import type { CommandBatch } from '../../client/transport.ts'
-import type { Range } from '../../range/range.ts'
+import type { ErasedRange } from '../erased-types.ts'
 import type { RaftGroup } from './raft-group.ts'
 
 /**
@@ -11,10 +11,10 @@ const POLL_MS = 20
 const RETRY_MS = 100
 
 /** Tracks when a range's scheduled commands, such as expiry and wills, are due while this replica leads. */
-export class ScheduledCommands<Command> {
+export class ScheduledCommands {
   /** The next deadline in ms since 1970; Infinity if none is known. */
   dueMs = Number.POSITIVE_INFINITY
-  readonly #range: Range<Command, unknown, never, unknown, unknown>
+  readonly #range: ErasedRange
   readonly #group: RaftGroup
   /** Set if the coprocessor reported a past deadline but returned no commands. */
   #idle = false
@@ -25,7 +25,7 @@ export class ScheduledCommands<Command> {
   #inFlight = false
   #takenMs = 0
 
-  constructor(range: Range<Command, unknown, never, unknown, unknown>, group: RaftGroup) {
+  constructor(range: ErasedRange, group: RaftGroup) {
     this.#range = range
     this.#group = group
   }
@@ -48,12 +48,12 @@ export class ScheduledCommands<Command> {
 
   /** Schedules a rate-limited poll after an entry, which may have added an earlier deadline. */
   scheduleSoon(nowMs: number): void {
-    const asks = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS
+    const pollsNow = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS
     this.#inFlight = false
-    if (asks) return this.schedule(nowMs)
-    const askMs = this.#polledMs + POLL_MS
-    if (!this.#group.leads || askMs >= this.dueMs) return
-    this.dueMs = askMs
+    if (pollsNow) return this.schedule(nowMs)
+    const pollMs = this.#polledMs + POLL_MS
+    if (!this.#group.leads || pollMs >= this.dueMs) return
+    this.dueMs = pollMs
     this.#pollPending = true
   }
 
@@ -66,12 +66,12 @@ export class ScheduledCommands<Command> {
    * Completion callback that schedules a retry after an error. Proposals are rejected during a leadership transfer,
    * which may then fail.
    */
-  readonly answered = (error: Error | null): void => {
+  readonly onCompleted = (error: Error | null): void => {
     if (error !== null && this.#group.leads) this.dueMs = Math.min(this.dueMs, this.#takenMs + RETRY_MS)
   }
 
   /** Returns the commands that are due now, or null if there are none. */
-  take(nowMs: number, commandsMax: number): CommandBatch<Command> | null {
+  take(nowMs: number, commandsMax: number): CommandBatch<unknown> | null {
     if (!this.isDue(nowMs)) return null
     if (this.#pollPending) {
       this.schedule(nowMs)

@@ -3,6 +3,8 @@ import type { Message, Persisted } from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import { uninitializedKey } from '../../range/schema.ts'
 import type { FamilyWrite } from '../../snapshot/index.ts'
+import type { RunQueue } from '../run-queue.ts'
+import type { PacketOutbox } from '../transport/outbox.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import type { RaftGroup } from './raft-group.ts'
 import { encodeUninitialized } from './raft-schema.ts'
@@ -12,8 +14,8 @@ export interface UninitializedReplicaOptions {
   descriptor: RangeDescriptor
   group: RaftGroup
   emptiedFor: { index: number; term: number } | null
-  send(message: Message): void
-  wake(handle: ReplicaHandle): void
+  outbox: PacketOutbox
+  runQueue: RunQueue
 }
 
 /**
@@ -33,13 +35,13 @@ export class UninitializedReplica implements ReplicaHandle {
   readonly appliedMs = 0
   readonly #options: UninitializedReplicaOptions
   #pendingPersists = 0
-  #known: boolean
+  #recorded: boolean
   #closed = false
 
-  /** @param known whether the replica's record is already on disk */
-  constructor(options: UninitializedReplicaOptions, known: boolean) {
+  /** @param recorded whether the replica's record is already on disk */
+  constructor(options: UninitializedReplicaOptions, recorded: boolean) {
     this.#options = options
-    this.#known = known
+    this.#recorded = recorded
     this.descriptor = options.descriptor
     this.id = options.descriptor.id
     this.service = options.descriptor.service
@@ -53,14 +55,14 @@ export class UninitializedReplica implements ReplicaHandle {
     // The batch may erase this range's previous replica at its end, which must not erase the new term and vote.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
-    for (const message of messages) this.#options.send(message)
+    for (const message of messages) this.#send(message)
     if (persisted === null && (afterPersist.length === 0 || this.#pendingPersists === 0)) {
-      for (const message of afterPersist) this.#options.send(message)
+      for (const message of afterPersist) this.#send(message)
       return
     }
-    if (!this.#known)
+    if (!this.#recorded)
       writeBatch.last.push(uninitializedRecord(this.descriptor, this.group.replica, this.#options.emptiedFor))
-    this.#known = true
+    this.#recorded = true
     writeBatch.sync = true
     this.#pendingPersists++
     writeBatch.onPersisted.push(() => this.#onPersisted(persisted, afterPersist))
@@ -70,12 +72,17 @@ export class UninitializedReplica implements ReplicaHandle {
     this.#closed = true
   }
 
-  #onPersisted(persisted: Persisted | null, promises: readonly Message[]): void {
+  #send(message: Message): void {
+    const store = this.group.storeOf(message.to)
+    if (store !== undefined) this.#options.outbox.send(store, { type: 'raft', range: this.id, message })
+  }
+
+  #onPersisted(persisted: Persisted | null, messages: readonly Message[]): void {
     this.#pendingPersists--
     if (this.#closed) return
     if (persisted !== null) this.group.persisted(persisted)
-    for (const message of promises) this.#options.send(message)
-    this.#options.wake(this)
+    for (const message of messages) this.#send(message)
+    this.#options.runQueue.wake(this)
   }
 }
 

@@ -1,0 +1,28 @@
+import type { ErasedRange } from '../erased-types.ts'
+
+/** The leader's checksum at a log index. It is compared with the local one once this replica has applied that index. */
+export class ExpectedChecksum {
+  readonly #range: ErasedRange
+  #index = 0
+  #hash = 0
+
+  constructor(range: ErasedRange) {
+    this.#range = range
+  }
+
+  expect(index: number, hash: number): void {
+    this.#index = index
+    this.#hash = hash
+    this.check()
+  }
+
+  /** Halts the replica if its checksum differs from the leader's. */
+  check(): void {
+    const { index, hash } = this.#range.applied
+    if (this.#index === 0 || index < this.#index) return
+    if (index === this.#index && hash !== this.#hash) {
+      this.#range.halt(`its checksum differs from the leader's after entry ${index}`)
+    }
+    this.#index = 0
+  }
+}

@@ -1,0 +1,86 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
+import { within } from '../engine/bytes.ts'
+import { cutFor } from '../range/boundary.ts'
+import type { RangeDescriptor } from '../range/coprocessor.ts'
+import { FIRST_KEY } from '../snapshot/index.ts'
+import { rejectIfNeedsSpace } from './health/admission.ts'
+import type { ReplicaSet } from './replica-set.ts'
+import type { StoreContext } from './store-context.ts'
+
+/** Passes the requests for one service to its replicas on this store, by direct calls without serialization. */
+export class LocalTransport implements RangeTransport<unknown, unknown, unknown, unknown> {
+  readonly #replicas: ReplicaSet
+  readonly #context: StoreContext
+
+  constructor(replicas: ReplicaSet, context: StoreContext) {
+    this.#replicas = replicas
+    this.#context = context
+  }
+
+  propose(_store: string, batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): void {
+    const { state, freeSpace, runQueue } = this.#context
+    const replica = this.#replicas.initializedReplica(batch.range)
+    const error =
+      state.refusal() ??
+      rejectIfNeedsSpace(freeSpace.refusal, this.#replicas.coprocessor, batch.commands) ??
+      (replica === undefined ? this.#notFound(`"${batch.range}"`, batch.keys[0]) : replica.enqueue(batch, answer))
+    if (error === null) runQueue.wake(replica!)
+    else runQueue.call(() => answer(error, []))
+  }
+
+  query(_store: string, request: QueryRequest<unknown>, answer: QueryCallback<unknown>): void {
+    const read = () => this.schedule(() => this.#query(request, answer))
+    const prefetched = this.#prefetch(request.query)
+    if (prefetched) void prefetched.then(read)
+    else read()
+  }
+
+  /** Splits the range at the service's valid split key nearest to `near`. `child` is the id of the new right range. */
+  split(near: Uint8Array, child: string, answer: (error: Error | null) => void): void {
+    const key = cutFor(this.#replicas.coprocessor, near) ?? FIRST_KEY
+    const replica = [...this.#replicas.initializedReplicas].find((each) => within(key, each.descriptor))
+    if (replica === undefined) return answer(this.#notFound('that contains the key'))
+    replica.enqueueSplit(key, child, answer)
+    this.#context.runQueue.wake(replica)
+  }
+
+  knownRanges(): readonly RangeDescriptor[] {
+    return [...this.#replicas.initializedReplicas].map((replica) => replica.descriptor)
+  }
+
+  schedule(flush: () => void): void {
+    this.#context.runQueue.call(flush)
+  }
+
+  /** Starts loading the keys that a query scans into the engine's cache. Returns null if no prefetch is needed. */
+  #prefetch(query: unknown): Promise<void> | null {
+    const { service, scanOf } = this.#replicas.coprocessor
+    try {
+      const scan = scanOf?.(query)
+      return (scan && this.#context.engine.prefetch?.(service, scan)) ?? null
+    } catch {
+      // An invalid query is rejected later, when it is executed.
+      return null
+    }
+  }
+
+  #query(request: QueryRequest<unknown>, answer: QueryCallback<unknown>): void {
+    const { state, clock, runQueue } = this.#context
+    const refusal = state.refusal()
+    if (refusal !== null) return answer(refusal, null)
+    const replica = this.#replicas.initializedReplica(request.range)
+    if (replica === undefined) return answer(this.#notFound(`"${request.range}"`, request.key), null)
+    const run = (error: BrokerError | null) =>
+      error ? answer(error, null) : replica.queries.execute(request, clock.now(), answer)
+    if (!request.linearizable || replica.read(run)) run(null)
+    else runQueue.wake(replica)
+  }
+
+  /** Builds a RANGE_NOT_FOUND error, with the local range that now contains `key` as a hint. */
+  #notFound(which: string, key: Uint8Array = FIRST_KEY): BrokerError {
+    const descriptors = this.knownRanges().filter((each) => within(key, each))
+    const hint = descriptors.length === 0 ? null : { descriptors }
+    return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#context.storeId}" has no range ${which}`, { hint })
+  }
+}

@@ -1,0 +1,388 @@
+import { BrokerError } from '../../../base/errors.ts'
+import type { Write } from '../../engine/engine.ts'
+import type { ConfState, Entry as LogEntry, Ready, SnapshotMeta } from '../../raft/index.ts'
+import type { RangeChild } from '../../range/apply-result.ts'
+import type { RangeDescriptor, RangeObserver } from '../../range/coprocessor.ts'
+import { decodeEntry, isMergeCommit, type MergeCommitEntry } from '../../range/entry.ts'
+import { isMerging } from '../../range/merge.ts'
+import type { FrozenRange } from '../../range/range.ts'
+import { configKey } from '../../range/schema.ts'
+import type { ErasedCoprocessor, ErasedRange, ErasedResult } from '../erased-types.ts'
+import { ExpectedChecksum } from '../health/expected-checksum.ts'
+import type { MergingReplica } from '../lifecycle/merge.ts'
+import type { MergeLoop } from '../lifecycle/merge-loop.ts'
+import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
+import type { Completion, WriteBatch } from '../write-batch.ts'
+import type { Proposal, Proposals } from './proposals.ts'
+import type { RaftGroup } from './raft-group.ts'
+import { decodePlaces, encodeConfig } from './raft-schema.ts'
+import type { ReplicaHandle } from './replica-handle.ts'
+import type { ScheduledCommands } from './scheduled-commands.ts'
+
+/** The part of `ReplicaSet` that applied entries need: splits, merges and removals create and destroy replicas. */
+export interface ReplicaOwner {
+  readonly coprocessor: ErasedCoprocessor
+  readonly observer: RangeObserver<unknown>
+  beginChild(child: RangeChild): Write[]
+  openChild(child: RangeChild, leads: boolean): { readonly range: ErasedRange }
+  rightOf(left: ReplicaHandle, entry: MergeCommitEntry): FrozenRange | 'waits' | null
+  absorb(range: string, by: RangeDescriptor): void
+  remove(replica: ReplicaHandle): void
+}
+
+type ApplyingReplica = ReplicaHandle & MergingReplica & { readonly range: ErasedRange }
+
+interface Committed {
+  entry: LogEntry
+  /** The resulting Raft configuration, if the log entry changes the configuration. */
+  config: ConfState | null
+}
+
+/** An applied log entry whose observers and clients have not been notified yet. */
+interface Applied {
+  outcome: ErasedResult
+  committed: boolean
+  /** Whether the entry's writes must be in the storage engine before observers and clients are notified. */
+  waits: boolean
+  proposal: Proposal | null
+}
+
+const NO_OP = () => {}
+
+/**
+ * Takes one replica's log entries from append to response: it matches committed entries with local proposals, applies
+ * them to the range, adds their writes to the write batch, and then notifies the observer and the clients.
+ * This is a hot path (bench: `micro/store`).
+ */
+export class Applier {
+  readonly expectedChecksum: ExpectedChecksum
+  readonly #replica: ApplyingReplica
+  readonly #range: ErasedRange
+  readonly #group: RaftGroup
+  readonly #owner: ReplicaOwner
+  readonly #proposals: Proposals
+  readonly #scheduled: ScheduledCommands
+  readonly #merges: MergeLoop
+  /** Local proposals that are in the Raft log but not known to be committed, by log index. */
+  readonly #inFlight = new Map<number, { term: number; proposal: Proposal }>()
+  readonly #changes: PendingChanges
+  /** Committed entries that cannot be applied yet, because the first is a merge commit waiting for the right range. */
+  readonly #backlog: Committed[] = []
+  /** Applied entries whose observers and clients have not been notified yet, in log order. */
+  readonly #uncompleted: Applied[] = []
+  /** Raft configurations with the index at which each takes effect. The first is the one stored in the engine. */
+  readonly #configs: { index: number; config: ConfState }[]
+  #persistedIndex: number
+  /** Whether this replica has been removed from its Raft group. */
+  #removed = false
+
+  constructor(
+    replica: ApplyingReplica,
+    owner: ReplicaOwner,
+    proposals: Proposals,
+    scheduled: ScheduledCommands,
+    merges: MergeLoop,
+  ) {
+    const range: ErasedRange = replica.range
+    this.#replica = replica
+    this.#range = range
+    this.#group = replica.group
+    this.#owner = owner
+    this.#proposals = proposals
+    this.#scheduled = scheduled
+    this.#merges = merges
+    this.expectedChecksum = new ExpectedChecksum(range)
+    this.#changes = new PendingChanges(range.latest.id)
+    this.#persistedIndex = range.applied.index
+    this.#configs = [{ index: range.applied.index, config: replica.group.config }]
+  }
+
+  /** The highest applied log index whose writes are in the storage engine. */
+  get persistedIndex(): number {
+    return this.#persistedIndex
+  }
+
+  get proposalsInFlight(): number {
+    return this.#inFlight.size
+  }
+
+  /** Whether a configuration change is uncommitted, or may be among the committed entries that await a merge. */
+  get mayChangeConfig(): boolean {
+    return this.#changes.size > 0 || this.#backlog.length > 0
+  }
+
+  /** Whether the observers and clients of all applied entries were notified. If so, no split is still unwritten. */
+  get settled(): boolean {
+    return this.#uncompleted.length === 0
+  }
+
+  /** Returns the range descriptors that result from the applied entries whose observers were not notified yet. */
+  pendingDescriptors(): RangeDescriptor[] {
+    return this.#uncompleted.map(({ outcome }) => outcome.descriptor)
+  }
+
+  /**
+   * Returns the log position and Raft configuration of the range's state in the storage engine. Accurate only while no
+   * write batch is in flight.
+   */
+  snapshot(): SnapshotMeta | null {
+    const term = this.#group.log.term(this.#persistedIndex)
+    return term === null ? null : { index: this.#persistedIndex, term, config: this.#configs[0]!.config }
+  }
+
+  /** Records the log position that Raft assigned to a local proposal. */
+  trackProposal(index: number, term: number, proposal: Proposal): void {
+    this.#inFlight.set(index, { term, proposal })
+  }
+
+  /** Records the log position of a local configuration change. `answer` is called when the change commits or fails. */
+  trackChange(position: { index: number; term: number }, answer: (error: BrokerError | null) => void): void {
+    this.#changes.add(position, answer)
+  }
+
+  /**
+   * Applies a single voter's entries before they commit. Persisting them commits them, so their results can go in the
+   * same batch. That saves a write and leaves nothing to replay after a crash.
+   */
+  applyAhead(entries: readonly LogEntry[], writeBatch: WriteBatch): void {
+    const group = this.#group
+    const range = this.#range
+    if (!group.singleVoter || !group.leads) return
+    for (const entry of entries) {
+      const follows = entry.index === range.applied.index + 1
+      if (!follows || entry.type === 'config' || range.halted !== null) return
+      if (entry.type === 'command' && isMergeCommit(entry.data)) return
+      if (!range.mayApplyAhead) return
+      const outcome = this.#apply(entry, true)
+      if (range.applied.index < entry.index) return
+      this.#addToBatch(outcome, { committed: false, waits: true, proposal: null }, writeBatch)
+    }
+  }
+
+  /** Applies the newly committed entries in Raft's output, after any earlier entries that were waiting for a merge. */
+  applyCommitted(ready: Ready, writeBatch: WriteBatch): void {
+    while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, writeBatch)) this.#backlog.shift()
+    let configs = 0
+    for (const entry of ready.committed) {
+      const config = entry.type === 'config' ? ready.configs[configs++]!.config : null
+      const waits = this.#backlog.length > 0 || !this.#tryApplyCommitted({ entry, config }, writeBatch)
+      if (waits) this.#backlog.push({ entry, config })
+    }
+    if (ready.received > 0) sendEarlyAcks(this.#replica, this.#inFlight, ready.received, writeBatch.completions)
+  }
+
+  /** Records that the writes of all log entries up to `index` are in the storage engine. */
+  persisted(index: number): void {
+    if (index <= this.#persistedIndex) return
+    this.#persistedIndex = index
+    this.#range.persisted(index)
+    while (this.#configs.length > 1 && this.#configs[1]!.index <= index) this.#configs.shift()
+  }
+
+  /** Queues observer notifications and client responses for the applied entries that are committed and readable. */
+  complete(writeBatch: WriteBatch): void {
+    let count = 0
+    for (const { committed, waits, outcome } of this.#uncompleted) {
+      if (!committed || (waits && outcome.index > this.#persistedIndex)) break
+      count++
+    }
+    if (this.#removed && count === this.#uncompleted.length) {
+      writeBatch.completions.push({ observe: NO_OP, answer: () => this.#owner.remove(this.#replica) })
+    }
+    if (count === 0) return
+    for (const applied of this.#uncompleted.splice(0, count)) {
+      const { outcome, proposal } = applied
+      const answer = proposal === null ? NO_OP : () => this.#proposals.answer(proposal, outcome)
+      writeBatch.completions.push({ observe: () => this.#observe(outcome), answer })
+    }
+  }
+
+  /** Marks the replica as removed from its group. It is destroyed once its applied entries have completed. */
+  markRemoved(): void {
+    this.#removed = true
+  }
+
+  /** Fails the proposals and configuration changes that are in the Raft log but not known to be committed. */
+  failInFlight(error: BrokerError): void {
+    const lost = [...this.#inFlight.values()]
+    this.#inFlight.clear()
+    this.#changes.fail(error)
+    for (const { proposal } of lost) this.#proposals.fail(proposal, error)
+  }
+
+  /** Fails every request that has not received its response, because the replica is closed. */
+  abort(error: BrokerError): void {
+    this.failInFlight(error)
+    for (const { proposal } of this.#uncompleted.splice(0)) if (proposal !== null) this.#proposals.fail(proposal, error)
+  }
+
+  /**
+   * Applies a committed entry. Returns false if it is a merge commit and the local right replica has not caught up yet.
+   */
+  #tryApplyCommitted({ entry, config }: Committed, writeBatch: WriteBatch): boolean {
+    // Ignore entries after this replica's removal. In particular, a later split must not create a child here.
+    if (this.#removed) return true
+    const right = entry.type === 'command' && isMergeCommit(entry.data) ? this.#rightOf(entry) : null
+    if (right === 'waits') return false
+    this.#group.committed(entry)
+    if (config !== null) this.#applyConfig(entry, config, writeBatch)
+    else this.#applyCommand(entry, writeBatch, right)
+    return true
+  }
+
+  /**
+   * Returns the local right range for a merge commit, 'waits' until that range is fully applied, or null if the entry
+   * has no effect. If the right replica is missing, halts the left range rather than merge without its data.
+   */
+  #rightOf({ data, index }: LogEntry): FrozenRange | 'waits' | null {
+    const merge = decodeEntry(data, (payload) => this.#owner.coprocessor.decode(payload))
+    if (merge.type !== 'merge-commit' || !this.#range.takes(merge)) return null
+    const right = this.#owner.rightOf(this.#replica, merge)
+    if (right === null) {
+      this.#range.halt(`entry ${index} merges range "${merge.right.id}", which has no replica on this node`)
+    }
+    return right
+  }
+
+  #applyCommand(entry: LogEntry, writeBatch: WriteBatch, right: FrozenRange | null): void {
+    const proposal = this.#claim(entry)
+    const ahead = this.#uncompleted.find((each) => each.outcome.index === entry.index)
+    if (ahead !== undefined) {
+      ahead.committed = true
+      ahead.proposal = proposal
+      return
+    }
+    if (this.#range.halted !== null) {
+      const { code, message } = this.#range.check(-1, [])!
+      if (proposal !== null) this.#proposals.fail(proposal, new BrokerError(code, message))
+      return
+    }
+    const outcome = this.#apply(entry, false, proposal, right)
+    const halted = this.#range.applied.index < entry.index
+    if (halted && proposal === null) return
+    const state = { committed: true, waits: outcome.child !== null || outcome.merged !== null, proposal }
+    if (halted) this.#uncompleted.push({ outcome, ...state })
+    else this.#addToBatch(outcome, state, writeBatch)
+  }
+
+  #applyConfig(entry: LogEntry, config: ConfState, writeBatch: WriteBatch): void {
+    const group = this.#group
+    const range = this.#range
+    group.learnPlaces(decodePlaces(entry.data))
+    group.configured(config)
+    this.#configs.push({ index: entry.index, config })
+    const replicas = replicasOf(config, group, range.latest.id)
+    const outcome = range.applyReplicas(replicas)
+    const { service, id } = range.latest
+    outcome.metaWrites.push({
+      type: 'put',
+      key: configKey(service, id),
+      value: encodeConfig(config, group.nextReplica),
+    })
+    this.#addToBatch(outcome, { committed: true, waits: false, proposal: null }, writeBatch)
+    this.#changes.committed(entry)
+    if (!replicas.some(({ replica }) => replica === group.replica)) this.#removed = true
+  }
+
+  /**
+   * Returns the local proposal that became `entry`. A proposal at the same index with another term was overwritten, and
+   * fails.
+   */
+  #claim(entry: LogEntry): Proposal | null {
+    const found = this.#inFlight.get(entry.index)
+    if (found === undefined) return null
+    this.#inFlight.delete(entry.index)
+    if (found.term === entry.term) return found.proposal
+    const hint = { range: this.#range.descriptor.id, leader: this.#group.leaderStore }
+    const message = `The proposal to range "${hint.range}" was overwritten by another leader`
+    this.#proposals.fail(found.proposal, new BrokerError('NOT_LEADER', message, { hint }))
+    return null
+  }
+
+  #apply(
+    entry: LogEntry,
+    ahead: boolean,
+    proposal: Proposal | null = this.#inFlight.get(entry.index)?.proposal ?? null,
+    right: FrozenRange | null = null,
+  ): ErasedResult {
+    if (entry.type === 'empty') return this.#range.applyNothing(ahead)
+    const { coprocessor } = this.#owner
+    const decode = (payload: Uint8Array) => coprocessor.decode(payload)
+    const own = proposal?.entry ?? decodeEntry(entry.data, decode, coprocessor.version)
+    return this.#range.apply(own, ahead, right)
+  }
+
+  #addToBatch(outcome: ErasedResult, state: Omit<Applied, 'outcome'>, writeBatch: WriteBatch): void {
+    for (const write of outcome.writes) writeBatch.data.push(write)
+    for (const write of outcome.metaWrites) writeBatch.meta.push(write)
+    // Write promptly: clients see the old descriptor until the batch completes.
+    if (state.waits || outcome.descriptor !== this.#range.descriptor) writeBatch.urgent = true
+    if (outcome.child !== null) writeBatch.raft.push(...this.#owner.beginChild(outcome.child))
+    if (outcome.merged !== null) this.#owner.absorb(outcome.merged.id, this.#range.latest)
+    if (outcome.merge !== null) this.#group.keepAwake(isMerging(outcome.merge))
+    this.#uncompleted.push({ outcome, ...state })
+    this.expectedChecksum.check()
+  }
+
+  /** Notifies the service's observer, the replica's watcher, the merge protocol and the scheduler of an applied entry. */
+  #observe(outcome: ErasedResult): void {
+    this.#notifyObserver(outcome)
+    const { watcher } = this.#group
+    if (outcome.child !== null) watcher?.split?.(outcome.child.descriptor)
+    if (outcome.merged !== null) watcher?.merged?.(outcome.merged)
+    watcher?.applied(outcome.index)
+    if (outcome.merge !== null) {
+      this.#replica.merger.decided()
+      this.#merges.watch(this.#replica)
+    }
+    if (outcome.merged !== null) this.#scheduled.schedule(outcome.nowMs)
+    else this.#scheduled.scheduleSoon(outcome.nowMs)
+  }
+
+  #notifyObserver({ index, nowMs, descriptor, writes, effects, child, merged }: ErasedResult): void {
+    const { observer } = this.#owner
+    if (writes.length > 0 || effects.length > 0) {
+      const reader = this.#range.readerAs(descriptor)
+      observer.applied(descriptor, { index, nowMs, writes, effects, leader: this.#group.leads, reader })
+    }
+    if (child !== null) {
+      const { reader } = this.#owner.openChild(child, this.#group.leads).range
+      if (observer.split !== undefined) observer.split(descriptor, child.descriptor, reader)
+      else observer.opened(child.descriptor, reader)
+    }
+    if (merged === null) return
+    const { reader } = this.#range
+    if (observer.merged !== undefined) return observer.merged(descriptor, merged, reader)
+    observer.closed(merged)
+    observer.opened(descriptor, reader)
+  }
+}
+
+/**
+ * Sends early acknowledgements for the entries up to `index`, which a quorum has received in memory. Skips batches that
+ * might still be rejected when applied, because their predecessor is missing or an earlier entry changes the range.
+ * Those wait for the normal response.
+ */
+export function sendEarlyAcks(
+  { range, group }: { range: ErasedRange; group: RaftGroup },
+  inFlight: ReadonlyMap<number, { proposal: Proposal }>,
+  index: number,
+  completions: Completion[],
+): void {
+  // Uncommitted entries from earlier terms could include a split.
+  if (!group.established) return
+  /** The last sequence number in flight, by stream. */
+  const before = new Map<string, number>()
+  for (const [at, { proposal }] of inFlight) {
+    if (at > index || proposal.type === 'admin') return
+    for (const taken of proposal.taken) {
+      const { run, epochVersion } = taken.batch
+      const { stream, previous, first, count } = run
+      if (previous > (before.get(stream) ?? 0) && !range.streams.has(stream, previous)) continue
+      before.set(stream, first + count - 1)
+      if (!taken.early || range.check(epochVersion, []) !== null) continue
+      taken.early = false
+      completions.push({ observe: NO_OP, answer: () => taken.answer(null, null) })
+    }
+  }
+}

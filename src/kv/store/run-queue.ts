@@ -1,0 +1,72 @@
+import type { ReplicaHandle } from './replica/replica-handle.ts'
+
+/** The work that waits for the next iteration of the store loop. Adding work schedules that iteration. */
+export class RunQueue {
+  readonly #defer: (callback: () => void) => void
+  readonly #iterate: () => void
+  #callbacks: (() => void)[] = []
+  #replicas = new Set<ReplicaHandle>()
+  #scheduled = false
+
+  /** `defer` runs a callback in a later event loop iteration, and `iterate` is one iteration of the store loop. */
+  constructor(defer: (callback: () => void) => void, iterate: () => void) {
+    this.#defer = defer
+    this.#iterate = iterate
+  }
+
+  get isEmpty(): boolean {
+    return !this.#scheduled && this.#replicas.size === 0 && this.#callbacks.length === 0
+  }
+
+  get hasCallbacks(): boolean {
+    return this.#callbacks.length > 0
+  }
+
+  get replicas(): ReadonlySet<ReplicaHandle> {
+    return this.#replicas
+  }
+
+  /** Schedules an iteration of the store loop, unless one is already scheduled. */
+  schedule(): void {
+    if (this.#scheduled) return
+    this.#scheduled = true
+    this.#defer(this.#run)
+  }
+
+  /** Runs `callback` at the start of the next iteration of the store loop. */
+  call(callback: () => void): void {
+    this.#callbacks.push(callback)
+    this.schedule()
+  }
+
+  /** Makes the next iteration of the store loop advance the replica. */
+  wake(replica: ReplicaHandle): void {
+    this.#replicas.add(replica)
+    this.schedule()
+  }
+
+  /** Queues a replica for the store loop without scheduling an iteration. */
+  add(replica: ReplicaHandle): void {
+    this.#replicas.add(replica)
+  }
+
+  takeReplicas(): ReadonlySet<ReplicaHandle> {
+    const replicas = this.#replicas
+    this.#replicas = new Set()
+    return replicas
+  }
+
+  clear(): void {
+    this.#callbacks = []
+    this.#replicas.clear()
+  }
+
+  readonly #run = (): void => {
+    this.#scheduled = false
+    // Run queued callbacks even while a write batch is in flight: reads and client flushes do not need the disk.
+    const callbacks = this.#callbacks
+    this.#callbacks = []
+    for (const callback of callbacks) callback()
+    this.#iterate()
+  }
+}

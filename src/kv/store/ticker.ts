@@ -1,0 +1,69 @@
+import { ConsistencyCheck } from './health/consistency-check.ts'
+import { StaleReplicaCheck } from './health/stale-replica-check.ts'
+import type { ReplicaHandle } from './replica/replica-handle.ts'
+import type { ReplicaRegistry } from './replica-registry.ts'
+import type { StoreContext } from './store-context.ts'
+
+/** The length of a Raft tick. */
+const TICK_MS = 100
+/** Interval of the consistency and stale replica checks, in ms. */
+const ROUND_MS = 10_000
+
+/** Drives Raft ticks and periodic checks. Single-replica and quiesced groups get no ticks. */
+export class RaftTicker {
+  readonly #context: StoreContext
+  readonly #registry: ReplicaRegistry
+  #stopTicks: (() => void) | null = null
+  readonly #staleCheck: StaleReplicaCheck
+  readonly #consistencyCheck: ConsistencyCheck
+  #stopRound: (() => void) | null = null
+
+  constructor(context: StoreContext, registry: ReplicaRegistry) {
+    this.#context = context
+    this.#registry = registry
+    this.#staleCheck = new StaleReplicaCheck(context.storeId, registry, context.outbox)
+    this.#consistencyCheck = new ConsistencyCheck(context.storeId, registry, context.outbox)
+  }
+
+  /** Starts the timers if this replica needs them. Called whenever a replica has advanced. */
+  start({ group }: ReplicaHandle): void {
+    if (group.singleReplica) return
+    this.#round()
+    if (!group.quiescent) this.#stopTicks ??= this.#context.clock.after(TICK_MS, () => this.#tick())
+  }
+
+  stop(): void {
+    this.#stopTicks?.()
+    this.#stopRound?.()
+  }
+
+  #tick(): void {
+    this.#stopTicks = null
+    for (const replica of this.#registry.replicas()) {
+      if (replica.group.singleReplica || replica.group.quiescent) continue
+      replica.group.step({ type: 'tick' })
+      this.#announceReplicatedIndex(replica)
+      this.#context.runQueue.wake(replica)
+    }
+  }
+
+  /** Tells followers how far they can compact their logs. A lost packet is superseded by the next one. */
+  #announceReplicatedIndex({ id, group }: ReplicaHandle): void {
+    const index = group.takeReplicatedIndex()
+    if (index === 0) return
+    for (const peer of group.peers()) {
+      const store = peer.id === group.replica ? undefined : group.storeOf(peer.id)
+      if (store !== undefined) this.#context.outbox.send(store, { type: 'everywhere', range: id, index })
+    }
+  }
+
+  #round(): void {
+    this.#stopRound ??= this.#context.clock.after(ROUND_MS, () => {
+      this.#stopRound = null
+      this.#consistencyCheck.round()
+      const hasPeers = this.#staleCheck.round()
+      this.#context.outbox.flush()
+      if (hasPeers) this.#round()
+    })
+  }
+}
