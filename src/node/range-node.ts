@@ -81,16 +81,16 @@ export class RangeNode implements MetricSource {
   readonly #links: StoreLinks
   readonly #calls: RangeCalls
   readonly #sizes: SizeEstimator
-  readonly #founding: MetaBootstrap
+  readonly #metaBootstrap: MetaBootstrap
   readonly #splitKeyFinders = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
-  readonly #unwatch: (() => void)[] = []
+  readonly #unwatch: () => void
   #mayBootstrap: boolean
   /** The last valid balancer rules, cached by metadata revision. */
   #rules: { revision: number; rules: Rules } | null = null
 
   constructor(options: RangeNodeOptions) {
-    const { cluster, engine, lossy, clock, random, log, fatal, banned, hangMs, clusterName } = options
-    const { underlay, peers, incarnation } = cluster
+    const { cluster, engine, clock, random, log } = options
+    const { underlay, peers } = cluster
     const { id } = underlay.self
     const { defer = (callback) => void setImmediate(callback) } = options
     this.#options = options
@@ -98,85 +98,24 @@ export class RangeNode implements MetricSource {
     this.#calls = new RangeCalls(peers, defer)
     this.leaseLinks = new LeaseLinks(peers)
     this.matchLeases = new MatchLeases({
-      ...{ name: id, clock, random, log },
+      name: id,
+      clock,
+      random,
+      log,
       send: (to, range, message) => this.leaseLinks.send(to as HostId, 'match', range, message),
     })
     this.leaseLinks.attach('match', (from, range, message) => this.matchLeases.received(from, range, message))
-    const pressureLimits = { writeMsMax: hangMs }
-    this.store = new Store({
-      ...{ engine, random, storeId: id, log, defer, fatal, pressureLimits, lossy },
-      clock,
-      observeTime: (timeMs) => clock.observeEntry(timeMs),
-      send: this.#links.send,
-      stores: () => this.storeReports.stores(),
-    })
+    this.store = this.#createStore(defer)
     this.#links.attach(this.store)
     this.storeReports = new StoreReports(cluster.overlay.keys, clock)
     this.#sizes = new SizeEstimator(engine, clock, (service, key) => this.splitKeyNear(service, key))
     this.#mayBootstrap = mayBootstrap(cluster)
-    this.metaRanges = this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
-      commandBytes: () => META_RANGE_BYTES,
-      watch: ({ group }) => ({
-        ledBy: () => {
-          if (group.leads) clock.establish()
-        },
-        applied: () => {},
-        closed: () => {},
-      }),
-    })
-    const { keys } = cluster.overlay
-    const catalog = new RangeCatalog({
-      keys,
-      services: ['cluster', ...SERVICES],
-      advertised: (service) => this.storeReports.rangesOf(service),
-      local: () => this.store.ranges().map(({ descriptor }) => descriptor),
-      clock,
-    })
-    this.readiness = new Readiness({
-      underlay,
-      keys,
-      peers,
-      store: this.store,
-      storeReports: this.storeReports,
-      catalog,
-      meta: () => this.meta.state,
-      clock,
-      log,
-    })
-    this.balanceController = new BalanceController({
-      ...{ store: this.store, underlay, storeReports: this.storeReports, clock, log },
-      hasClockSkew: (host) => peers.clocks.apart.has(host),
-      leaderless: () => catalog.leaderless(),
-      isLinked: (host) => peers.linkState(host, 'raft') === 'open',
-      rules: () => this.rules(),
-      meta: () => this.meta.state,
-      zoneOf: (host) => identityOf(host).zone ?? '',
-      rolesOf,
-      sizeOf: ({ descriptor }) => this.#sizes.of(descriptor),
-      storeReport: () => ({
-        freeBytes: engine.stats().freeBytes,
-        diskBytes: engine.stats().diskBytes ?? 0,
-        full: this.store.health().some(({ part }) => part === 'disk'),
-        draining: false,
-      }),
-    })
-    this.#founding = new MetaBootstrap(
-      {
-        ...{ underlay, meta: this.metaRanges, clusterName, incarnation, clock, log },
-        ...{ services: SERVICES, features: FEATURES, state: () => this.meta.state, banned },
-        founded: () => underlay.founded(),
-      },
-      () => this.#mayBootstrap,
-    )
-    this.#unwatch.push(
-      underlay.on((notice) => {
-        if (notice.type === 'formed') this.#bootstrap()
-        else if (notice.type === 'adopted') this.#founding.start()
-        // Notify the store, so that ranges led by that node elect a new leader without waiting for a full election
-        // timeout.
-        else if (notice.type === 'suspect' || notice.type === 'dead') this.store.suspect(notice.host.id)
-      }),
-    )
+    this.metaRanges = this.#serveMeta()
+    const catalog = this.#createCatalog()
+    this.readiness = this.#createReadiness(catalog)
+    this.balanceController = this.#createBalanceController(catalog)
+    this.#metaBootstrap = this.#createMetaBootstrap()
+    this.#unwatch = this.#watchMembership()
   }
 
   isOpen(gate: string): boolean {
@@ -185,14 +124,14 @@ export class RangeNode implements MetricSource {
 
   /** True once the cluster has recorded this incarnation of the node. */
   get registered(): boolean {
-    return this.#founding.done
+    return this.#metaBootstrap.done
   }
 
   /** Call this after all services have been opened with {@link serve}. */
   start(): void {
     this.balanceController.start()
     this.readiness.start()
-    this.#founding.start()
+    this.#metaBootstrap.start()
   }
 
   /** Opens the local replicas of a service, and returns a client for all its ranges in the cluster. */
@@ -322,8 +261,8 @@ export class RangeNode implements MetricSource {
   }
 
   async close(): Promise<void> {
-    for (const end of this.#unwatch) end()
-    this.#founding.stop()
+    this.#unwatch()
+    this.#metaBootstrap.stop()
     this.balanceController.stop()
     this.readiness.stop()
     this.#sizes.stop()
@@ -337,6 +276,127 @@ export class RangeNode implements MetricSource {
     this.readiness.stop()
     this.matchLeases.stop()
     this.store.abandon()
+  }
+
+  #createStore(defer: (callback: () => void) => void): Store {
+    const { cluster, engine, lossy, clock, random, log, fatal, hangMs } = this.#options
+    const pressureLimits = { writeMsMax: hangMs }
+    return new Store({
+      engine,
+      random,
+      storeId: cluster.underlay.self.id,
+      log,
+      defer,
+      fatal,
+      pressureLimits,
+      lossy,
+      clock,
+      observeTime: (timeMs) => clock.observeEntry(timeMs),
+      send: this.#links.send,
+      stores: () => this.storeReports.stores(),
+    })
+  }
+
+  /** Opens the cluster's metadata range. The leader of that range establishes the cluster time. */
+  #serveMeta(): MetaRanges {
+    const { clock } = this.#options
+    return this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
+      commandBytes: () => META_RANGE_BYTES,
+      watch: ({ group }) => ({
+        ledBy: () => {
+          if (group.leads) clock.establish()
+        },
+        applied: () => {},
+        closed: () => {},
+      }),
+    })
+  }
+
+  #createCatalog(): RangeCatalog {
+    const { cluster, clock } = this.#options
+    const { keys } = cluster.overlay
+    return new RangeCatalog({
+      keys,
+      services: ['cluster', ...SERVICES],
+      advertised: (service) => this.storeReports.rangesOf(service),
+      local: () => this.store.ranges().map(({ descriptor }) => descriptor),
+      clock,
+    })
+  }
+
+  #createReadiness(catalog: RangeCatalog): Readiness {
+    const { cluster, clock, log } = this.#options
+    const { underlay, peers } = cluster
+    const { keys } = cluster.overlay
+    return new Readiness({
+      underlay,
+      keys,
+      peers,
+      store: this.store,
+      storeReports: this.storeReports,
+      catalog,
+      meta: () => this.meta.state,
+      clock,
+      log,
+    })
+  }
+
+  #createBalanceController(catalog: RangeCatalog): BalanceController {
+    const { cluster, engine, clock, log } = this.#options
+    const { underlay, peers } = cluster
+    return new BalanceController({
+      store: this.store,
+      underlay,
+      storeReports: this.storeReports,
+      clock,
+      log,
+      hasClockSkew: (host) => peers.clocks.apart.has(host),
+      leaderless: () => catalog.leaderless(),
+      isLinked: (host) => peers.linkState(host, 'raft') === 'open',
+      rules: () => this.rules(),
+      meta: () => this.meta.state,
+      zoneOf: (host) => identityOf(host).zone ?? '',
+      rolesOf,
+      sizeOf: ({ descriptor }) => this.#sizes.of(descriptor),
+      storeReport: () => ({
+        freeBytes: engine.stats().freeBytes,
+        diskBytes: engine.stats().diskBytes ?? 0,
+        full: this.store.health().some(({ part }) => part === 'disk'),
+        draining: false,
+      }),
+    })
+  }
+
+  #createMetaBootstrap(): MetaBootstrap {
+    const { cluster, clusterName, clock, log, banned } = this.#options
+    const { underlay, incarnation } = cluster
+    return new MetaBootstrap(
+      {
+        underlay,
+        meta: this.metaRanges,
+        clusterName,
+        incarnation,
+        clock,
+        log,
+        services: SERVICES,
+        features: FEATURES,
+        state: () => this.meta.state,
+        banned,
+        founded: () => underlay.founded(),
+      },
+      () => this.#mayBootstrap,
+    )
+  }
+
+  /** Passes gossip membership events to the cluster bootstrap and the store. Returns a function that unsubscribes. */
+  #watchMembership(): () => void {
+    return this.#options.cluster.underlay.on((notice) => {
+      if (notice.type === 'formed') this.#bootstrap()
+      else if (notice.type === 'adopted') this.#metaBootstrap.start()
+      // Notify the store, so that ranges led by that node elect a new leader without waiting for a full election
+      // timeout.
+      else if (notice.type === 'suspect' || notice.type === 'dead') this.store.suspect(notice.host.id)
+    })
   }
 
   /** Moves each `preSplit` key of the rules to the nearest valid split key of its service. */
@@ -354,7 +414,7 @@ export class RangeNode implements MetricSource {
     for (const service of this.#splitKeyFinders.keys()) {
       if (!known.some(({ descriptor }) => descriptor.service === service)) this.store.begin(service)
     }
-    this.#founding.start()
+    this.#metaBootstrap.start()
   }
 }
 

@@ -1,10 +1,17 @@
 import { ClusterView } from './cluster-view.ts'
-import type { Balancer, BalancerName, ClusterState, Proposal, RangeView } from './contract.ts'
+import type { BalancerName, ClusterState, Proposal, RangeView } from './contract.ts'
 import { drainStep, leaderStep } from './leader-balancer.ts'
 import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
 import { isEnabled, type Rules } from './rules.ts'
 import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
+
+/** One balancing policy. It is a pure function, so all stores with the same view compute the same proposals. */
+interface Balancer {
+  readonly name: BalancerName
+  /** Returns proposals for `ranges`, which are those that no earlier balancer has claimed. */
+  propose(view: ClusterView, ranges: RangeView[]): Proposal[]
+}
 
 /**
  * Runs the balancers in order of precedence and returns at most one proposal per range. If `self` is set, only the
@@ -14,64 +21,64 @@ import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
  * Every store plans for the whole cluster and executes its own part. While their views differ, the parts may conflict.
  * A range then rejects the proposals with a stale epoch, and the next round plans from the result.
  */
-export function balance(landscape: ClusterState, nowMs: number, rules: Rules): Proposal[] {
-  const survey = new ClusterView(landscape, nowMs, rules)
-  const ranges = rotated(survey)
+export function balance(state: ClusterState, nowMs: number, rules: Rules): Proposal[] {
+  const view = new ClusterView(state, nowMs, rules)
+  const ranges = rotated(view)
   const taken = new Set<string>()
   const plan: Proposal[] = []
   let count = 0
   for (const balancer of ALL) {
     if (!isEnabled(rules, balancer.name)) continue
     const free = ranges.filter((range) => !taken.has(range.descriptor.id))
-    for (const proposal of balancer.propose(survey, free)) {
+    for (const proposal of balancer.propose(view, free)) {
       if (balancer.name !== 'drain' && ++count > rules.proposalsMax) break
       taken.add(proposal.range)
       plan.push(proposal)
     }
   }
-  return landscape.self === null ? plan : plan.filter(({ store }) => store === landscape.self)
+  return state.self === null ? plan : plan.filter(({ store }) => store === state.self)
 }
 
 /** Rotates the ranges every minute, so that one whose change keeps failing cannot starve the others. */
-function rotated(survey: ClusterView): RangeView[] {
-  const { ranges, nowMs } = survey
+function rotated(view: ClusterView): RangeView[] {
+  const { ranges, nowMs } = view
   const first = ranges.length === 0 ? 0 : Math.floor(nowMs / 60_000) % ranges.length
   return [...ranges.slice(first), ...ranges.slice(0, first)]
 }
 
-type StepOf = (survey: ClusterView, range: RangeView) => Step | null
+type StepOf = (view: ClusterView, range: RangeView) => Step | null
 
 function balancer(
   name: BalancerName,
   step: StepOf,
-  order?: (survey: ClusterView, ranges: RangeView[]) => RangeView[],
+  order?: (view: ClusterView, ranges: RangeView[]) => RangeView[],
 ): Balancer {
   return {
     name,
-    propose: (survey, ranges) =>
-      (order?.(survey, ranges) ?? ranges).flatMap((range) => {
-        const found = step(survey, range)
+    propose: (view, ranges) =>
+      (order?.(view, ranges) ?? ranges).flatMap((range) => {
+        const found = step(view, range)
         return found === null ? [] : [proposal(name, range, found)]
       }),
   }
 }
 
 function membership(name: BalancerName): Balancer {
-  return balancer(name, (survey, range) =>
-    responsibleBalancer(survey, range) === name ? membershipStep(survey, range) : null,
+  return balancer(name, (view, range) =>
+    responsibleBalancer(view, range) === name ? membershipStep(view, range) : null,
   )
 }
 
 const merge: Balancer = {
   name: 'merge',
-  propose: (survey, ranges) => {
+  propose: (view, ranges) => {
     const rights = rightNeighbours(ranges)
     const taken = new Set<string>()
     const proposals: Proposal[] = []
     for (const range of ranges) {
       const right = rights.get(range.descriptor.id)
       if (right === undefined || taken.has(range.descriptor.id) || taken.has(right.descriptor.id)) continue
-      const step = mergeStep(survey, range, right)
+      const step = mergeStep(view, range, right)
       if (step === null) continue
       taken.add(right.descriptor.id).add(range.descriptor.id)
       proposals.push(proposal('merge', range, step))
@@ -90,8 +97,8 @@ const ALL: readonly Balancer[] = [
   balancer('size-split', sizeSplitStep),
   balancer('load-split', loadSplitStep),
   balancer('zones', zoneStep),
-  balancer('range-spread', spreadStep, (survey, ranges) => fullestFirst(survey, ranges, false)),
-  balancer('leader-spread', leaderStep, (survey, ranges) => fullestFirst(survey, ranges, true)),
+  balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
+  balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),
   merge,
 ]
 

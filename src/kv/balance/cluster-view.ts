@@ -1,5 +1,5 @@
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
-import { chooseVoters, type VoterTarget } from './placement.ts'
+import { chooseVoters, type PlacementView, type VoterTarget } from './placement.ts'
 import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 
@@ -8,7 +8,7 @@ import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.
  * store will have once all moves complete. It is deterministic, so every store can plan for the whole cluster and
  * execute only its own part, and two leaders never both pick the same empty store.
  */
-export class ClusterView {
+export class ClusterView implements PlacementView {
   readonly rules: Rules
   readonly nowMs: number
   /** Sorted by id. */
@@ -28,11 +28,11 @@ export class ClusterView {
   readonly #ranges = new Map<string, number>()
   readonly #slack = new Map<ReplicaCounts, Map<string, number>>()
 
-  constructor(landscape: ClusterState, nowMs: number, rules: Rules) {
+  constructor(state: ClusterState, nowMs: number, rules: Rules) {
     this.rules = rules
     this.nowMs = nowMs
-    this.stores = [...landscape.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
-    this.ranges = [...landscape.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
+    this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
+    this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {
       const { service } = range.descriptor
@@ -208,21 +208,21 @@ export class ClusterView {
    * True if moving one voter or leader from `from` to `to` improves the balance enough. Each such move lowers the sum
    * of the squared counts, for the service or else in total, so balancing terminates.
    */
-  uneven(tally: ReplicaCounts, service: string, from: string, to: string): boolean {
-    const byService = tally.of(from, service) - tally.of(to, service)
-    if (byService >= this.#slackOf(tally, service)) return true
-    return byService === 1 && tally.of(from) - tally.of(to) >= this.#slackOf(tally, '')
+  uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
+    const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
+    if (byService >= this.#slackOf(replicaCounts, service)) return true
+    return byService === 1 && replicaCounts.of(from) - replicaCounts.of(to) >= this.#slackOf(replicaCounts, '')
   }
 
-  #slackOf(tally: ReplicaCounts, service: string): number {
-    const known = this.#slack.get(tally)?.get(service)
+  #slackOf(replicaCounts: ReplicaCounts, service: string): number {
+    const known = this.#slack.get(replicaCounts)?.get(service)
     if (known !== undefined) return known
     const live = this.stores.filter(({ id, roles }) => this.usable(id) && (service === '' || roles.includes(service)))
-    const sum = live.reduce((total, { id }) => total + tally.of(id, service), 0)
+    const sum = live.reduce((total, { id }) => total + replicaCounts.of(id, service), 0)
     const mean = sum / Math.max(1, live.length)
     const slack = Math.max(2, Math.ceil((mean * this.rules.slackPercent) / 100))
-    const all = this.#slack.get(tally) ?? new Map<string, number>()
-    this.#slack.set(tally, all.set(service, slack))
+    const all = this.#slack.get(replicaCounts) ?? new Map<string, number>()
+    this.#slack.set(replicaCounts, all.set(service, slack))
     return slack
   }
 

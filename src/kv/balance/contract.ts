@@ -1,5 +1,4 @@
 import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
-import type { ClusterView } from './cluster-view.ts'
 
 /**
  * The cluster state that the balancers plan from. It may be stale, which is safe because a range rejects any proposal
@@ -106,10 +105,3 @@ export const BALANCERS = [
   'merge',
 ] as const
 export type BalancerName = (typeof BALANCERS)[number]
-
-/** One balancing policy. It is a pure function, so all stores with the same view compute the same proposals. */
-export interface Balancer {
-  readonly name: BalancerName
-  /** Returns proposals for `ranges`, which are those that no earlier balancer has claimed. */
-  propose(survey: ClusterView, ranges: RangeView[]): Proposal[]
-}

@@ -29,36 +29,31 @@ export interface DecommissionPlan {
  * data. A dead store is also refused while any range lacks a leader: only a leader knows a range's current replicas, so
  * the store may hold one of the copies that the range needs.
  */
-export function decommissionPlan(
-  landscape: ClusterState,
-  nowMs: number,
-  rules: Rules,
-  store: string,
-): DecommissionPlan {
-  const stores = landscape.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))
+export function decommissionPlan(state: ClusterState, nowMs: number, rules: Rules, store: string): DecommissionPlan {
+  const stores = state.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))
   const enabled = { ...rules.enabled, decommission: true }
-  const survey = new ClusterView({ ...landscape, stores }, nowMs, { ...rules, enabled })
-  const held = survey.ranges.filter((range) => holds(range, store))
-  const refused = held.flatMap((range) => objection(survey, range, store) ?? [])
-  const leaderless = survey.ranges.filter((range) => range.leaderStore === null && !holds(range, store))
-  const unverified = survey.alive(store) ? [] : leaderless
-  const gaps = survey.alive(store) ? [] : (landscape.gaps ?? [])
+  const cluster = new ClusterView({ ...state, stores }, nowMs, { ...rules, enabled })
+  const held = cluster.ranges.filter((range) => holds(range, store))
+  const refused = held.flatMap((range) => objection(cluster, range, store) ?? [])
+  const leaderless = cluster.ranges.filter((range) => range.leaderStore === null && !holds(range, store))
+  const unverified = cluster.alive(store) ? [] : leaderless
+  const gaps = cluster.alive(store) ? [] : (state.gaps ?? [])
   for (const { descriptor } of unverified) {
     refused.push(`range "${descriptor.id}" has no leader to confirm that it does not need ${store}`)
   }
   for (const service of gaps) {
     refused.push(`a range of the ${service} service has no reachable replica, and ${store} may hold one`)
   }
-  const stuck = [...held, ...unverified].filter((range) => !hasQuorum(survey, range))
+  const stuck = [...held, ...unverified].filter((range) => !hasQuorum(cluster, range))
   const needed =
-    gaps.length > 0 ? survey.stores.map(({ id }) => id) : stuck.flatMap((range) => storesOf(range, 'voter'))
-  if (survey.store(store) === undefined) refused.push(`"${store}" is not known`)
+    gaps.length > 0 ? cluster.stores.map(({ id }) => id) : stuck.flatMap((range) => storesOf(range, 'voter'))
+  if (cluster.store(store) === undefined) refused.push(`"${store}" is not known`)
   const leaders = held.filter((range) => range.leaderStore === store).length
   return {
     store,
     refused,
-    restart: [...new Set(needed)].filter((id) => !survey.alive(id)),
-    warnings: held.flatMap((range) => warning(survey, range, store) ?? []),
+    restart: [...new Set(needed)].filter((id) => !cluster.alive(id)),
+    warnings: held.flatMap((range) => warning(cluster, range, store) ?? []),
     replicas: held.length,
     leaders,
     done: held.length === 0 && refused.length === 0,
@@ -66,37 +61,37 @@ export function decommissionPlan(
       range: range.descriptor.id,
       role: storesOf(range, 'voter').includes(store) ? 'voter' : 'learner',
       leads: range.leaderStore === store,
-      waits: waitsFor(survey, range),
+      waits: waitsFor(cluster, range),
     })),
   }
 }
 
-function hasQuorum(survey: ClusterView, range: RangeView): boolean {
+function hasQuorum(cluster: ClusterView, range: RangeView): boolean {
   const voters = storesOf(range, 'voter')
-  return isMajority(voters.filter((id) => survey.alive(id)).length, voters.length)
+  return isMajority(voters.filter((id) => cluster.alive(id)).length, voters.length)
 }
 
-function objection(survey: ClusterView, range: RangeView, store: string): string | null {
+function objection(cluster: ClusterView, range: RangeView, store: string): string | null {
   const { id, service } = range.descriptor
   const voters = storesOf(range, 'voter')
   if (range.leaderStore === null) return `range "${id}" has no leader, so its replicas cannot be changed`
-  const alive = voters.filter((voter) => survey.alive(voter)).length
+  const alive = voters.filter((voter) => cluster.alive(voter)).length
   if (!isMajority(alive, voters.length)) {
     return `range "${id}" has no quorum: ${alive} of ${voters.length} voters alive`
   }
   if (!voters.includes(store)) return null
-  const others = survey.stores.filter((view) => view.alive && survey.stays(view.id) && view.roles.includes(service))
+  const others = cluster.stores.filter((view) => view.alive && cluster.stays(view.id) && view.roles.includes(service))
   if (others.length === 0) return `range "${id}": no other live node has the role "${service}"`
-  const size = survey.voterCount(range)
+  const size = cluster.voterCount(range)
   if (!isMajority(others.length, size)) {
     return `range "${id}" needs ${counted(size, 'voter')} without "${store}", but has only ${counted(others.length, 'live node')}`
   }
   return null
 }
 
-function warning(survey: ClusterView, range: RangeView, store: string): string | null {
+function warning(cluster: ClusterView, range: RangeView, store: string): string | null {
   const voters = storesOf(range, 'voter').length
-  const after = survey.voterCount(range)
+  const after = cluster.voterCount(range)
   if (!storesOf(range, 'voter').includes(store) || after >= voters) return null
   const loss = Math.floor(after / 2)
   return `range "${range.descriptor.id}" goes from ${voters} voters to ${after}, and will tolerate ${counted(loss, 'node failure')}`

@@ -8,38 +8,36 @@ import type { Rules } from './rules.ts'
 /**
  * Describes a range for operators: its leader, the state of its replicas, and what the balancers do next or wait for.
  */
-export function explain(landscape: ClusterState, nowMs: number, rules: Rules, rangeId: string): string[] {
-  const survey = new ClusterView(landscape, nowMs, rules)
-  const range = survey.ranges.find(({ descriptor }) => descriptor.id === rangeId)
+export function explain(clusterState: ClusterState, nowMs: number, rules: Rules, rangeId: string): string[] {
+  const view = new ClusterView(clusterState, nowMs, rules)
+  const range = view.ranges.find(({ descriptor }) => descriptor.id === rangeId)
   if (range === undefined) return [`No node reports a range "${rangeId}"`]
   const lines = [range.leaderStore === null ? 'It has no leader' : `Leader: ${range.leaderStore}`]
-  for (const { store, role } of range.descriptor.replicas) lines.push(replicaLine(survey, range, store, role))
+  for (const { store, role } of range.descriptor.replicas) lines.push(replicaLine(view, range, store, role))
   const voters = storesOf(range, 'voter').length
-  const wanted = survey.voterCount(range)
+  const wanted = view.voterCount(range)
   if (voters !== wanted) lines.push(`It has ${voters} voters and should have ${wanted}`)
-  const next = balance({ ...landscape, self: null }, nowMs, rules).find((proposal) => proposal.range === rangeId)
+  const next = balance({ ...clusterState, self: null }, nowMs, rules).find((proposal) => proposal.range === rangeId)
   if (next !== undefined) lines.push(`Next step (${next.balancer} balancer): ${next.reason}`)
-  else if (responsibleBalancer(survey, range) !== null) lines.push(`Waiting for ${waitsFor(survey, range)}`)
+  else if (responsibleBalancer(view, range) !== null) lines.push(`Waiting for ${waitsFor(view, range)}`)
   return lines
 }
 
 /** True if the rules require a replica of the range on that store, as a voter or a learner. */
-export function isWanted(landscape: ClusterState, rules: Rules, where: { range: string; store: string }): boolean {
-  const survey = new ClusterView(landscape, 0, rules)
-  const range = survey.ranges.find(({ descriptor }) => descriptor.id === where.range)
-  return range !== undefined && survey.wanted(range, where.store)
+export function isWanted(clusterState: ClusterState, rules: Rules, where: { range: string; store: string }): boolean {
+  const view = new ClusterView(clusterState, 0, rules)
+  const range = view.ranges.find(({ descriptor }) => descriptor.id === where.range)
+  return range !== undefined && view.wanted(range, where.store)
 }
 
-function replicaLine(survey: ClusterView, range: RangeView, id: string, role: string): string {
-  const store = survey.store(id)
+function replicaLine(view: ClusterView, range: RangeView, id: string, role: string): string {
+  const store = view.store(id)
   const state: string[] = []
   if (store === undefined) state.push('unknown store')
   else if (!store.alive) state.push(`dead for ${Math.floor(store.deadForMs / 1_000)} s`)
   else if (id !== range.leaderStore) {
     const lag = range.lag[id]
-    state.push(
-      lag === undefined ? 'not responding' : survey.caughtUp(range, id) ? 'caught up' : `${lag} entries behind`,
-    )
+    state.push(lag === undefined ? 'not responding' : view.caughtUp(range, id) ? 'caught up' : `${lag} entries behind`)
   }
   if (store?.decommissioning) state.push('being decommissioned')
   if (store?.draining) state.push('draining')

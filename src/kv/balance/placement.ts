@@ -1,7 +1,21 @@
-import type { ClusterView } from './cluster-view.ts'
-import type { RangeView } from './contract.ts'
+import type { RangeView, StoreView } from './contract.ts'
 import { counted } from './format.ts'
-import { holds, storesOf } from './replica-counts.ts'
+import { holds, type ReplicaCounts, storesOf } from './replica-counts.ts'
+
+/** The facts about stores and ranges that voter placement needs. `ClusterView` implements and documents them. */
+export interface PlacementView {
+  readonly stores: readonly StoreView[]
+  readonly voters: ReplicaCounts
+  zone(id: string): string
+  alive(id: string): boolean
+  stays(id: string): boolean
+  usable(id: string): boolean
+  hasRole(id: string, role: string): boolean
+  keeps(id: string, range: RangeView): boolean
+  wanted(range: RangeView, id: string): boolean
+  caughtUp(range: RangeView, id: string): boolean
+  voterCount(range: RangeView): number
+}
 
 /** The target voter set of a range. */
 export interface VoterTarget {
@@ -20,9 +34,9 @@ const ADDED_VOTERS_MAX = 3
  * Measures how concentrated the voters are, as the sum of the squared voter counts per zone. Lower is better, because
  * the loss of one zone then costs fewer voters.
  */
-export function crowding(survey: ClusterView, voters: readonly string[]): number {
+export function crowding(view: PlacementView, voters: readonly string[]): number {
   const counts = new Map<string, number>()
-  for (const id of voters) counts.set(survey.zone(id), (counts.get(survey.zone(id)) ?? 0) + 1)
+  for (const id of voters) counts.set(view.zone(id), (counts.get(view.zone(id)) ?? 0) + 1)
   let sum = 0
   for (const count of counts.values()) sum += count * count
   return sum
@@ -40,17 +54,17 @@ export function leastCrowding(voters: number, zones: number): number {
  * with learners and then with new stores. A learner that no rule requires was added in order to be promoted, so it
  * replaces the most suitable voter.
  */
-export function chooseVoters(survey: ClusterView, range: RangeView): VoterTarget {
+export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
-  const wanted = survey.voterCount(range)
+  const wanted = view.voterCount(range)
   const size = nextCount(now.length, wanted)
-  let chosen = fill(survey, range, keepable(survey, range, now, size), size)
+  let chosen = fill(view, range, keepable(view, range, now, size), size)
   // There are too few stores for an intermediate size, so go straight to the target size.
-  if (chosen.length < size && wanted < size) chosen = fill(survey, range, keepable(survey, range, now, wanted), wanted)
+  if (chosen.length < size && wanted < size) chosen = fill(view, range, keepable(view, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
     return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
   }
-  return { voters: exchange(survey, range, chosen), waits: null }
+  return { voters: exchange(view, range, chosen), waits: null }
 }
 
 /** Returns the next voter count on the way from `now` to `wanted`. Steps are small, and intermediate counts are odd. */
@@ -64,13 +78,11 @@ function nextCount(now: number, wanted: number): number {
  * Returns at most `size` voters to keep. If too many would be replaced in one change, some that must leave stay for
  * now.
  */
-function keepable(survey: ClusterView, range: RangeView, now: readonly string[], size: number): string[] {
-  const kept = now.filter((id) => survey.keeps(id, range))
-  while (kept.length > size) kept.splice(kept.indexOf(mostDispensable(survey, range, kept)), 1)
+function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
+  const kept = now.filter((id) => view.keeps(id, range))
+  while (kept.length > size) kept.splice(kept.indexOf(mostDispensable(view, range, kept)), 1)
   // Replace dead voters first, because the live ones keep the range available meanwhile.
-  const rest = now
-    .filter((id) => !survey.keeps(id, range))
-    .sort((a, b) => Number(survey.alive(b)) - Number(survey.alive(a)))
+  const rest = now.filter((id) => !view.keeps(id, range)).sort((a, b) => Number(view.alive(b)) - Number(view.alive(a)))
   while (size - kept.length > ADDED_VOTERS_MAX) kept.push(rest.shift()!)
   return kept
 }
@@ -79,37 +91,37 @@ function keepable(survey: ClusterView, range: RangeView, now: readonly string[],
  * Picks the surplus voter to remove: preferably a dead one, then one on an unusable store, then one in a crowded zone.
  * The leader goes last.
  */
-function mostDispensable(survey: ClusterView, range: RangeView, voters: readonly string[]): string {
+function mostDispensable(view: PlacementView, range: RangeView, voters: readonly string[]): string {
   const { service } = range.descriptor
   const rank = (id: string) => [
-    Number(survey.alive(id)),
+    Number(view.alive(id)),
     Number(id === range.leaderStore),
-    Number(survey.usable(id)),
+    Number(view.usable(id)),
     crowding(
-      survey,
+      view,
       voters.filter((other) => other !== id),
     ),
-    -survey.voters.of(id, service),
-    -survey.voters.of(id),
+    -view.voters.of(id, service),
+    -view.voters.of(id),
   ]
   return least(voters, rank)!
 }
 
-function fill(survey: ClusterView, range: RangeView, kept: readonly string[], size: number): string[] {
+function fill(view: PlacementView, range: RangeView, kept: readonly string[], size: number): string[] {
   const { service } = range.descriptor
   const chosen = [...kept]
   while (chosen.length < size) {
-    const pool = survey.stores
+    const pool = view.stores
       .map(({ id }) => id)
-      .filter((id) => !chosen.includes(id) && survey.hasRole(id, service) && survey.alive(id) && survey.stays(id))
-      .filter((id) => holds(range, id) || survey.usable(id))
+      .filter((id) => !chosen.includes(id) && view.hasRole(id, service) && view.alive(id) && view.stays(id))
+      .filter((id) => holds(range, id) || view.usable(id))
     const next = least(pool, (id) => [
       Number(!holds(range, id)),
-      Number(!survey.caughtUp(range, id)),
-      Number(!survey.usable(id)),
-      crowding(survey, [...chosen, id]),
-      survey.voters.of(id, service),
-      survey.voters.of(id),
+      Number(!view.caughtUp(range, id)),
+      Number(!view.usable(id)),
+      crowding(view, [...chosen, id]),
+      view.voters.of(id, service),
+      view.voters.of(id),
     ])
     if (next === undefined) break
     chosen.push(next)
@@ -121,22 +133,22 @@ function fill(survey: ClusterView, range: RangeView, kept: readonly string[], si
  * Promotes one pending learner in place of a voter, if that voter is dead or the swap improves the balance. Otherwise
  * the learner is not needed, and is removed later.
  */
-function exchange(survey: ClusterView, range: RangeView, chosen: readonly string[]): readonly string[] {
+function exchange(view: PlacementView, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor
-  const before = crowding(survey, chosen)
+  const before = crowding(view, chosen)
   for (const learner of storesOf(range, 'learner')) {
-    if (chosen.includes(learner) || survey.wanted(range, learner)) continue
-    if (!survey.hasRole(learner, service) || !survey.usable(learner)) continue
+    if (chosen.includes(learner) || view.wanted(range, learner)) continue
+    if (!view.hasRole(learner, service) || !view.usable(learner)) continue
     const swaps = chosen.map((voter) => ({ voter, voters: chosen.map((id) => (id === voter ? learner : id)) }))
     const { voter, voters } = least(swaps, (swap) => [
-      crowding(survey, swap.voters),
-      Number(survey.alive(swap.voter)),
-      -survey.voters.of(swap.voter, service),
-      -survey.voters.of(swap.voter),
+      crowding(view, swap.voters),
+      Number(view.alive(swap.voter)),
+      -view.voters.of(swap.voter, service),
+      -view.voters.of(swap.voter),
       Number(swap.voter === range.leaderStore),
     ])!
-    const gain = before - crowding(survey, voters)
-    if (gain > 0 || (gain === 0 && (!survey.alive(voter) || isFuller(survey, service, voter, learner)))) return voters
+    const gain = before - crowding(view, voters)
+    if (gain > 0 || (gain === 0 && (!view.alive(voter) || isFuller(view, service, voter, learner)))) return voters
   }
   return chosen
 }
@@ -145,10 +157,10 @@ function exchange(survey: ClusterView, range: RangeView, chosen: readonly string
  * True if `store` has more voters than `other`, for this service or else in total. The range being placed is not
  * counted.
  */
-function isFuller(survey: ClusterView, service: string, store: string, other: string): boolean {
-  const tally = survey.voters
-  const difference = tally.of(store, service) - tally.of(other, service)
-  return difference > 0 || (difference === 0 && tally.of(store) > tally.of(other))
+function isFuller(view: PlacementView, service: string, store: string, other: string): boolean {
+  const replicaCounts = view.voters
+  const difference = replicaCounts.of(store, service) - replicaCounts.of(other, service)
+  return difference > 0 || (difference === 0 && replicaCounts.of(store) > replicaCounts.of(other))
 }
 
 /** Returns the first item with the lowest rank. Ranks are compared lexicographically. */

@@ -13,15 +13,15 @@ export interface Step {
 const CONCURRENT_LEARNERS_MAX = 3
 
 /** Returns the balancer that is responsible for the range's next membership change, or null if none is needed. */
-export function responsibleBalancer(survey: ClusterView, range: RangeView): BalancerName | null {
+export function responsibleBalancer(view: ClusterView, range: RangeView): BalancerName | null {
   const stores = range.descriptor.replicas.map(({ store }) => store)
-  if (stores.some((id) => survey.gone(id))) return 'replacement'
-  if (stores.some((id) => survey.leaving(id))) return 'decommission'
+  if (stores.some((id) => view.gone(id))) return 'replacement'
+  if (stores.some((id) => view.leaving(id))) return 'decommission'
   const voters = storesOf(range, 'voter')
-  if (survey.voterCount(range) !== voters.length) return 'replica-count'
-  if (voters.some((id) => survey.misplaced(id, range.descriptor.service))) return 'replica-count'
-  if (!survey.hasTargetReplicas(range)) return 'catch-up'
-  return survey.missing(range).length > 0 ? 'replica-count' : null
+  if (view.voterCount(range) !== voters.length) return 'replica-count'
+  if (voters.some((id) => view.misplaced(id, range.descriptor.service))) return 'replica-count'
+  if (!view.hasTargetReplicas(range)) return 'catch-up'
+  return view.missing(range).length > 0 ? 'replica-count' : null
 }
 
 /**
@@ -30,76 +30,76 @@ export function responsibleBalancer(survey: ClusterView, range: RangeView): Bala
  * A new voter joins as a learner first. When all new voters have caught up, one joint configuration change promotes
  * them and removes the old ones. The number of voters is thus odd before and after, and never lower than necessary.
  */
-export function membershipStep(survey: ClusterView, range: RangeView): Step | null {
-  if (!survey.ready(range)) return null
-  const goal = survey.goal(range)
+export function membershipStep(view: ClusterView, range: RangeView): Step | null {
+  if (!view.ready(range)) return null
+  const goal = view.goal(range)
   const fresh = goal.voters.filter((id) => !holds(range, id))
-  if (fresh.length > 0) return setLearners(survey, range, goal.voters, fresh)
+  if (fresh.length > 0) return setLearners(view, range, goal.voters, fresh)
   const now = storesOf(range, 'voter')
   const changed = now.some((id) => !goal.voters.includes(id)) || goal.voters.some((id) => !now.includes(id))
-  if (!changed) return setLearners(survey, range, goal.voters, [])
-  const late = goal.voters.filter((id) => !now.includes(id) && !survey.caughtUp(range, id))
-  return late.length > 0 ? setLearners(survey, range, goal.voters, []) : exchangeVoters(survey, range, now, goal.voters)
+  if (!changed) return setLearners(view, range, goal.voters, [])
+  const late = goal.voters.filter((id) => !now.includes(id) && !view.caughtUp(range, id))
+  return late.length > 0 ? setLearners(view, range, goal.voters, []) : exchangeVoters(view, range, now, goal.voters)
 }
 
 /** Adds learners on `fresh` and wherever a rule requires one, and removes learners that are no longer needed. */
 function setLearners(
-  survey: ClusterView,
+  view: ClusterView,
   range: RangeView,
   goal: readonly string[],
   fresh: readonly string[],
 ): Step | null {
   const learners = storesOf(range, 'learner')
-  const needless = learners.filter((id) => !goal.includes(id) && survey.isTransitionalLearner(range, id))
-  const copying = learners.filter((id) => !needless.includes(id) && !survey.caughtUp(range, id) && survey.alive(id))
+  const needless = learners.filter((id) => !goal.includes(id) && view.isTransitionalLearner(range, id))
+  const copying = learners.filter((id) => !needless.includes(id) && !view.caughtUp(range, id) && view.alive(id))
   const added: string[] = []
-  for (const id of [...fresh, ...survey.missing(range).filter((store) => !fresh.includes(store))]) {
-    if (copying.length + added.length < CONCURRENT_LEARNERS_MAX && survey.copies.take(id)) added.push(id)
+  for (const id of [...fresh, ...view.missing(range).filter((store) => !fresh.includes(store))]) {
+    if (copying.length + added.length < CONCURRENT_LEARNERS_MAX && view.copies.take(id)) added.push(id)
   }
   const changes: ReplicaChange[] = [
     ...added.map((store) => ({ store, to: 'learner' as const })),
     ...needless.map((store) => ({ store, to: 'none' as const })),
   ]
   if (changes.length === 0) return null
-  return { action: { type: 'change', changes }, reason: describe(survey, range, changes, goal) }
+  return { action: { type: 'change', changes }, reason: describe(view, range, changes, goal) }
 }
 
 /** Switches to the voter set `goal`, whose new members have all caught up. */
 function exchangeVoters(
-  survey: ClusterView,
+  view: ClusterView,
   range: RangeView,
   now: readonly string[],
   goal: readonly string[],
 ): Step | null {
   const leader = range.leaderStore!
   if (!goal.includes(leader)) {
-    const successor = goal.find((id) => now.includes(id) && survey.usable(id) && survey.caughtUp(range, id))
+    const successor = goal.find((id) => now.includes(id) && view.usable(id) && view.caughtUp(range, id))
     const reason = `${leader} is about to lose its replica: transferring leadership to ${successor}`
     if (successor !== undefined) return { action: { type: 'transfer', to: successor }, reason }
   }
-  if (!isMajority(now.filter((id) => survey.alive(id)).length, now.length)) return null
-  if (!isMajority(goal.filter((id) => survey.caughtUp(range, id)).length, goal.length)) return null
+  if (!isMajority(now.filter((id) => view.alive(id)).length, now.length)) return null
+  if (!isMajority(goal.filter((id) => view.caughtUp(range, id)).length, goal.length)) return null
   const changes: ReplicaChange[] = goal.filter((id) => !now.includes(id)).map((store) => ({ store, to: 'voter' }))
   for (const store of now) {
     if (goal.includes(store)) continue
-    changes.push({ store, to: survey.isTransitionalLearner(range, store) ? 'none' : 'learner' })
+    changes.push({ store, to: view.isTransitionalLearner(range, store) ? 'none' : 'learner' })
   }
   for (const store of storesOf(range, 'learner')) {
-    if (!goal.includes(store) && survey.isTransitionalLearner(range, store)) changes.push({ store, to: 'none' })
+    if (!goal.includes(store) && view.isTransitionalLearner(range, store)) changes.push({ store, to: 'none' })
   }
-  return { action: { type: 'change', changes }, reason: describe(survey, range, changes, goal) }
+  return { action: { type: 'change', changes }, reason: describe(view, range, changes, goal) }
 }
 
 /**
  * Describes what a range with a pending membership change is waiting for; 'its turn' if only the balancers' limits
  * delay it.
  */
-export function waitsFor(survey: ClusterView, range: RangeView): string {
+export function waitsFor(view: ClusterView, range: RangeView): string {
   if (range.leaderStore === null) return 'a leader'
   if (range.busy) return 'the change in progress'
-  const goal = survey.goal(range)
+  const goal = view.goal(range)
   if (goal.waits !== null) return goal.waits
-  const late = goal.voters.filter((id) => holds(range, id) && !survey.caughtUp(range, id) && survey.alive(id))
+  const late = goal.voters.filter((id) => holds(range, id) && !view.caughtUp(range, id) && view.alive(id))
   if (late.length > 0) return `${listed(late)} to catch up`
   return goal.voters.includes(range.leaderStore) ? 'its turn' : 'a leadership transfer'
 }
@@ -109,7 +109,7 @@ export function isMajority(count: number, of: number): boolean {
 }
 
 function describe(
-  survey: ClusterView,
+  view: ClusterView,
   range: RangeView,
   changes: readonly ReplicaChange[],
   goal: readonly string[],
@@ -119,17 +119,17 @@ function describe(
     if (stores.length > 0) parts.push(`${listed(stores)} ${stores.length === 1 ? one : many}`)
   }
   const replicas = range.descriptor.replicas.map(({ store }) => store)
-  const gone = replicas.filter((id) => survey.gone(id))
+  const gone = replicas.filter((id) => view.gone(id))
   if (gone.length > 0) {
-    const minutes = Math.floor(Math.min(...gone.map((id) => survey.store(id)!.deadForMs)) / 60_000)
+    const minutes = Math.floor(Math.min(...gone.map((id) => view.store(id)!.deadForMs)) / 60_000)
     addPart(gone, `has been dead for ${minutes} min`, `have been dead for ${minutes} min`)
   }
   addPart(
-    replicas.filter((id) => survey.leaving(id)),
+    replicas.filter((id) => view.leaving(id)),
     'is being decommissioned',
     'are being decommissioned',
   )
-  const misplaced = storesOf(range, 'voter').filter((id) => survey.misplaced(id, range.descriptor.service))
+  const misplaced = storesOf(range, 'voter').filter((id) => view.misplaced(id, range.descriptor.service))
   addPart(misplaced, 'lacks the required role', 'lack the required role')
   const to = (kind: ReplicaChange['to']) => changes.filter((change) => change.to === kind).map(({ store }) => store)
   const learners = to('learner')

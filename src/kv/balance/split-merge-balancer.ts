@@ -4,37 +4,37 @@ import type { RangeView } from './contract.ts'
 import type { Step } from './replica-balancer.ts'
 
 /** Splits a range at a key from the `preSplit` rule. */
-export function preSplitStep(survey: ClusterView, range: RangeView): Step | null {
-  if (!survey.ready(range) || !survey.hasTargetReplicas(range)) return null
-  const key = survey.service(range).preSplit.find((candidate) => isInside(range, candidate))
-  if (key === undefined || !reserveRange(survey, range)) return null
+export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
+  if (!view.ready(range) || !view.hasTargetReplicas(range)) return null
+  const key = view.service(range).preSplit.find((candidate) => isInside(range, candidate))
+  if (key === undefined || !reserveRange(view, range)) return null
   return { action: { type: 'split', key }, reason: `splitting at the preSplit key ${formatKey(key)}` }
 }
 
 /** Splits a range that is too large at its middle key. */
-export function sizeSplitStep(survey: ClusterView, range: RangeView): Step | null {
-  const { splitBytes } = survey.service(range)
+export function sizeSplitStep(view: ClusterView, range: RangeView): Step | null {
+  const { splitBytes } = view.service(range)
   const key = range.middleKey
-  if (range.sizeBytes <= splitBytes || !maySplit(survey, range, key)) return null
+  if (range.sizeBytes <= splitBytes || !maySplit(view, range, key)) return null
   const reason = `splitting because its size of ${megabytes(range.sizeBytes)} exceeds ${megabytes(splitBytes)}`
   return { action: { type: 'split', key }, reason }
 }
 
 /** Splits an overloaded range at the key that, according to its service, divides the load in half. */
-export function loadSplitStep(survey: ClusterView, range: RangeView): Step | null {
-  const { splitLoad } = survey.service(range)
+export function loadSplitStep(view: ClusterView, range: RangeView): Step | null {
+  const { splitLoad } = view.service(range)
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
   // Splitting gains nothing if only one store can lead the parts.
-  if (load <= splitLoad || !canShare(survey, range) || !maySplit(survey, range, key)) return null
+  if (load <= splitLoad || !canShare(view, range) || !maySplit(view, range, key)) return null
   const reason = `splitting because its load of ${Math.round(load)} requests per second exceeds ${splitLoad}`
   return { action: { type: 'split', key }, reason }
 }
 
 /** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */
-export function mergeStep(survey: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
-  if (right === undefined || !isCold(survey, range) || !isCold(survey, right)) return null
-  const { mergeBytes, splitLoad, preSplit } = survey.service(range)
+export function mergeStep(view: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
+  if (right === undefined || !isCold(view, range) || !isCold(view, right)) return null
+  const { mergeBytes, splitLoad, preSplit } = view.service(range)
   const { start } = right.descriptor
   if (start === undefined || preSplit.some((key) => compareBytes(key, start) === 0)) return null
   const bytes = range.sizeBytes + right.sizeBytes
@@ -61,12 +61,12 @@ export function rightNeighbours(ranges: readonly RangeView[]): Map<string, Range
 }
 
 /** True if more than one store could lead the parts of a split. */
-function canShare(survey: ClusterView, { descriptor }: RangeView): boolean {
-  return survey.stores.filter(({ id, roles }) => survey.alive(id) && roles.includes(descriptor.service)).length > 1
+function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
+  return view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(descriptor.service)).length > 1
 }
 
-function maySplit(survey: ClusterView, range: RangeView, key: Uint8Array | null): key is Uint8Array {
-  return key !== null && survey.isStable(range) && isInside(range, key) && reserveRange(survey, range)
+function maySplit(view: ClusterView, range: RangeView, key: Uint8Array | null): key is Uint8Array {
+  return key !== null && view.isStable(range) && isInside(range, key) && reserveRange(view, range)
 }
 
 /** True if the key is strictly inside the range, so that neither side of a split is empty. */
@@ -76,12 +76,12 @@ function isInside(range: RangeView, key: Uint8Array): boolean {
   return end === undefined || compareBytes(key, end) < 0
 }
 
-function reserveRange(survey: ClusterView, range: RangeView): boolean {
-  return survey.takeRange(range.descriptor.service)
+function reserveRange(view: ClusterView, range: RangeView): boolean {
+  return view.takeRange(range.descriptor.service)
 }
 
-function isCold(survey: ClusterView, range: RangeView): boolean {
-  return survey.isStable(range) && range.changedForMs >= survey.rules.mergeCoolDownMs
+function isCold(view: ClusterView, range: RangeView): boolean {
+  return view.isStable(range) && range.changedForMs >= view.rules.mergeCoolDownMs
 }
 
 function membersOf(range: RangeView): string {

@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { type WebSocket, WebSocketServer } from 'ws'
+import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
 import type { ListenerOptions } from './contract.ts'
 import { type Handshake, quoted, recordFailure } from './handshake.ts'
 import { LINGER_MS } from './socket-transport.ts'
@@ -50,7 +50,8 @@ export class WsStage {
     })
     this.#server.on('upgrade', (request, socket, head) => this.#onUpgrade(request, socket, head))
     this.#server.on('clientError', (error, socket) => this.#onClientError(error, socket))
-    this.#sockets = new WebSocketServer({
+    // `ws` supports `closeTimeout`, but its type declarations lack the option.
+    const socketOptions: ServerOptions & { closeTimeout: number } = {
       noServer: true,
       clientTracking: false,
       perMessageDeflate: false,
@@ -58,8 +59,9 @@ export class WsStage {
       // Text messages are refused without being decoded.
       skipUTF8Validation: true,
       handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
-      ...{ closeTimeout: LINGER_MS },
-    })
+      closeTimeout: LINGER_MS,
+    }
+    this.#sockets = new WebSocketServer(socketOptions)
     this.#sockets.on('wsClientError', (error, socket) => this.#refuse(socket, BAD_REQUEST, error.message))
   }
 
