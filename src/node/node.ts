@@ -1,9 +1,10 @@
 import { NodeNames } from '../admin/node-names.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
-import { type ApiOptions, startApi } from '../api/index.ts'
+import { type Api, type ApiOptions, startApi } from '../api/index.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
+import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
 import type { Config } from '../config/index.ts'
@@ -53,6 +54,22 @@ export interface Assembly {
   stop(): Promise<void>
 }
 
+/** The parts of a node that exist before its services start. */
+interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins'> {
+  cluster: ClusterNode
+  ranges: RangeNode
+  clock: ClusterClock
+}
+
+interface HttpParts {
+  services: Services
+  health(): Health
+  routes: ApiOptions['routes']
+  metrics: MetricSource[]
+  /** The rate-limited logger for events that clients can cause at will, such as failed TLS handshakes. */
+  clientsLog: Logger
+}
+
 /**
  * Starts cluster membership, the services on their ranges, the MQTT server and the HTTP server, in this order, and then
  * announces the node.
@@ -67,7 +84,10 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     open = resolve
   })
   const cluster = await ClusterNode.start({
-    ...{ config, context, clock, random: systemRandom },
+    config,
+    context,
+    clock,
+    random: systemRandom,
     hasUserData: () => connections() > 0 || hasStoredData(engine),
     dissolve: async () => (await opened).dissolve(),
   })
@@ -75,29 +95,11 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
   stops.push(async () => stopRecording())
 
-  const fatal = (error: Error) => exitOnDiskFailure(error, context)
-  const ranges = new RangeNode({
-    ...{ cluster, engine, lossy, clock, random: systemRandom, log: cluster.withNodeNames(log), fatal },
-    ...{ hangMs: config.store.hangMs, clusterName: config.cluster.name },
-    banned: (error) => exitOnClusterRejection(error, context),
-    replication: replicationOf(config),
-  })
+  const ranges = openRanges(config, context, cluster, served, clock)
   followRecords(ranges.meta, plugins.settings, log)
-  cluster.memberList.isDecommissioned = (id) => ranges.meta.state.gone.has(id)
+  const core = { config, context, plugins, cluster, ranges, clock }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
-  const services = startServices({
-    ...{ clock, hlc: clock.hlc, random: systemRandom, log: clientsLog, node: hostId, plugins, ranges },
-    matches: hasMatchingRole(config.node.roles),
-    incarnations: new StoredIncarnations(context.dataPath),
-    leases: ranges.leasePorts('inbox'),
-    others: {
-      peers: cluster.peers,
-      incarnation: cluster.incarnation,
-      watchAlive: (listener) => cluster.watchAlive('mqtt', listener),
-      led: () => ranges.led('inbox'),
-      hasClients: config.node.roles.includes('mqtt'),
-    },
-  })
+  const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
   // The first synced batch contains the removal of the replicas that lost writes.
@@ -123,47 +125,134 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const metrics: MetricSource[] = [...(mqtt === null ? [] : [mqtt]), services, plugins, ...cluster.sources]
   const health = () => healthOf(services, cluster, ranges)
   const status = () => ({
-    ...{ name: config.node.name, hostId, version: context.version, connections: connections() },
-    ...{ tags: config.node.tags, cluster: cluster.summary(), listeners, health: health() },
+    name: config.node.name,
+    hostId,
+    version: context.version,
+    connections: connections(),
+    tags: config.node.tags,
+    cluster: cluster.summary(),
+    listeners,
+    health: health(),
     tolerance: ranges.readiness.tolerance(),
   })
   cluster.control.serve(status)
   const { left, depart } = leaveSignalOf(cluster)
-  const desk = createRangeAdminServices(cluster, ranges, { clock, log, depart })
+  const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
-  const parts = { config, cluster, ranges, desk, services, plugins, mqtt, clock, log }
-  const logAndDrain = maintenanceApiRoutes({ ...parts, log, redirectTargetsFor: rebalance.redirectTargetsFor })
+  const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
+  const maintenanceRoutes = maintenanceApiRoutes({ ...parts, redirectTargetsFor: rebalance.redirectTargetsFor })
   const routes = withNodeNamesInErrors(
-    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...rebalance.routes, ...trafficRoutes, ...logAndDrain],
+    [
+      ...clusterRoutes(cluster, status),
+      ...nodeRoutes(parts),
+      ...rebalance.routes,
+      ...trafficRoutes,
+      ...maintenanceRoutes,
+    ],
     new NodeNames(() => cluster.memberList.list().members),
   )
-  const { version } = context
-  // The API starts last, and its certificate metrics are pushed to InfluxDB too.
-  let apiMetrics: MetricSource | null = null
-  metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
-  const own = startMetrics({
-    ...{ config, version, cluster, services, events: plugins.events, health, sources: [...metrics], clock, log },
-  })
-  stops.push(async () => own.stop())
-  metrics.push(own)
-  const api = await startApi({
-    ...apiOptions(config),
-    ...{ clock: systemClock, log, health, routes, metrics },
-    handshakeLog: clientsLog,
-  })
-  apiMetrics = api.metrics
+  const api = await startHttp(core, { services, health, routes, metrics, clientsLog }, stops)
   stopApi = () => api.stop()
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
-  desk.decommissioner.start()
+  rangeAdmin.decommissioner.start()
   stops.push(async () => {
-    desk.decommissioner.stop()
+    rangeAdmin.decommissioner.stop()
     rebalance.stop()
     cluster.control.serve(null)
     cluster.announce(true)
     await ranges.drain(DRAIN_MS_MAX)
   })
   return { listeners, health, metrics, admitted: () => waitForAdmission(cluster.underlay, ranges, clock), left, stop }
+}
+
+/** Opens the store and connects it to the cluster. */
+function openRanges(
+  config: Config,
+  context: ServingContext,
+  cluster: ClusterNode,
+  { engine, lossy }: OpenedEngine,
+  clock: ClusterClock,
+): RangeNode {
+  const { log } = context
+  const fatal = (error: Error) => exitOnDiskFailure(error, context)
+  const ranges = new RangeNode({
+    cluster,
+    engine,
+    lossy,
+    clock,
+    random: systemRandom,
+    log: cluster.withNodeNames(log),
+    fatal,
+    hangMs: config.store.hangMs,
+    clusterName: config.cluster.name,
+    banned: (error) => exitOnClusterRejection(error, context),
+    replication: replicationOf(config),
+  })
+  cluster.memberList.isDecommissioned = (id) => ranges.meta.state.gone.has(id)
+  return ranges
+}
+
+/** Starts the dist, inbox and retain services on this node's ranges. */
+function startNodeServices(
+  { config, context, plugins, cluster, ranges, clock }: NodeCore,
+  clientsLog: Logger,
+): Services {
+  return startServices({
+    clock,
+    hlc: clock.hlc,
+    random: systemRandom,
+    log: clientsLog,
+    node: context.hostId,
+    plugins,
+    ranges,
+    matches: hasMatchingRole(config.node.roles),
+    incarnations: new StoredIncarnations(context.dataPath),
+    leases: ranges.leasePorts('inbox'),
+    others: {
+      peers: cluster.peers,
+      incarnation: cluster.incarnation,
+      watchAlive: (listener) => cluster.watchAlive('mqtt', listener),
+      led: () => ranges.led('inbox'),
+      hasClients: config.node.roles.includes('mqtt'),
+    },
+  })
+}
+
+/** Starts the node's own metrics, which are appended to `metrics`, and then the HTTP server. */
+async function startHttp(
+  { config, context, plugins, cluster, clock }: NodeCore,
+  { services, health, routes, metrics, clientsLog }: HttpParts,
+  stops: Assembly['stops'],
+): Promise<Api> {
+  const { version, log } = context
+  // The API starts last, and its certificate metrics are pushed to InfluxDB too.
+  let apiMetrics: MetricSource | null = null
+  metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
+  const nodeMetrics = startMetrics({
+    config,
+    version,
+    cluster,
+    services,
+    events: plugins.events,
+    health,
+    sources: [...metrics],
+    clock,
+    log,
+  })
+  stops.push(async () => nodeMetrics.stop())
+  metrics.push(nodeMetrics)
+  const api = await startApi({
+    ...apiOptions(config),
+    clock: systemClock,
+    log,
+    health,
+    routes,
+    metrics,
+    handshakeLog: clientsLog,
+  })
+  apiMetrics = api.metrics
+  return api
 }
 
 /** The clock of all parts of the node. What the calendar defines, such as a certificate's validity, uses `wallClock`. */

@@ -16,7 +16,7 @@ export interface RouteParts {
   config: Config
   cluster: ClusterNode
   ranges: RangeNode
-  desk: RangeAdminServices
+  rangeAdmin: RangeAdminServices
   services: Services
   plugins: Plugins
   /** Null if this node has no mqtt role. */
@@ -27,11 +27,11 @@ export interface RouteParts {
 
 /** Builds the `/api/v1` routes for ranges, messages, tenants and sessions. */
 export function nodeRoutes(parts: RouteParts): ApiRoute[] {
-  const { config, cluster, ranges, desk, services, plugins, mqtt, clock, log } = parts
+  const { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log } = parts
   const { settings, events, quotas } = plugins
   const { packetBytesMax } = config.mqtt.limits
   return [
-    ...rangeRoutes(desk),
+    ...rangeRoutes(rangeAdmin),
     ...messageRoutes({
       services: services.parts,
       settings,
