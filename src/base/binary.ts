@@ -38,12 +38,15 @@ export class BinaryWriter {
   readonly #slab: Slab | undefined
   readonly #assertVarints: boolean
   #bytes: Uint8Array
+  /** The length of the write buffer, cached because reading it is slow when both Buffers and Uint8Arrays are in use. */
+  #capacity: number
   #length = 0
 
   constructor(capacity = 256, options?: WriterOptions) {
     this.#slab = options?.slab
     this.#assertVarints = options?.assertVarints === true
     this.#bytes = this.#allocate(capacity)
+    this.#capacity = capacity
   }
 
   get length(): number {
@@ -154,8 +157,8 @@ export class BinaryWriter {
   finish(): Buffer {
     const written = this.view()
     this.#length = 0
-    if (written.length >= LARGE_BYTES && written.length * 2 > this.#bytes.length) {
-      this.#bytes = NO_BYTES
+    if (written.length >= LARGE_BYTES && written.length * 2 > this.#capacity) {
+      this.#use(NO_BYTES)
       return asBuffer(written)
     }
     const result = Buffer.allocUnsafe(written.length)
@@ -165,7 +168,7 @@ export class BinaryWriter {
 
   /** Empties the writer, so that its buffer is reused for the next frame. */
   clear(): void {
-    if (this.#bytes.length > KEPT_BYTES_MAX) this.#bytes = NO_BYTES
+    if (this.#capacity > KEPT_BYTES_MAX) this.#use(NO_BYTES)
     this.#length = 0
   }
 
@@ -196,13 +199,18 @@ export class BinaryWriter {
   }
 
   #reserve(length: number): void {
-    if (this.#length + length > this.#bytes.length) this.#grow(length)
+    if (this.#length + length > this.#capacity) this.#grow(length)
   }
 
   #grow(length: number): void {
-    const grown = this.#allocate(Math.max(this.#bytes.length * 2, this.#length + length))
+    const grown = this.#allocate(Math.max(this.#capacity * 2, this.#length + length))
     grown.set(this.view())
-    this.#bytes = grown
+    this.#use(grown)
+  }
+
+  #use(bytes: Uint8Array): void {
+    this.#bytes = bytes
+    this.#capacity = bytes.length
   }
 
   #allocate(length: number): Uint8Array {
@@ -242,17 +250,19 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
   bad = false
   readonly #bytes: Bytes
   readonly #format: BinaryFormat
+  readonly #end: number
   #at: number
 
   constructor(bytes: Bytes, format: BinaryFormat, at = 0) {
     this.#bytes = bytes
     this.#format = format
+    this.#end = bytes.length
     this.#at = at
   }
 
   /** The number of unread bytes, or 0 after malformed input. */
   get left(): number {
-    return this.bad ? 0 : this.#bytes.length - this.#at
+    return this.bad ? 0 : this.#end - this.#at
   }
 
   get done(): boolean {
@@ -260,7 +270,7 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
   }
 
   u8(): number {
-    if (this.#at < this.#bytes.length && !this.bad) return this.#bytes[this.#at++]!
+    if (this.#at < this.#end && !this.bad) return this.#bytes[this.#at++]!
     return this.#fail('unexpected end of data')
   }
 
@@ -396,7 +406,7 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
 
   /** Advances the read offset by `length` bytes. If fewer remain, rejects the input and returns false. */
   #skip(length: number): boolean {
-    if (this.bad || this.#at + length > this.#bytes.length) {
+    if (this.bad || this.#at + length > this.#end) {
       this.#fail('unexpected end of data')
       return false
     }
