@@ -25,7 +25,7 @@ function setup() {
     }
   }
   const list = async () => [...sizes.keys(), '7.log']
-  const writeback = new Writeback({ directory: 'db', clock: world.clock, list, openFile })
+  const writeback = new Writeback({ folder: 'db', clock: world.clock, list, openFile })
   return { world, sizes, synced, open, broken, writeback }
 }
 
