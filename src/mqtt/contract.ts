@@ -1,10 +1,9 @@
 import type { FlappingOptions } from '../auth/index.ts'
 import type { ListenerOptions } from './listener/index.ts'
-import type { BrokerContext } from './services.ts'
+import type { Services } from './services.ts'
 
 /** The services that the MQTT server depends on, supplied by the composition root. */
-export type MqttParts = Pick<
-  BrokerContext,
+export type MqttParts = Services<
   | 'router'
   | 'table'
   | 'dist'

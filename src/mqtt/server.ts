@@ -7,17 +7,15 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { SlotList } from '../base/slot-list.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { REASON } from './codec/index.ts'
-import { Connection } from './connection/connection.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
 import { ReadScheduler } from './connection/read-scheduler.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
-import type { AttachRefusal } from './lifecycle/attach.ts'
 import { DeferredCleanStarts } from './lifecycle/deferred-clean-start.ts'
 import { ConnectionSweep } from './lifecycle/keep-alive.ts'
 import { LocalClients } from './lifecycle/local-clients.ts'
 import { OpenSessions } from './lifecycle/open-sessions.ts'
 import { Redirector } from './lifecycle/redirector.ts'
-import type { SessionDriver } from './lifecycle/session-driver.ts'
+import { type DriverServices, SessionDriver } from './lifecycle/session-driver.ts'
 import {
   Admission,
   type ConnectionInfo,
@@ -28,8 +26,10 @@ import {
   type Transport,
 } from './listener/index.ts'
 import { MemoryGuard } from './memory-guard.ts'
+import { ClientEvents } from './metrics/client-events.ts'
 import { Counters } from './metrics/counters.ts'
-import type { BrokerContext } from './services.ts'
+import type { MqttServices } from './services.ts'
+import type { Refusal } from './session/effects.ts'
 import { renewedSettings } from './session/negotiate.ts'
 import { AclRevocation } from './subscriptions/acl-revocation.ts'
 
@@ -48,13 +48,14 @@ const STOP_SLICE = 500
 export class MqttServer implements MetricSource {
   readonly #parts: MqttParts
   readonly #options: MqttOptions
-  readonly #front: BrokerContext
-  readonly #connections = new SlotList<Connection>()
+  readonly #services: DriverServices
+  readonly #localClients = new LocalClients<SessionDriver>((tenant, count) => this.#onConnectionCount(tenant, count))
+  readonly #connections = new SlotList<SessionDriver>()
   /** Redirects clients to other nodes, for rebalancing and draining. */
   readonly redirector: Redirector
   /** Lets the admin API inspect and manage connected clients. */
   readonly sessions: OpenSessions
-  readonly #withdrawals: AclRevocation
+  readonly #aclRevocation: AclRevocation
   readonly #admission: Admission
   /** Null if no listener uses TLS, or if TLS offload is disabled. */
   readonly #offload: Offload | null
@@ -89,9 +90,9 @@ export class MqttServer implements MetricSource {
       parts.clock,
       (tenant) => parts.balancer.places?.(tenant) === true,
     )
-    this.#front = this.#createContext()
-    this.sessions = new OpenSessions(this.#front)
-    this.#withdrawals = new AclRevocation(this.#connections, this.#front)
+    this.#services = this.#createServices()
+    this.sessions = new OpenSessions(this.#localClients, this.#services)
+    this.#aclRevocation = new AclRevocation(this.#connections, this.#services)
   }
 
   /** Opens the listeners and starts accepting clients. */
@@ -106,7 +107,7 @@ export class MqttServer implements MetricSource {
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
       offload: this.#offload,
-      pace: (accept) => this.#front.turn.open(accept),
+      pace: (accept) => this.#services.readScheduler.open(accept),
     })
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
     this.#endWatch = this.#parts.settings.onChange((tenant) => this.#changed.add(tenant))
@@ -129,7 +130,7 @@ export class MqttServer implements MetricSource {
     })
     for (let i = 0; i < connections.length; i += STOP_SLICE) {
       const slice = connections.slice(i, i + STOP_SLICE)
-      const left = slice.map(({ control }) => control.leave(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'))
+      const left = slice.map((driver) => driver.disconnect(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'))
       await Promise.race([Promise.all(left), overdue])
     }
     if (this.#offload !== null) await Promise.race([this.#offload.stop(), overdue])
@@ -142,8 +143,8 @@ export class MqttServer implements MetricSource {
   /** Starts serving a connection that a listener has accepted. */
   accept(transport: Transport, info: ConnectionInfo): void {
     if (this.#stopping) return transport.destroy()
-    const connection = new Connection(this.#front, transport, info)
-    connection.control.onGone = this.#connections.add(connection)
+    const driver = new SessionDriver(transport, info, this.#services)
+    driver.whenReleased(this.#connections.add(driver))
   }
 
   /** Number of connections, including closed ones whose session is still being detached. */
@@ -152,7 +153,7 @@ export class MqttServer implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    this.#front.counters.collect(sink)
+    this.#services.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
     this.#offload?.collect(sink)
     const help = 'Bytes buffered for clients: unprocessed input and unsent output'
@@ -173,9 +174,9 @@ export class MqttServer implements MetricSource {
     const { clock } = this.#parts
     const nextMs = clock.monotonic() + TICK_MS
     if (this.#changed.size > 0) this.#renewSettings()
-    this.#withdrawals.check()
+    this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
-    new ConnectionSweep(this.#connections, this.#front, this.#round).run((heldBytes) => {
+    new ConnectionSweep(this.#connections, this.#services, this.#round).run((heldBytes) => {
       if (this.#stopped) return
       this.#onSweepDone(heldBytes)
       this.#endTicks = clock.after(Math.max(0, nextMs - clock.monotonic()), () => this.#tick())
@@ -191,7 +192,7 @@ export class MqttServer implements MetricSource {
     // Queued messages are also objects on the heap, which can be much smaller than the memory that `heldBytesMax` assumes.
     const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
     if (heldBytes <= budget) return
-    this.#overload ??= 'its buffers for clients are above heldBytesMax'
+    this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'
     this.#shedLoad(heldBytes, budget)
   }
 
@@ -223,7 +224,7 @@ export class MqttServer implements MetricSource {
       if (excess <= 0) return
       excess -= connection.heldBytes
       this.#shed++
-      connection.control.step({
+      connection.step({
         type: 'end',
         reasonCode: REASON.QUOTA_EXCEEDED,
         reason: 'The server is low on memory and is disconnecting slow clients',
@@ -231,21 +232,16 @@ export class MqttServer implements MetricSource {
     }
   }
 
-  #checkAdmission(
-    registry: LocalClients<SessionDriver>,
-    flapping: FlapGuard,
-    tenant: TenantId,
-    clientId: string,
-  ): AttachRefusal | null {
-    const elsewhere = this.redirector.refusal()
-    if (elsewhere !== null) return elsewhere
+  #checkAdmission(flapping: FlapGuard, tenant: TenantId, clientId: string): Refusal | null {
+    const draining = this.redirector.refusal()
+    if (draining !== null) return draining
     if (flapping.bannedUntilMs(tenant, clientId, this.#parts.clock.monotonic()) > 0) {
       return {
         reasonCode: REASON.BANNED,
         reason: 'The client is temporarily banned for disconnecting too often (flapping)',
       }
     }
-    if (registry.get(tenant, clientId) !== undefined) return null
+    if (this.#localClients.get(tenant, clientId) !== undefined) return null
     if (this.#overload !== null) {
       return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
     }
@@ -254,28 +250,28 @@ export class MqttServer implements MetricSource {
     return sessionMemoryBytes.fits() ? null : temporaryQuotaRefusal('The tenant has reached its session memory quota')
   }
 
-  #createContext(): BrokerContext {
-    const { parts, options } = { parts: this.#parts, options: this.#options }
+  #onConnectionCount(tenant: TenantId, count: number): void {
+    const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
+    connections.setOwn(count)
+    // Session memory is measured per connection on each tick, so it must be reset here when the tenant's last one closes.
+    if (count === 0) sessionMemoryBytes.setOwn(0)
+  }
+
+  #createServices(): DriverServices {
+    const parts = this.#parts
+    const options = this.#options
     const counters = new Counters(parts.traffic)
     const { defer = (callback: () => void) => void setImmediate(callback), run = randomBytes(8).toString('hex') } =
       parts
-    const turn = new ReadScheduler(options.turnMsMax, () => parts.clock.monotonic(), defer)
-    const registry = new LocalClients<SessionDriver>((tenant, count) => {
-      const { connections, sessionMemoryBytes } = parts.table.quotas.of(tenant).totals
-      connections.setOwn(count)
-      // Reset here, because the tick measures memory per connection and this tenant has none left.
-      if (count === 0) sessionMemoryBytes.setOwn(0)
-    })
+    const readScheduler = new ReadScheduler(options.turnMsMax, () => parts.clock.monotonic(), defer)
     const flapping = new FlapGuard(options.flapping)
-    counters.turnDeferrals = () => turn.deferrals
+    counters.turnDeferrals = () => readScheduler.deferrals
     counters.subscriptions = () => parts.table.subscriptions
-    return {
+    const services: MqttServices = {
       ...parts,
-      registry,
-      deferredCleanStarts: new DeferredCleanStarts(parts.inbox, parts.clock),
       counters,
-      flush: new FlushQueue(defer),
-      turn,
+      flushQueue: new FlushQueue(defer),
+      readScheduler,
       defer,
       limits: {
         packetBytesMax: options.packetBytesMax,
@@ -286,9 +282,15 @@ export class MqttServer implements MetricSource {
       },
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,
       nextConnectionId: () => `${run}-${++this.#nextConnection}`,
-      checkAdmission: (tenant, clientId) => this.#checkAdmission(registry, flapping, tenant, clientId),
+      checkAdmission: (tenant, clientId) => this.#checkAdmission(flapping, tenant, clientId),
       stopping: () => this.#stopping,
       flapping,
+    }
+    return {
+      localClients: this.#localClients,
+      deferredCleanStarts: new DeferredCleanStarts(parts.inbox, parts.clock),
+      clientEvents: new ClientEvents(services),
+      ...services,
     }
   }
 }
@@ -301,8 +303,8 @@ export function checkMqttOptions(options: MqttOptions): void {
 
 /**
  * A quota refusal marked as temporary: other clients may disconnect at any time, and the clients of a crashed node stay
- * counted for a few seconds while they reconnect elsewhere.
+ * counted for a few seconds while they reconnect draining.
  */
-function temporaryQuotaRefusal(reason: string): AttachRefusal {
+function temporaryQuotaRefusal(reason: string): Refusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, passes: true }
 }

@@ -12,26 +12,27 @@ import type { SettingsSource } from '../tenant/index.ts'
 import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
 import type { ReadScheduler } from './connection/read-scheduler.ts'
-import type { AttachRefusal } from './lifecycle/attach.ts'
-import type { DeferredCleanStarts } from './lifecycle/deferred-clean-start.ts'
-import type { LocalClients } from './lifecycle/local-clients.ts'
-import type { SessionDriver } from './lifecycle/session-driver.ts'
 import type { Counters } from './metrics/counters.ts'
 import type { TenantTraffic } from './metrics/tenant-metrics.ts'
 import type { LocalTable } from './routing/local-table.ts'
 import type { Router } from './routing/router.ts'
+import type { Refusal } from './session/effects.ts'
 import type { SessionRoutes } from './subscriptions/session-routes.ts'
 
-/** The services and state that all connections of a node share. */
-export interface BrokerContext {
+/**
+ * The named services of the node. Each part of the MQTT server lists the ones that it uses, and can reach no others. At
+ * run time all parts share one object, so a connection holds a single reference.
+ */
+export type Services<Name extends keyof MqttServices> = Readonly<Pick<MqttServices, Name>>
+
+/** The services that all client connections of a node share. */
+export interface MqttServices {
   router: Router
   table: LocalTable
   dist: Dist
   inbox: Inbox
   retain: Retain
   routes: SessionRoutes
-  deferredCleanStarts: DeferredCleanStarts
-  registry: LocalClients<SessionDriver>
   /** The cluster-wide client registry. Absent on a single node. */
   clients?: ClusterClients
   auth: GuardedAuth
@@ -45,8 +46,8 @@ export interface BrokerContext {
   traffic: TenantTraffic
   clock: Clock
   hlc: HybridClock
-  flush: FlushQueue
-  turn: ReadScheduler
+  flushQueue: FlushQueue
+  readScheduler: ReadScheduler
   log: Logger
   node: string
   limits: ConnectionLimits
@@ -54,11 +55,12 @@ export interface BrokerContext {
   assignClientId(): string
   /** Generates the id of a session attachment. Ids are never reused, even after a restart. */
   nextConnectionId(): string
+  /** Runs a callback in the next event loop turn. */
   defer(callback: () => void): void
   /** True once the node is shutting down. */
   stopping(): boolean
   /** Admission control: returns why this connection must be refused, or null to accept it. */
-  checkAdmission(tenant: TenantId, clientId: string): AttachRefusal | null
+  checkAdmission(tenant: TenantId, clientId: string): Refusal | null
 }
 
 export interface ConnectionLimits {

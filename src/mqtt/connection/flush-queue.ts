@@ -1,4 +1,9 @@
-import type { WriteBuffer } from './write-buffer.ts'
+/** The part of a connection's write buffer that the flush queue needs. */
+export interface Flushable {
+  /** True while the buffer is in the flush queue. Only the queue sets it. */
+  queued: boolean
+  flush(): void
+}
 
 /** When all write buffers together exceed this size, they are flushed without waiting for the end of the turn. */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
@@ -16,7 +21,7 @@ export class FlushQueue {
   /**
    * Allocated lazily: V8 grows an empty array to 17 slots on the first push, and under low load only one slot is used.
    */
-  #dirty: WriteBuffer[] | null = null
+  #dirty: Flushable[] | null = null
   #scheduled = false
   #reads = 0
   #quiet = true
@@ -29,7 +34,7 @@ export class FlushQueue {
     this.#defer = defer
   }
 
-  add(output: WriteBuffer): void {
+  add(output: Flushable): void {
     output.queued = true
     if (this.#dirty === null) this.#dirty = [output]
     else this.#dirty.push(output)

@@ -1,7 +1,9 @@
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Connection } from './connection.ts'
+import type { Services } from '../services.ts'
+import type { Client } from './client-info.ts'
+import type { ReadControl } from './read-control.ts'
 
 type RateSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 
@@ -14,16 +16,20 @@ const REPORT_INTERVAL_MS = 60_000
  * the next call.
  */
 export class ClientRateLimiter {
-  readonly #connection: Connection
+  readonly #client: Client
+  readonly #reads: ReadControl
+  readonly #services: Services<'clock' | 'events'>
   readonly #settings: RateSettings
   readonly #publishes: TokenBucket | null
   readonly #bytes: TokenBucket | null
   #reportedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(connection: Connection, settings: RateSettings) {
-    const nowMs = connection.front.clock.monotonic()
+  constructor(client: Client, reads: ReadControl, services: Services<'clock' | 'events'>, settings: RateSettings) {
+    const nowMs = services.clock.monotonic()
     const allow = (perSecond: number) => (perSecond === 0 ? null : new TokenBucket(perSecond, nowMs))
-    this.#connection = connection
+    this.#client = client
+    this.#reads = reads
+    this.#services = services
     this.#settings = settings
     this.#publishes = allow(settings.publishesPerSecondMax)
     this.#bytes = allow(settings.readBytesPerSecondMax)
@@ -33,7 +39,7 @@ export class ClientRateLimiter {
   published(count: number): number {
     if (this.#publishes === null) return Number.POSITIVE_INFINITY
     this.#publishes.spend(count)
-    return Math.floor(this.#publishes.refill(this.#connection.front.clock.monotonic()))
+    return Math.floor(this.#publishes.refill(this.#services.clock.monotonic()))
   }
 
   /**
@@ -42,8 +48,8 @@ export class ClientRateLimiter {
   exceeded(): boolean {
     const { publishesPerSecondMax: limit, publishRatePolicy } = this.#settings
     this.#report('publishesPerSecondMax', limit)
-    if (publishRatePolicy === 'disconnect' && this.#connection.version === 5) {
-      this.#connection.fail(REASON.MESSAGE_RATE_TOO_HIGH, `Publish rate limit of ${limit} per second exceeded`)
+    if (publishRatePolicy === 'disconnect' && this.#client.version === 5) {
+      this.#client.fail(REASON.MESSAGE_RATE_TOO_HIGH, `Publish rate limit of ${limit} per second exceeded`)
       return true
     }
     this.#pause(this.#publishes!)
@@ -54,23 +60,22 @@ export class ClientRateLimiter {
   read(bytes: number): void {
     if (this.#bytes === null) return
     this.#bytes.spend(bytes)
-    if (this.#bytes.refill(this.#connection.front.clock.monotonic()) >= 1) return
+    if (this.#bytes.refill(this.#services.clock.monotonic()) >= 1) return
     this.#report('readBytesPerSecondMax', this.#bytes.perSecond)
     this.#pause(this.#bytes)
   }
 
   #pause(bucket: TokenBucket): void {
-    const connection = this.#connection
-    connection.block()
-    const { clock } = connection.front
-    clock.after(bucket.waitMs(clock.monotonic()), () => connection.unblock())
+    this.#reads.pause()
+    const { clock } = this.#services
+    clock.after(bucket.waitMs(clock.monotonic()), () => this.#reads.resume())
   }
 
   #report(resource: string, limit: number): void {
-    const { front, tenant, clientId } = this.#connection
-    const nowMs = front.clock.monotonic()
+    const { tenant, clientId } = this.#client
+    const nowMs = this.#services.clock.monotonic()
     if (nowMs - this.#reportedAtMs < REPORT_INTERVAL_MS) return
     this.#reportedAtMs = nowMs
-    front.events.report('tenant.quota', tenant, clientId, REASON.MESSAGE_RATE_TOO_HIGH, { resource, limit })
+    this.#services.events.report('tenant.quota', tenant, clientId, REASON.MESSAGE_RATE_TOO_HIGH, { resource, limit })
   }
 }

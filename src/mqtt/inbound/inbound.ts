@@ -22,18 +22,22 @@ import {
   parsePublish,
   REASON,
 } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { AckWriter, PublishHandler } from '../connection/connection.ts'
+import { pauseUntil, type ReadControl, type RequestLimit } from '../connection/read-control.ts'
+import type { ClientEvents } from '../metrics/client-events.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import type { Fanout } from '../routing/fanout.ts'
 import { Publication } from '../routing/publication.ts'
 import type { Published } from '../routing/publish-completion.ts'
 import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
-import type { BrokerContext } from '../services.ts'
+import type { Services } from '../services.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { publishReason } from '../session/reason-strings.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { InboundAliases } from '../session/topic-alias.ts'
 import { PublishAuthorizer } from './publish-authorizer.ts'
+import { type PublishOrder, Qos2Inbound } from './qos2-inbound.ts'
 import { refusalStore } from './refusal-store.ts'
 import { RefusedPublishes } from './refused-publishes.ts'
 
@@ -53,16 +57,36 @@ const NO_LEASE_MS = 1_000
 const view = new PublishView()
 const publication = new Publication()
 
-export class Inbound {
-  readonly #connection: Connection
-  readonly #front: BrokerContext
+export type InboundServices = Services<
+  'auth' | 'clock' | 'counters' | 'dist' | 'events' | 'hlc' | 'inbox' | 'limits' | 'router' | 'userProperties'
+> & { clientEvents: Pick<ClientEvents, 'published'> }
+
+/** The part of a connection that incoming publishes need: flow control, and a way to write acknowledgements. */
+interface PublisherLink extends ReadControl, RequestLimit, AckWriter {
+  yieldIfExhausted(): void
+}
+
+/** A publishing client, with the monotonic time of its last read, from which acknowledgement latency is measured. */
+type Publisher = Client & { readonly session: { readonly lastInputAtMs: number } }
+
+export class Inbound implements PublishHandler, PublishOrder {
+  readonly #client: Publisher
+  readonly #link: PublisherLink
+  readonly #services: InboundServices
   readonly #acks: AckOrder
   /** Packet ids of a clean session's QoS 2 publishes, from PUBLISH until PUBREL. */
-  readonly received = new IdSet()
+  readonly #received = new IdSet()
   /** QoS 2 packet ids for which this connection has sent PUBREC and awaits PUBREL. */
   readonly #recorded = new IdSet()
   /** Number of publishes whose outcome is not known yet. */
-  pendingPublishes = 0
+  #pendingPublishes = 0
+  /** Called when the last pending publish of a closed connection has its outcome. */
+  #onSettled: (() => void) | null = null
+  /** True while reads are paused because too many of the client's publishes are unacknowledged. */
+  #pausedForAcks = false
+  #hasForwarded = false
+  /** Created on the first QoS 2 publish of a persistent session. */
+  #qos2: Qos2Inbound | null = null
   #pendingBytes = 0
   /** Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
@@ -88,20 +112,50 @@ export class Inbound {
   #runEnd = 0
   #runCount = 0
 
-  /** The connection's session must already be open. */
-  constructor(connection: Connection) {
-    this.#connection = connection
-    this.#front = connection.front
+  /** The client's session must already be open. */
+  constructor(client: Publisher, link: PublisherLink, services: InboundServices) {
+    this.#client = client
+    this.#link = link
+    this.#services = services
     this.#acks = new AckOrder((type, packetId, reason) => this.#writeAck(type, packetId, reason))
-    const agreement = connection.session.agreement!
-    this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#front.limits.inFlight3Max
-    this.#userProperties = this.#front.userProperties ?? null
+    const agreement = client.session.agreement!
+    this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#services.limits.inFlight3Max
+    this.#userProperties = this.#services.userProperties ?? null
     this.#aliases = agreement.topicAliasMax > 0 ? new InboundAliases(agreement.topicAliasMax) : null
-    this.permissionsChanged(connection.session.identity!.permissions)
+    this.permissionsChanged(client.session.identity!.permissions)
+  }
+
+  /** True once the client has published a message that may be forwarded to other nodes. */
+  get hasForwarded(): boolean {
+    return this.#hasForwarded
+  }
+
+  markForwarded(): void {
+    this.#hasForwarded = true
+  }
+
+  /** Called when the connection closes. Fails the QoS 2 publishes that have not been routed yet. */
+  close(): void {
+    this.#qos2?.close()
+  }
+
+  /**
+   * Resolves when every publish that was read has its outcome, or after `timeoutMs`. Returns null if no publish is
+   * pending.
+   */
+  settled(timeoutMs: number): Promise<void> | null {
+    if (this.#pendingPublishes === 0) return null
+    return new Promise((resolve) => {
+      const cancel = this.#services.clock.after(timeoutMs, resolve)
+      this.#onSettled = () => {
+        cancel()
+        resolve()
+      }
+    })
   }
 
   /** True once pending publishes have fallen to half their limits, so that paused reads may resume. */
-  get mayResumeReads(): boolean {
+  get #mayResumeReads(): boolean {
     return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax / 2
   }
 
@@ -110,60 +164,49 @@ export class Inbound {
    * publishes finish before they time out.
    */
   get #pendingBytesMax(): number {
-    const { inFlightBytesMax } = this.#front.limits
-    const isBacklogged = this.#front.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
+    const { inFlightBytesMax } = this.#services.limits
+    const isBacklogged = this.#services.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
     return isBacklogged ? inFlightBytesMax / 16 : inFlightBytesMax
   }
 
   permissionsChanged(permissions: Permissions): void {
-    this.#generation = this.#front.auth.generation
+    this.#generation = this.#services.auth.generation
     this.#authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
   }
 
   onPublish(reader: FrameReader): void {
-    const version = this.#connection.version
+    const version = this.#client.version
     const failure = parsePublish(view, reader.buffer, reader.first, reader.start, reader.body, reader.end, version)
-    if (failure !== 0) return this.#connection.fail(failure, 'Malformed PUBLISH packet')
+    if (failure !== 0) return this.#client.fail(failure, 'Malformed PUBLISH packet')
     const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
     if (slot === null) return
     // The topic was just matched against the routes, which is slow if thousands of filters match.
-    if (slot.entry.derived === null) this.#yieldIfExhausted()
+    if (slot.entry.derived === null) this.#link.yieldIfExhausted()
     if (!this.#isAcceptable(slot)) return
     if (view.qos > 0) {
       if (this.#isOverReceiveMaximum(reader)) return
       this.#refusals?.read(view.packetId, slot.entry.topic, view.dup, this.#acks.nextTicket)
     }
     if (slot.reserved) return this.#denyOrAwait(slot, false)
-    if (this.#generation !== this.#front.auth.generation) {
-      this.permissionsChanged(this.#connection.session.identity!.permissions)
+    if (this.#generation !== this.#services.auth.generation) {
+      this.permissionsChanged(this.#client.session.identity!.permissions)
     }
     if (this.#authorizer !== null) {
       const allowed = this.#authorizer.check(slot.entry.topic, view.qos as QoS, view.retain)
       if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     }
     // Checked only for a topic that has not been routed yet, which keeps it off the hot path.
-    if (slot.entry.derived === null && view.qos === 0 && this.#front.dist.isStarting?.(this.#connection.tenant)) {
+    if (slot.entry.derived === null && view.qos === 0 && this.#services.dist.isStarting?.(this.#client.tenant)) {
       return this.#awaitFirstRoutes(slot)
     }
     if (view.qos === 0 && !view.retain) this.#publishQos0(slot, version)
     else this.#publish(slot)
   }
 
-  /**
-   * Pauses reads if the turn's time budget is used up. Called for expensive packets, which can cost as much as
-   * thousands of normal ones.
-   */
-  #yieldIfExhausted(): void {
-    const { turn } = this.#front
-    if (this.#connection.blocked || !turn.exhausted()) return
-    this.#connection.block()
-    turn.later(this.#connection)
-  }
-
   /** Routes a QoS 0 publish without RETAIN, the most common case. */
   #publishQos0(slot: TopicSlot, version: ProtocolVersion): void {
-    const fanout = this.#front.router.fanout(slot.entry)
-    if (fanout.wide) this.#yieldIfExhausted()
+    const fanout = this.#services.router.fanout(slot.entry)
+    if (fanout.wide) this.#link.yieldIfExhausted()
     if (fanout.transientOnly && fanout.special.length === 0 && !fanout.watch.messages) {
       const others = version === 5 ? fanout.plain3 : fanout.plain5
       const size = view.end - view.frameStart
@@ -174,7 +217,7 @@ export class Inbound {
       if (others.length === 0 && asIs && size <= fanout.packetBytesMax) {
         const joins = this.#runFanout === fanout && this.#runEnd === view.frameStart && this.#runBuffer === view.buffer
         const full =
-          this.#runCount >= this.#connection.use.runMax || (remote && view.end - this.#runStart > REMOTE_RUN_BYTES_MAX)
+          this.#runCount >= this.#client.quota.runMax || (remote && view.end - this.#runStart > REMOTE_RUN_BYTES_MAX)
         if (joins && !full) {
           this.#runEnd = view.end
           this.#runCount++
@@ -188,12 +231,12 @@ export class Inbound {
     this.endRun()
     this.#count()
     this.#fill(slot)
-    if (fanout.mayForward) this.#connection.hasForwarded = true
-    const done = this.publishEventCallback(slot.entry.topic, publication.payloadBytes)
+    if (fanout.mayForward) this.#hasForwarded = true
+    const done = this.#publishEventCallback(slot.entry.topic, publication.payloadBytes)
     if (!fanout.transientOnly) {
-      return this.#front.router.publish(this.#connection.tenant, publication, slot.entry, null, done, this.#connection)
+      return this.#services.router.publish(this.#client.tenant, publication, slot.entry, null, done, this.#link)
     }
-    this.#front.router.deliverTransient(publication, fanout)
+    this.#services.router.deliverTransient(publication, fanout)
     if (done !== ignore) done(null, fanout.targets.length + fanout.remotes.length)
   }
 
@@ -211,20 +254,20 @@ export class Inbound {
     const fanout = this.#runFanout
     if (fanout === null) return
     this.#runFanout = null
-    const subscribers = this.#connection.version === 5 ? fanout.plain5 : fanout.plain3
+    const subscribers = this.#client.version === 5 ? fanout.plain5 : fanout.plain3
     const buffer = this.#runBuffer!
     const size = this.#runEnd - this.#runStart
     const count = this.#runCount
-    const { traffic, use } = this.#connection
+    const { traffic, quota } = this.#client
     traffic.receive(0, count, size)
-    use.receive(count, size)
+    quota.receive(count, size)
     const allowed = mayFanOut(fanout, size, count, this.#runSlot!.entry.topic, 0)
     let taken = 0
     for (let i = 0; allowed && i < subscribers.length; i++) {
       const subscriber = subscribers[i]!
       taken += sendQos0(subscriber, buffer, this.#runStart, size, count, this.#runSlot!.entry.topic)
       if (subscriber.streaming)
-        subscriber.noteLive(this.#runSlot!.entry.topic, this.#front.hlc.next(this.#front.clock.now()))
+        subscriber.noteLive(this.#runSlot!.entry.topic, this.#services.hlc.next(this.#services.clock.now()))
     }
     traffic.send(0, taken * count, taken * size)
     if (fanout.remotes.length > 0) this.#sendRun(fanout, buffer)
@@ -232,9 +275,9 @@ export class Inbound {
   }
 
   #sendRun(fanout: Fanout, buffer: Buffer): void {
-    this.#connection.hasForwarded = true
-    const { clientId, version } = this.#connection
-    const { hlc, clock } = this.#front
+    this.#hasForwarded = true
+    const { clientId, version } = this.#client
+    const { hlc, clock } = this.#services
     const timestamp = hlc.next(clock.now())
     const packets = { version, buffer, start: this.#runStart, end: this.#runEnd, count: this.#runCount }
     for (const route of fanout.remotes) route.sendPackets(clientId, timestamp, packets)
@@ -245,54 +288,56 @@ export class Inbound {
     this.endRun()
     this.#count()
     const { qos, packetId } = view
-    const { router } = this.#front
+    const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
     // A retransmitted QoS 2 publish may already have a publish number. Refusing it here would leave its packet id bound.
-    const isNumbered = qos === 2 && view.dup && this.#connection.control.persistent
-    if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#connection.tenant)) return this.#awaitRoutes(slot)
+    const isNumbered = qos === 2 && view.dup && this.#client.persistent
+    if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
       this.#fill(slot)
-      return this.#connection.control.publishLate(publication.message(), packetId, view.dup, true)
+      return this.#publishLate(publication.message(), packetId, view.dup, true)
     }
     if (qos === 2 && !this.#isNewQos2(slot, packetId)) return
     this.#fill(slot)
     const fanout = router.fanout(slot.entry)
-    if (fanout.wide) this.#yieldIfExhausted()
+    if (fanout.wide) this.#link.yieldIfExhausted()
     if (fanout.localOnly && !view.retain) {
       deliverLocal(publication, fanout)
-      this.#connection.traffic.answers.observe(0)
+      this.#client.traffic.answers.observe(0)
       this.#acks.ready(type, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
-      this.publishEventCallback(slot.entry.topic, publication.payloadBytes, qos)(null, fanout.targets.length)
+      this.#publishEventCallback(slot.entry.topic, publication.payloadBytes, qos)(null, fanout.targets.length)
       return
     }
-    if (fanout.mayForward) this.#connection.hasForwarded = true
+    if (fanout.mayForward) this.#hasForwarded = true
     const { topic } = slot.entry
     const bytes = publication.payloadBytes
-    const settle = qos === 0 ? this.publishEventCallback(topic, bytes) : this.expectAck(type, packetId, topic, bytes)
-    router.publish(this.#connection.tenant, publication, slot.entry, null, settle, this.#connection)
+    const settle = qos === 0 ? this.#publishEventCallback(topic, bytes) : this.expectAck(type, packetId, topic, bytes)
+    router.publish(this.#client.tenant, publication, slot.entry, null, settle, this.#link)
   }
 
-  /**
-   * Reserves the acknowledgement's place in the order. Returns a callback that must be called once with the outcome of
-   * the publish.
-   */
   expectAck(type: number, packetId: number, topic: string, bytes: number): Published {
     const ticket = this.#acks.open(type, packetId)
-    const { session, traffic } = this.#connection
+    const { session, traffic } = this.#client
     const readAtMs = session.lastInputAtMs
-    this.pendingPublishes++
+    this.#pendingPublishes++
     this.#pendingBytes += bytes
-    this.#front.counters.pendingPublishBytes += bytes
+    this.#services.counters.pendingPublishBytes += bytes
     return (error, matched) => {
-      this.pendingPublishes--
+      this.#pendingPublishes--
       this.#pendingBytes -= bytes
-      this.#front.counters.pendingPublishBytes -= bytes
-      traffic.answers.observe((this.#front.clock.monotonic() - readAtMs) / 1_000)
+      this.#services.counters.pendingPublishBytes -= bytes
+      traffic.answers.observe((this.#services.clock.monotonic() - readAtMs) / 1_000)
       const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
-      if (type === PACKET.PUBREC && reason >= 0x80) this.received.delete(packetId)
-      if (reason >= 0x80 && this.#blocksLaterPublishes(error!)) this.refusals.failed(packetId, topic, ticket, error!)
-      if (error !== null || this.#front.events.messages) {
-        this.#connection.control.events.published({ topic, qos: type === PACKET.PUBACK ? 1 : 2, bytes }, error, matched)
+      if (type === PACKET.PUBREC && reason >= 0x80) this.#received.delete(packetId)
+      if (reason >= 0x80 && this.#blocksLaterPublishes(error!))
+        this.#ensureRefusals().failed(packetId, topic, ticket, error!)
+      if (error !== null || this.#services.events.messages) {
+        this.#services.clientEvents.published(
+          this.#client,
+          { topic, qos: type === PACKET.PUBACK ? 1 : 2, bytes },
+          error,
+          matched,
+        )
       }
       this.#acks.settle(ticket, reason)
     }
@@ -302,37 +347,108 @@ export class Inbound {
    * Returns a callback that emits the events for a publish that needs no pending acknowledgement. It is a no-op unless
    * per-message events are enabled.
    */
-  publishEventCallback(topic: string, bytes: number, qos = 0): Published {
-    if (!this.#front.events.messages) return ignore
-    return (error, matched) => this.#connection.control.events.published({ topic, qos, bytes }, error, matched)
+  #publishEventCallback(topic: string, bytes: number, qos = 0): Published {
+    if (!this.#services.events.messages) return ignore
+    return (error, matched) =>
+      this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
   }
 
   /** Returns true if the caller should route this QoS 2 publish. Handles duplicates and persistent sessions itself. */
   #isNewQos2(slot: TopicSlot, packetId: number): boolean {
-    if (this.#connection.control.owner !== null && this.#connection.control.persistent) {
+    if (this.#client.owner !== null && this.#client.persistent) {
       this.#fill(slot)
-      this.#connection.control.receiveQos2(packetId, publication.message(), view.dup)
+      this.#receiveQos2(packetId, publication.message(), view.dup)
       return false
     }
-    if (this.received.has(packetId)) {
+    if (this.#received.has(packetId)) {
       this.#acks.ready(PACKET.PUBREC, packetId, 0) // [MQTT-4.3.3-10]: acknowledged again, not routed again
       return false
     }
-    this.received.add(packetId)
+    this.#received.add(packetId)
     return true
   }
 
-  /** Frees a packet id on PUBREL. Returns false if it was not in use. */
-  released(packetId: number): boolean {
+  /** Frees the packet id of a QoS 2 publish and sends the PUBCOMP. A persistent session commits the release first. */
+  onPubrel(packetId: number): void {
     this.#recorded.delete(packetId)
-    return this.received.delete(packetId)
+    const known = this.#received.delete(packetId)
+    if (this.#client.persistent) this.#releaseStored(packetId)
+    else this.#writePubcomp(packetId, known)
   }
 
+  #releaseStored(packetId: number): void {
+    this.#link.requestBegan(1)
+    this.#services.inbox.release(this.#client.owner!, packetId).then(
+      (known) => {
+        if (this.#client.session.state === 'open') this.#writePubcomp(packetId, known)
+        this.#link.requestEnded(1)
+      },
+      (error: Error) => this.#client.closeOnError(error),
+    )
+  }
+
+  #writePubcomp(packetId: number, known: boolean): void {
+    this.#link.writeAck(PACKET.PUBCOMP, packetId, known ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND)
+  }
+
+  /** Writes the PUBACK or PUBREC for a publish. Called in publish order. May resume reads or complete a pending close. */
   #writeAck(type: number, packetId: number, reasonCode: number): void {
+    const client = this.#client
     if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
-    else if (type === PACKET.PUBREC) this.#connection.control.refusedQos2(packetId)
+    else if (type === PACKET.PUBREC) this.#qos2?.refusalSent(client.owner!, packetId)
     this.#refusals?.acknowledged(packetId)
-    this.#connection.writePublishAck(type, packetId, reasonCode)
+    if (client.session.state !== 'closed') {
+      if (reasonCode >= 0x80 && client.version < 5 && reasonCode !== REASON.NOT_AUTHORIZED) {
+        // MQTT 3.x has no negative acknowledgement. Close instead, so that the client retransmits after it reconnects.
+        const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
+        return void client.disconnect(cause, 'A publish failed, and MQTT 3.x has no negative acknowledgement')
+      }
+      this.#link.writeAck(type, packetId, reasonCode)
+    }
+    if (this.#pausedForAcks && this.#mayResumeReads) {
+      this.#pausedForAcks = false
+      this.#link.resume()
+    }
+    if (this.#onSettled !== null && this.#pendingPublishes === 0) this.#onSettled()
+  }
+
+  /** Handles a QoS 2 publish from a persistent session. */
+  #receiveQos2(packetId: number, message: Message, dup: boolean): void {
+    this.#qos2 ??= new Qos2Inbound(this.#client, this, this.#services)
+    this.#qos2.receive(this.#client.owner!, packetId, message, dup)
+  }
+
+  /**
+   * Routes a publish that left the hot path: it waited for its permission or the match lease, or follows a refused publish.
+   * @param hasLease the match lease was valid just now
+   */
+  #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
+    const stored = message.qos > 0 ? (this.#refusals?.store(message.topic) ?? null) : null
+    if (stored === null) return this.#routeLate(message, packetId, dup, hasLease)
+    pauseUntil(this.#link, this.#client, stored, () => {
+      if (this.#client.session.state === 'open') this.#routeLate(message, packetId, dup, false)
+    })
+  }
+
+  #routeLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
+    const { topic, payload, qos } = message
+    if (qos === 2 && this.#client.persistent) return this.#receiveQos2(packetId, message, dup)
+    if (qos === 0) return this.#routeMessage(message, 0, this.#publishEventCallback(topic, payload.length))
+    const settle = this.expectAck(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)
+    if (qos === 2 && this.#received.has(packetId)) return settle(null, 1)
+    if (qos === 2) this.#received.add(packetId)
+    if (hasLease) return this.#routeMessage(message, packetId, settle)
+    this.#services.router.awaitMatchLease(this.#client.tenant, message, (error) => {
+      if (error === null) this.#routeMessage(message, packetId, settle)
+      else settle(error, 0)
+    })
+  }
+
+  #routeMessage(message: Message, packetId: number, done: Published): void {
+    const error = message.qos > 0 ? this.refusalFor(packetId, message.topic, this.nextPosition) : null
+    if (error !== null) return done(error, 0)
+    this.#hasForwarded = true
+    this.#services.router.publishKept(this.#client.tenant, message, null, done, this.#link)
   }
 
   /**
@@ -347,44 +463,36 @@ export class Inbound {
     if (this.#acks.waiting > 0) {
       // Pause instead of disconnecting: MQTT 3.x has no Receive Maximum, and many MQTT 5 clients ignore it.
       reader.unread()
-      this.#connection.control.pauseForAcks()
+      if (!this.#pausedForAcks) this.#link.pause()
+      this.#pausedForAcks = true
       return true
     }
-    if (this.#connection.version < 5) return false
-    this.#connection.fail(
-      REASON.RECEIVE_MAXIMUM_EXCEEDED,
-      'Too many unacknowledged publishes: Receive Maximum exceeded',
-    )
+    if (this.#client.version < 5) return false
+    this.#client.fail(REASON.RECEIVE_MAXIMUM_EXCEEDED, 'Too many unacknowledged publishes: Receive Maximum exceeded')
     return true
   }
 
   /** Counts the current packet. Packets in a run are counted when the run ends. */
   #count(): void {
     const size = view.end - view.frameStart
-    this.#connection.traffic.receive(view.qos, 1, size)
-    this.#connection.use.receive(1, size)
+    this.#client.traffic.receive(view.qos, 1, size)
+    this.#client.quota.receive(1, size)
   }
 
   #fill(slot: TopicSlot): void {
-    const { hlc, clock } = this.#front
-    publication.fromView(
-      view,
-      this.#connection.version,
-      slot.entry.topic,
-      this.#connection.clientId,
-      hlc.next(clock.now()),
-    )
+    const { hlc, clock } = this.#services
+    publication.fromView(view, this.#client.version, slot.entry.topic, this.#client.clientId, hlc.next(clock.now()))
     if (view.topicStart === view.topicEnd) publication.setTopicBytes(slot.bytes)
     if (this.#userProperties !== null) this.#customize(this.#userProperties)
   }
 
   /** Replaces the message's user properties with those that the plugin returns. */
   #customize(plugin: UserPropertiesPlugin): void {
-    const { tenant, clientId, session } = this.#connection
+    const { tenant, clientId, session } = this.#client
     const { topic, properties } = publication
     const given = decodeForwarded(properties)
     const { user } = session.identity!
-    const timeMs = wallClock(this.#front.clock).now()
+    const timeMs = wallClock(this.#services.clock).now()
     const { userProperties: before = [] } = given
     const after = plugin.userProperties({ tenant, clientId, user, topic, timeMs, userProperties: before })
     if (after === null) return
@@ -396,7 +504,7 @@ export class Inbound {
   #findSlot(): TopicSlot | null {
     const last = this.#lastSlot
     if (last?.entry.alive && equalBytes(last.bytes, view.buffer, view.topicStart, view.topicEnd)) return last
-    const found = this.#front.router.find(this.#connection.tenant, view.buffer, view.topicStart, view.topicEnd)
+    const found = this.#services.router.find(this.#client.tenant, view.buffer, view.topicStart, view.topicEnd)
     if (typeof found !== 'number') {
       this.#lastSlot = found
       return found
@@ -418,31 +526,31 @@ export class Inbound {
         return null
       }
       if (known !== undefined) return known.entry.alive ? known : this.#renew(known)
-      if (view.topicAlias <= (this.#connection.session.agreement?.topicAliasMax ?? 0)) {
-        this.#connection.fail(REASON.PROTOCOL_ERROR, 'The topic alias has not been set')
+      if (view.topicAlias <= (this.#client.session.agreement?.topicAliasMax ?? 0)) {
+        this.#client.fail(REASON.PROTOCOL_ERROR, 'The topic alias has not been set')
         return null
       }
     }
-    this.#connection.fail(REASON.TOPIC_ALIAS_INVALID, 'The topic alias exceeds the Topic Alias Maximum')
+    this.#client.fail(REASON.TOPIC_ALIAS_INVALID, 'The topic alias exceeds the Topic Alias Maximum')
     return null
   }
 
   /** Matches an aliased topic again after its routes have changed. */
   #renew(slot: TopicSlot): TopicSlot {
-    const fresh = { ...slot, entry: this.#front.router.match(this.#connection.tenant, slot.entry.topic) }
+    const fresh = { ...slot, entry: this.#services.router.match(this.#client.tenant, slot.entry.topic) }
     this.#aliases!.set(view.topicAlias, fresh)
     return fresh
   }
 
   /** Checks the publish against the tenant's settings. Refuses it and returns false if it violates one. */
   #isAcceptable(slot: TopicSlot): boolean {
-    const settings = this.#connection.session.settings!
+    const settings = this.#client.session.settings!
     if (view.qos > settings.maximumQos) {
-      this.#connection.fail(REASON.QOS_NOT_SUPPORTED, 'The QoS exceeds the Maximum QoS') // [MQTT-3.2.2-11]
+      this.#client.fail(REASON.QOS_NOT_SUPPORTED, 'The QoS exceeds the Maximum QoS') // [MQTT-3.2.2-11]
       return false
     }
     if (view.retain && !settings.retainEnabled) {
-      this.#connection.fail(REASON.RETAIN_NOT_SUPPORTED, 'Retained messages are disabled') // [MQTT-3.2.2-14]
+      this.#client.fail(REASON.RETAIN_NOT_SUPPORTED, 'Retained messages are disabled') // [MQTT-3.2.2-14]
       return false
     }
     if (slot.hasControlCharacters && settings.rejectControlCharacters) {
@@ -468,13 +576,13 @@ export class Inbound {
     const { qos, packetId, dup } = view
     this.#fill(slot)
     const message = publication.message()
-    this.#connection.block()
+    this.#link.pause()
     void Promise.resolve(allowed).then((granted) => {
-      if (this.#connection.session.state === 'closed') return
+      if (this.#client.session.state === 'closed') return
       if (granted === null) return this.#authorizerFailed(message)
       if (!granted) this.#deny(message.topic, qos as QoS, packetId)
-      else this.#connection.control.publishLate(message, packetId, dup, false)
-      this.#connection.unblock()
+      else this.#publishLate(message, packetId, dup, false)
+      this.#link.resume()
     })
   }
 
@@ -487,47 +595,50 @@ export class Inbound {
     this.#fill(slot)
     const message = publication.message()
     const noLease = this.#noLease
-    if (noLease !== null && this.#front.clock.monotonic() < noLease.untilMs) {
+    if (noLease !== null && this.#services.clock.monotonic() < noLease.untilMs) {
       return this.#refuseLate(message, packetId, noLease.error)
     }
-    this.#connection.block()
-    this.#front.router.awaitMatchLease(this.#connection.tenant, message, (error) => {
-      if (this.#connection.session.state === 'closed') return
-      if (error === null) this.#connection.control.publishLate(message, packetId, dup, true)
+    this.#link.pause()
+    this.#services.router.awaitMatchLease(this.#client.tenant, message, (error) => {
+      if (this.#client.session.state === 'closed') return
+      if (error === null) this.#publishLate(message, packetId, dup, true)
       else {
-        this.#noLease = { error, untilMs: this.#front.clock.monotonic() + NO_LEASE_MS }
+        this.#noLease = { error, untilMs: this.#services.clock.monotonic() + NO_LEASE_MS }
         this.#refuseLate(message, packetId, error)
       }
-      this.#connection.unblock()
+      this.#link.resume()
     })
   }
 
-  get refusals(): RefusedPublishes {
+  /** Takes over the packet ids of publishes that earlier connections of a resumed session refused. */
+  inheritRefusals(packetIds: readonly number[]): void {
+    const client = this.#client
+    if (packetIds.length === 0 || client.session.state !== 'open') return
+    if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
+    // The client has switched to MQTT 3.x, which has no negative acknowledgement, so the stored refusals are removed.
+    const store = refusalStore(this.#services.inbox, client.owner!)
+    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
+  }
+
+  #ensureRefusals(): RefusedPublishes {
     if (this.#refusals !== null) return this.#refusals
-    const { control, version } = this.#connection
-    const store = version === 5 && control.persistent ? refusalStore(this.#front.inbox, control.owner!) : null
+    const { version, persistent, owner } = this.#client
+    const store = version === 5 && persistent ? refusalStore(this.#services.inbox, owner!) : null
     this.#refusals = new RefusedPublishes(store, this.#inFlightMax)
     return this.#refusals
   }
 
-  /** The place among this connection's publishes that {@link expectAck} assigns next. */
   get nextPosition(): number {
     return this.#acks.nextTicket
   }
 
-  /** See {@link RefusedPublishes.errorFor}. */
   refusalFor(packetId: number, topic: string, position: number): Error | null {
     return this.#refusals?.errorFor(packetId, topic, position) ?? null
   }
 
-  /** See {@link RefusedPublishes.store}. */
-  storeRefusals(topic: string): Promise<void> | null {
-    return this.#refusals?.store(topic) ?? null
-  }
-
   /** An MQTT 5 client that exceeds a quota may continue with messages that fit. */
   #blocksLaterPublishes(error: Error): boolean {
-    return this.#connection.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
+    return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
   }
 
   /** Holds a QoS 0 message until this node has loaded the routes. If that times out, it goes to the routes that are known. */
@@ -536,16 +647,16 @@ export class Inbound {
     this.#count()
     this.#fill(slot)
     const message = publication.message()
-    this.#connection.block()
-    this.#front.dist.awaitMatchLease(this.#connection.tenant, message.payload.length, () => {
-      this.#connection.control.publishLate(message, 0, false, false)
-      this.#connection.unblock()
+    this.#link.pause()
+    this.#services.dist.awaitMatchLease(this.#client.tenant, message.payload.length, () => {
+      this.#publishLate(message, 0, false, false)
+      this.#link.resume()
     })
   }
 
   #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
     // [MQTT-4.3.3-10]: this duplicate was already routed.
-    if (qos === 2 && this.received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
+    if (qos === 2 && this.#received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
     this.expectAck(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
   }
 
@@ -554,25 +665,22 @@ export class Inbound {
    * connection is closed and the client sends the message again. Reads are paused on entry.
    */
   #authorizerFailed({ topic, qos, payload }: Message): void {
-    const { control, tenant, clientId } = this.#connection
+    const { tenant, clientId } = this.#client
     if (qos === 0) {
-      this.#front.events.drop('unavailable', tenant, clientId, topic, qos)
-      return this.#connection.unblock()
+      this.#services.events.drop('unavailable', tenant, clientId, topic, qos)
+      return this.#link.resume()
     }
     const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
-    control.events.published({ topic, qos, bytes: payload.length }, error, 0)
-    this.#front.clock.after(RETRY_DELAY_MS, () => void control.leave(error.reasonCode, error.message))
+    this.#services.clientEvents.published(this.#client, { topic, qos, bytes: payload.length }, error, 0)
+    this.#services.clock.after(RETRY_DELAY_MS, () => void this.#client.disconnect(error.reasonCode, error.message))
   }
 
   #deny(topic: string, qos: QoS, packetId: number): void {
-    this.#front.events.report(
-      'publish.denied',
-      this.#connection.tenant,
-      this.#connection.clientId,
-      REASON.NOT_AUTHORIZED,
-      { topic, qos },
-    )
-    this.#front.events.drop('not-authorized', this.#connection.tenant, this.#connection.clientId, topic, qos)
+    this.#services.events.report('publish.denied', this.#client.tenant, this.#client.clientId, REASON.NOT_AUTHORIZED, {
+      topic,
+      qos,
+    })
+    this.#services.events.drop('not-authorized', this.#client.tenant, this.#client.clientId, topic, qos)
     // MQTT 3.1.1 3.3.5: an MQTT 3.x publisher gets a normal acknowledgement.
     if (qos > 0) this.#acks.ready(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, REASON.NOT_AUTHORIZED)
   }
@@ -582,8 +690,8 @@ export class Inbound {
    * reason allows one. Otherwise the connection is closed.
    */
   #refusePublish(reasonCode: number, reason: string): void {
-    const answerable = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID
-    if (view.qos === 0 || !answerable || this.#connection.version < 5) return this.#connection.fail(reasonCode, reason)
+    const canNack = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID
+    if (view.qos === 0 || !canNack || this.#client.version < 5) return this.#client.fail(reasonCode, reason)
     this.endRun()
     this.#acks.ready(view.qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, view.packetId, reasonCode)
   }

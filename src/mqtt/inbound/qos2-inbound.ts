@@ -4,7 +4,24 @@ import type { Message } from '../../base/message.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { hashKey } from '../client-registry/hash.ts'
 import { PACKET } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { Published } from '../routing/publish-completion.ts'
+import type { Services } from '../services.ts'
+
+/** Keeps the publishes of one connection, and their acknowledgements, in order. */
+export interface PublishOrder {
+  /** The position among the connection's publishes that {@link expectAck} assigns next. */
+  readonly nextPosition: number
+  /**
+   * Reserves a place for a PUBACK or PUBREC in the order of acknowledgements. Returns a callback that must be called once
+   * with the outcome of the publish.
+   */
+  expectAck(type: number, packetId: number, topic: string, bytes: number): Published
+  /** Returns the error with which a publish must fail so that it cannot overtake a refused one, or null if there is none. */
+  refusalFor(packetId: number, topic: string, position: number): Error | null
+  /** Records that a publish may go to other nodes, so that the client's next connection waits for it to arrive. */
+  markForwarded(): void
+}
 
 /** A QoS 2 publish in progress. */
 interface PendingPublish {
@@ -29,7 +46,9 @@ interface Failure extends PendingPublish {
  * gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its later publishes in order.
  */
 export class Qos2Inbound {
-  readonly #connection: Connection
+  readonly #client: ClientInfo
+  readonly #order: PublishOrder
+  readonly #services: Services<'inbox' | 'router'>
   readonly #waiting = new Set<(error: Error) => void>()
   /** Failed publishes whose negative PUBREC has not been sent yet, by packet id. */
   readonly #failed = new Map<number, Failure>()
@@ -39,31 +58,38 @@ export class Qos2Inbound {
    */
   #firstAbandoned: Failure | null = null
 
-  constructor(connection: Connection) {
-    this.#connection = connection
+  constructor(client: ClientInfo, order: PublishOrder, services: Services<'inbox' | 'router'>) {
+    this.#client = client
+    this.#order = order
+    this.#services = services
   }
 
   receive(owner: SessionHandle, packetId: number, message: Message, dup: boolean): void {
-    const { front, inbound, tenant } = this.#connection
-    const publish: PendingPublish = { at: inbound.nextPosition, packetId, message }
-    const settle = inbound.expectAck(PACKET.PUBREC, packetId, message.topic, message.payload.length)
+    const { inbox, router } = this.#services
+    const publish: PendingPublish = { at: this.#order.nextPosition, packetId, message }
+    const settle = this.#order.expectAck(PACKET.PUBREC, packetId, message.topic, message.payload.length)
     const fail = (error: Error, keepsNumber: boolean) => {
       this.#fail({ ...publish, error, keepsNumber })
       settle(error, 0)
     }
-    front.inbox.receive(owner, packetId, dup ? digestOf(message) : null).then(
+    inbox.receive(owner, packetId, dup ? digestOf(message) : null).then(
       (assigned) => {
         const refuse = (error: Error) => {
-          if (!assigned.repeated) front.inbox.release(owner, packetId).catch(() => {})
+          if (!assigned.repeated) inbox.release(owner, packetId).catch(() => {})
           fail(error, assigned.repeated)
         }
         this.#whenRoutable(publish, refuse, () => {
-          this.#connection.hasForwarded = true
-          front.router.publishKept(tenant, message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
-            // Some subscribers may already have the message, so it keeps its number.
-            if (error !== null) fail(error, true)
-            else settle(null, matched)
-          })
+          this.#order.markForwarded()
+          router.publishKept(
+            this.#client.tenant,
+            message,
+            { publisher: owner.inbox, ...assigned },
+            (error, matched) => {
+              // Some subscribers may already have the message, so it keeps its number.
+              if (error !== null) fail(error, true)
+              else settle(null, matched)
+            },
+          )
         })
       },
       // The number may have been committed, now or for an earlier transmission.
@@ -79,8 +105,7 @@ export class Qos2Inbound {
     const failure = this.#failed.get(packetId)
     this.#failed.delete(packetId)
     if (failure === undefined || !this.#canSendRefusal) return
-    if (failure.keepsNumber)
-      this.#connection.front.inbox.refuse(owner, packetId, digestOf(failure.message)).catch(() => {})
+    if (failure.keepsNumber) this.#services.inbox.refuse(owner, packetId, digestOf(failure.message)).catch(() => {})
   }
 
   /** Fails all waiting publishes. Called after the connection closed and before its session is detached. */
@@ -102,16 +127,15 @@ export class Qos2Inbound {
    */
   #failedBefore({ at, packetId, message }: PendingPublish): Error | null {
     if (this.#firstAbandoned !== null && this.#firstAbandoned.at < at) return this.#firstAbandoned.error
-    return this.#connection.inbound.refusalFor(packetId, message.topic, at)
+    return this.#order.refusalFor(packetId, message.topic, at)
   }
 
   get #canSendRefusal(): boolean {
-    return this.#connection.version === 5 && this.#connection.session.state === 'open'
+    return this.#client.version === 5 && this.#client.session.state === 'open'
   }
 
   /** Calls `route` once this node has the match lease and no earlier publish has failed. Otherwise calls `refuse`. */
   #whenRoutable(publish: PendingPublish, refuse: (error: Error) => void, route: () => void): void {
-    const { front, tenant } = this.#connection
     const before = this.#failedBefore(publish)
     if (before !== null) return refuse(before)
     const end = (error: Error | null) => {
@@ -121,7 +145,7 @@ export class Qos2Inbound {
       else refuse(reason)
     }
     this.#waiting.add(end)
-    front.router.awaitMatchLease(tenant, publish.message, end)
+    this.#services.router.awaitMatchLease(this.#client.tenant, publish.message, end)
   }
 }
 

@@ -3,16 +3,18 @@ import { BrokerError } from '../../base/errors.ts'
 import type { InboxId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
-import type { ClusterClients } from '../client-registry/index.ts'
+import type { ClaimedConnection, ClusterClients } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { ReadControl } from '../connection/read-control.ts'
 import { refusedPacketIds } from '../inbound/refusal-store.ts'
-import type { BrokerContext } from '../services.ts'
+import type { Services } from '../services.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
-import { deniedShares, isForeign, reportDenied } from '../subscriptions/acl-revocation.ts'
-import { queueLimitsOf } from '../subscriptions/queue-limits.ts'
-import type { SessionDriver } from './session-driver.ts'
+import { belongsToOtherUser, deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
+import { queueLimitsOf } from '../subscriptions/session-routes.ts'
+import type { DeferredCleanStarts } from './deferred-clean-start.ts'
+import type { LocalClient, LocalClients } from './local-clients.ts'
 
 /** A successful attachment, with the subscriptions of the resumed session. */
 export interface AttachOutcome extends Attachment {
@@ -21,7 +23,28 @@ export interface AttachOutcome extends Attachment {
   refusedPacketIds: readonly number[]
 }
 
-export type AttachRefusal = Refusal
+export type AttachServices = Services<
+  | 'balancer'
+  | 'checkAdmission'
+  | 'clients'
+  | 'clock'
+  | 'events'
+  | 'hlc'
+  | 'inbox'
+  | 'log'
+  | 'nextConnectionId'
+  | 'node'
+  | 'router'
+  | 'routes'
+> & { deferredCleanStarts: DeferredCleanStarts; localClients: Pick<LocalClients, 'claim' | 'release'> }
+
+/** An authenticated client whose session is being attached. */
+export interface AttachingClient extends Client, LocalClient, ClaimedConnection {
+  /** Sets or clears the controller that is aborted if the connection closes. */
+  abortOnClose(controller: AbortController | null): void
+  /** Stops or resumes both reading from and writing to the client, while this node's lease on the session is overdue. */
+  suspend(isSuspended: boolean): void
+}
 
 /** Time to wait for the session's inbox range, which is briefly unavailable after a node start or a leader election. */
 const READY_MS = 4_000
@@ -32,24 +55,24 @@ const HEAD_MS = 1_500
 const WILL_MS = 5_000
 
 /** The client disconnected while attaching, so this refusal is never sent. A later connection keeps the session. */
-const CLIENT_LEFT: AttachRefusal = {
+const CLIENT_LEFT: Refusal = {
   reasonCode: REASON.UNSPECIFIED_ERROR,
   reason: 'The client disconnected before CONNACK',
 }
 
-const TOO_MANY: AttachRefusal = {
+const TOO_MANY: Refusal = {
   reasonCode: REASON.QUOTA_EXCEEDED,
   reason: 'The tenant has reached its persistent session quota',
 }
 
 /** Inbox names that start with U+0001 are reserved for internal use. */
-const RESERVED_CLIENT_ID: AttachRefusal = {
+const RESERVED_CLIENT_ID: Refusal = {
   reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID,
   reason: 'A client id that starts with U+0001 cannot have a stored session',
 }
 
 /** A later connection on another node took over before this one got its CONNACK [MQTT-3.1.4-3]. */
-const TAKEN_OVER: AttachRefusal = {
+const TAKEN_OVER: Refusal = {
   reasonCode: REASON.SESSION_TAKEN_OVER,
   reason: 'Session taken over by a later connection with the same client id',
 }
@@ -62,35 +85,35 @@ const TAKEN_OVER: AttachRefusal = {
  * there is still resumed, or deleted by Clean Start.
  */
 export async function attach(
-  front: BrokerContext,
-  connection: Connection,
-  driver: SessionDriver,
+  services: AttachServices,
+  client: AttachingClient,
+  reads: ReadControl,
   agreement: Agreement,
   connect: Connect,
-): Promise<AttachOutcome | AttachRefusal> {
+): Promise<AttachOutcome | Refusal> {
   try {
-    const denial = await checkRedirectAndWill(front, connection, agreement, connect)
+    const denial = await checkRedirectAndWill(services, client, agreement, connect)
     if (denial !== null) return denial
-    const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
+    const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
     // This is the first wait for other nodes, so that a partitioned node refuses the client without further timeouts.
-    if (needsStoredSession(agreement, connect)) await front.inbox.ready(key, READY_MS)
-    if (connection.session.state === 'closed') return CLIENT_LEFT
+    if (needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
+    if (client.session.state === 'closed') return CLIENT_LEFT
     // The quota check and the claim have no await between them, so concurrent CONNECTs cannot exceed the quota.
-    const refusal = front.checkAdmission(connection.tenant, agreement.clientId)
+    const refusal = services.checkAdmission(client.tenant, agreement.clientId)
     if (refusal !== null) return refusal
-    const older = front.registry.claim(connection.tenant, agreement.clientId, driver)
+    const older = services.localClients.claim(client.tenant, agreement.clientId, client)
     if (older !== null) await older
-    const askedMs = front.clock.monotonic()
+    const startedMs = services.clock.monotonic()
     // A single node has no cluster-wide client registry.
-    if (front.clients !== undefined && !(await isLatest(front, front.clients, connection, driver, agreement.clientId)))
+    if (services.clients !== undefined && !(await isLatest(services, services.clients, client, agreement.clientId)))
       return TAKEN_OVER
-    return await attachSession(front, connection, { agreement, connect, askedMs })
+    return await attachSession(services, client, reads, { agreement, connect, startedMs })
   } catch (error) {
     // Caused by the client, so not logged: it could fill the log by reconnecting.
     if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return RESERVED_CLIENT_ID
     if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
-    front.log.warn(
-      { err: error, tenant: connection.tenant, clientId: agreement.clientId },
+    services.log.warn(
+      { err: error, tenant: client.tenant, clientId: agreement.clientId },
       'Client refused: its session could not be opened',
     )
     return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'The session store is temporarily unavailable' }
@@ -102,28 +125,27 @@ export async function attach(
  * exists.
  */
 async function isLatest(
-  front: BrokerContext,
+  services: AttachServices,
   clients: ClusterClients,
-  connection: Connection,
-  driver: SessionDriver,
+  client: AttachingClient,
   clientId: string,
 ): Promise<boolean> {
-  if (connection.session.state === 'closed') return true
-  return clients.claim(connection.tenant, clientId, driver, front.hlc.next(front.clock.now()))
+  if (client.session.state === 'closed') return true
+  return clients.claim(client.tenant, clientId, client, services.hlc.next(services.clock.now()))
 }
 
 async function checkRedirectAndWill(
-  front: BrokerContext,
-  connection: Connection,
+  services: AttachServices,
+  client: AttachingClient,
   agreement: Agreement,
   connect: Connect,
-): Promise<AttachRefusal | null> {
-  const { tenant } = connection
-  const redirect = front.balancer.redirect({
+): Promise<Refusal | null> {
+  const { tenant } = client
+  const redirect = services.balancer.redirect({
     protocol: agreement.version,
     tenant,
     clientId: agreement.clientId,
-    address: connection.control.info.remoteAddress,
+    address: client.socket.remoteAddress,
   })
   if (redirect !== null) {
     const reasonCode = redirect.permanent ? REASON.SERVER_MOVED : REASON.USE_ANOTHER_SERVER
@@ -132,12 +154,12 @@ async function checkRedirectAndWill(
   }
   const { will } = connect
   if (will === null) return null
-  if (!front.router.allowsTopic(tenant, will.topic, Buffer.byteLength(will.topic))) {
+  if (!services.router.allowsTopic(tenant, will.topic, Buffer.byteLength(will.topic))) {
     return { reasonCode: REASON.TOPIC_NAME_INVALID, reason: 'The will topic is too long or has too many levels' }
   }
-  const { identity, settings } = connection.session
-  const saysText = will.properties.payloadFormatIndicator === 1
-  if (saysText && settings!.payloadFormatValidation && !isUtf8(will.payload)) {
+  const { identity, settings } = client.session
+  const isText = will.properties.payloadFormatIndicator === 1
+  if (isText && settings!.payloadFormatValidation && !isUtf8(will.payload)) {
     return {
       reasonCode: REASON.PAYLOAD_FORMAT_INVALID,
       reason: 'The will payload is not valid UTF-8, although its Payload Format Indicator is 1',
@@ -145,71 +167,73 @@ async function checkRedirectAndWill(
   }
   const { permissions } = identity!
   const allowed =
-    !front.router.isReserved(tenant, will.topic) &&
+    !services.router.isReserved(tenant, will.topic) &&
     (permissions.all || (await permissions.publish(will.topic, will.qos, will.retain)))
   if (allowed === null)
     return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is temporarily unavailable' }
   return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'Not authorized to publish to the will topic' }
 }
 
-/** `askedMs` is the monotonic time at which the CONNECT began waiting for other nodes. */
+/** `startedMs` is the monotonic time at which the CONNECT began waiting for other nodes. */
 async function attachSession(
-  front: BrokerContext,
-  connection: Connection,
-  { agreement, connect, askedMs }: { agreement: Agreement; connect: Connect; askedMs: number },
-): Promise<AttachOutcome | AttachRefusal> {
-  const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
-  const { identity, settings } = connection.session
-  const willPending = () => pauseForWill(connection, key)
-  if (!agreement.cleanStart && front.deferredCleanStarts.isPending(key)) await front.deferredCleanStarts.complete(key)
+  services: AttachServices,
+  client: AttachingClient,
+  reads: ReadControl,
+  { agreement, connect, startedMs }: { agreement: Agreement; connect: Connect; startedMs: number },
+): Promise<AttachOutcome | Refusal> {
+  const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
+  const { identity, settings } = client.session
+  const willPending = () => pauseForWill(services, client, reads, key)
+  if (!agreement.cleanStart && services.deferredCleanStarts.isPending(key))
+    await services.deferredCleanStarts.complete(key)
   const needed =
-    needsStoredSession(agreement, connect) || (await hasSession(front, key, agreement, askedMs, willPending))
-  const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
-  if (connection.session.state === 'closed') return CLIENT_LEFT
+    needsStoredSession(agreement, connect) || (await hasSession(services, key, agreement, startedMs, willPending))
+  const cleanStart = agreement.cleanStart || (needed && (await belongsToOtherUser(services.inbox, key, identity!)))
+  if (client.session.state === 'closed') return CLIENT_LEFT
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
-  const { persistentSessions, persistentSessionBytes } = connection.use.totals
+  const { persistentSessions, persistentSessionBytes } = client.quota.totals
   const isFull =
     agreement.expirySeconds > 0 && !(persistentSessions.hasCapacity() && persistentSessionBytes.hasCapacity())
-  if (isFull && (await front.inbox.head(key, HEAD_MS)) === null) {
+  if (isFull && (await services.inbox.head(key, HEAD_MS)) === null) {
     if (!persistentSessions.fits() || !persistentSessionBytes.fits()) return TOO_MANY
   }
   const request: AttachRequest = {
-    ...key,
-    connection: front.nextConnectionId(),
-    node: front.node,
+    tenant: key.tenant,
+    inbox: key.inbox,
+    connection: services.nextConnectionId(),
+    node: services.node,
     cleanStart,
     expirySeconds: agreement.expirySeconds,
-    will: connect.will === null ? null : toWill(front, agreement, connect.will),
-    client: { user: identity!.user, address: connection.control.info.remoteAddress, protocol: agreement.version },
+    will: connect.will === null ? null : toWill(services, agreement, connect.will),
+    client: { user: identity!.user, address: client.socket.remoteAddress, protocol: agreement.version },
     limits: queueLimitsOf(settings!),
-    suspend: (isSuspended) => {
-      connection.output.suspend(isSuspended)
-      if (isSuspended) connection.block()
-      else connection.unblock()
-    },
-    // The lease was lost. The client should reconnect, to this node or another.
+    suspend: (isSuspended) => client.suspend(isSuspended),
+    // This node lost its lease on the session's range. The client should reconnect, to this node or another.
     lost: () =>
-      void connection.control.leave(REASON.SERVER_SHUTTING_DOWN, 'This node lost its lease on the session: reconnect'),
+      void client.disconnect(
+        REASON.SERVER_SHUTTING_DOWN,
+        'This node lost contact with the session store (its lease expired): reconnect',
+      ),
   }
   // Reserve quota now: many clients may connect before the range reports the new session count.
   persistentSessions.claim(1)
-  const leaving = new AbortController()
-  connection.onLeft = leaving.abort.bind(leaving)
-  const waitedMs = front.clock.monotonic() - askedMs
-  const attached: Attached = await front.inbox.attach({ ...request, left: leaving.signal, waitedMs })
-  connection.onLeft = null
+  const closed = new AbortController()
+  client.abortOnClose(closed)
+  const waitedMs = services.clock.monotonic() - startedMs
+  const attached: Attached = await services.inbox.attach({ left: closed.signal, waitedMs, ...request })
+  client.abortOnClose(null)
   if (attached.willPending) willPending()
   if (attached.sessionPresent) persistentSessions.claim(-1)
   if (attached.ended !== null) {
-    front.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
-    void front.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
+    services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
+    void services.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
   }
   return {
     owner: attached.owner,
     persistent: agreement.expirySeconds > 0 || attached.sessionPresent,
     sessionPresent: attached.sessionPresent,
     refusedPacketIds: refusedPacketIds(attached),
-    subscriptions: await keepAllowed(front, connection, attached),
+    subscriptions: await keepAllowed(services, client, attached),
   }
 }
 
@@ -217,24 +241,24 @@ async function attachSession(
  * The range leader publishes the will of the previous connection, possibly on another node. The client gets its CONNACK, but is
  * not read until then, so that its "online" message cannot overtake its "offline" will.
  */
-function pauseForWill(connection: Connection, key: InboxKey): void {
-  if (connection.session.state === 'closed') return
-  connection.block()
-  void connection.front.inbox.whenWillPublished(key, WILL_MS).then(() => connection.unblock())
+function pauseForWill(services: AttachServices, client: AttachingClient, reads: ReadControl, key: InboxKey): void {
+  if (client.session.state === 'closed') return
+  reads.pause()
+  void services.inbox.whenWillPublished(key, WILL_MS).then(() => reads.resume())
 }
 
 /** Removes the resumed session's shared subscriptions that the ACL no longer allows, and returns the rest. */
 async function keepAllowed(
-  front: BrokerContext,
-  connection: Connection,
+  services: AttachServices,
+  client: AttachingClient,
   { owner, subscriptions }: Attached,
 ): Promise<InboxSubscription[]> {
-  const denied = deniedShares(connection.session.identity!.permissions, subscriptions)
+  const denied = deniedShares(client.session.identity!.permissions, subscriptions)
   if (denied.length === 0) return subscriptions
   const filters = denied.map(({ filter }) => filter)
-  reportDenied(front, { tenant: owner.tenant, clientId: owner.inbox }, denied)
-  await front.inbox.unsubscribe(owner, filters)
-  void front.routes.remove(owner, owner.incarnation, denied)
+  reportDenied(services.events, { tenant: owner.tenant, clientId: owner.inbox }, denied)
+  await services.inbox.unsubscribe(owner, filters)
+  void services.routes.remove(owner, owner.incarnation, denied)
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
 }
 
@@ -248,23 +272,23 @@ function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): bo
  * is refused then, because it would lose a session that it has asked to resume.
  */
 async function hasSession(
-  front: BrokerContext,
+  services: AttachServices,
   key: InboxKey,
   { cleanStart }: Agreement,
-  askedMs: number,
+  startedMs: number,
   willPending: () => void,
 ): Promise<boolean> {
-  const deadlineMs = cleanStart ? HEAD_MS : Math.max(HEAD_MS, askedMs + READY_MS - front.clock.monotonic())
+  const deadlineMs = cleanStart ? HEAD_MS : Math.max(HEAD_MS, startedMs + READY_MS - services.clock.monotonic())
   try {
-    return (await front.inbox.head(key, deadlineMs, willPending)) !== null
+    return (await services.inbox.head(key, deadlineMs, willPending)) !== null
   } catch (error) {
     if (!cleanStart) throw error
-    front.deferredCleanStarts.add(key)
+    services.deferredCleanStarts.add(key)
     return false
   }
 }
 
-function toWill(front: BrokerContext, agreement: Agreement, will: NonNullable<Connect['will']>): Will {
+function toWill(services: AttachServices, agreement: Agreement, will: NonNullable<Connect['will']>): Will {
   const message: Message = {
     topic: will.topic,
     payload: will.payload,
@@ -272,7 +296,7 @@ function toWill(front: BrokerContext, agreement: Agreement, will: NonNullable<Co
     retain: will.retain,
     properties: will.rawProperties,
     expirySeconds: will.properties.messageExpiryInterval ?? NO_EXPIRY,
-    timestamp: front.hlc.next(front.clock.now()),
+    timestamp: services.hlc.next(services.clock.now()),
     publisher: agreement.clientId,
   }
   return { message, delaySeconds: will.properties.willDelayInterval ?? 0 }

@@ -11,16 +11,16 @@ export interface LocalClient {
  * The clients connected to this node, with at most one connection per tenant and client id. A new connection replaces
  * the entry immediately, so the last of several wins, and then waits until the previous one has detached its session.
  */
-export class LocalClients<Who extends LocalClient = LocalClient> {
-  readonly #tenants = new Map<TenantId, Map<string, Slot<Who>>>()
-  readonly #counted: (tenant: TenantId, connections: number) => void
+export class LocalClients<Entry extends LocalClient = LocalClient> {
+  readonly #tenants = new Map<TenantId, Map<string, Slot<Entry>>>()
+  readonly #onCountChanged: (tenant: TenantId, connections: number) => void
 
-  /** @param counted called whenever a tenant's connection count changes */
-  constructor(counted: (tenant: TenantId, connections: number) => void = () => {}) {
-    this.#counted = counted
+  /** @param onCountChanged called whenever a tenant's connection count changes */
+  constructor(onCountChanged: (tenant: TenantId, connections: number) => void = () => {}) {
+    this.#onCountChanged = onCountChanged
   }
 
-  get(tenant: TenantId, clientId: string): Who | undefined {
+  get(tenant: TenantId, clientId: string): Entry | undefined {
     return this.#tenants.get(tenant)?.get(clientId)?.item ?? undefined
   }
 
@@ -42,7 +42,7 @@ export class LocalClients<Who extends LocalClient = LocalClient> {
   /**
    * Registers a connection. Returns a promise for the takeover of the previous connection, or null if there was none.
    */
-  claim(tenant: TenantId, clientId: string, connection: Who): Promise<void> | null {
+  claim(tenant: TenantId, clientId: string, connection: Entry): Promise<void> | null {
     let clients = this.#tenants.get(tenant)
     if (clients === undefined) {
       clients = new Map()
@@ -51,7 +51,7 @@ export class LocalClients<Who extends LocalClient = LocalClient> {
     const slot = clients.get(clientId)
     if (slot === undefined) {
       clients.set(clientId, { item: connection })
-      this.#counted(tenant, clients.size)
+      this.#onCountChanged(tenant, clients.size)
       return null
     }
     const previous = slot.item!
@@ -59,17 +59,17 @@ export class LocalClients<Who extends LocalClient = LocalClient> {
     return previous === connection ? null : previous.takeOver()
   }
 
-  release(tenant: TenantId, clientId: string, connection: Who): void {
+  release(tenant: TenantId, clientId: string, connection: Entry): void {
     const clients = this.#tenants.get(tenant)
     const slot = clients?.get(clientId)
     if (clients === undefined || slot?.item !== connection) return
     slot.item = null
     clients.delete(clientId)
     if (clients.size === 0) this.#tenants.delete(tenant)
-    this.#counted(tenant, this.count(tenant))
+    this.#onCountChanged(tenant, this.count(tenant))
   }
 
-  *all(): Iterable<Who> {
+  *all(): Iterable<Entry> {
     for (const clients of this.#tenants.values()) for (const { item } of clients.values()) yield item!
   }
 }

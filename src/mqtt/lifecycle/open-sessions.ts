@@ -1,12 +1,11 @@
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
 import { REASON } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
 import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
-import type { BrokerContext } from '../services.ts'
-import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
-import { enforceAclSince } from '../subscriptions/acl-revocation.ts'
+import type { Services } from '../services.ts'
+import type { AdminSubscription } from '../session/subscriptions.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
+import type { LocalClients } from './local-clients.ts'
 import type { SessionDriver } from './session-driver.ts'
 
 /** A session whose client is connected to this node, as shown to operators. */
@@ -64,58 +63,59 @@ const SLICE = 8_192
  * slow down every CONNECT. Each page is built by scanning all of the tenant's client ids in slices.
  */
 export class OpenSessions {
-  readonly #front: BrokerContext
+  readonly #clients: LocalClients<SessionDriver>
+  readonly #services: Services<'clock' | 'defer' | 'table' | 'traffic'>
 
-  constructor(front: BrokerContext) {
-    this.#front = front
+  constructor(clients: LocalClients<SessionDriver>, services: Services<'clock' | 'defer' | 'table' | 'traffic'>) {
+    this.#clients = clients
+    this.#services = services
   }
 
   /** Returns up to `limit` tenants that have clients on this node and sort after `after`. */
   tenants({ after, limit }: { after: string; limit: number }): TenantPage {
-    const { registry } = this.#front
     const first = new TopKStrings(limit)
     const isNext = sortsAfter(after)
-    for (const tenant of registry.tenants()) if (isNext(tenant)) first.add(tenant)
+    for (const tenant of this.#clients.tenants()) if (isNext(tenant)) first.add(tenant)
     const { texts, more } = first.finish()
-    const tenants = texts.map((tenant) => ({ tenant, connections: registry.count(tenant as TenantId) }))
+    const tenants = texts.map((tenant) => ({ tenant, connections: this.#clients.count(tenant as TenantId) }))
     return { tenants, until: more ? texts.at(-1)! : null }
   }
 
   /** Measures the busiest clients and tenants over `query.ms`. Scans all connections at the start and at the end. */
   busiest(query: BusyQuery): Promise<Busy> {
-    return findBusy(this.#front, query)
+    return findBusy(this.#clients.all(), this.#services, query)
   }
 
-  /** Returns up to `most` ids of a tenant's clients that are connected from `address`. */
-  at(tenant: TenantId, address: string, most: number): string[] {
+  /** Returns up to `limit` ids of a tenant's clients that are connected from `address`. */
+  at(tenant: TenantId, address: string, limit: number): string[] {
     const found: string[] = []
-    for (const client of this.#front.registry.clients(tenant)) {
-      if (this.#open(tenant, client)?.info.remoteAddress === address) found.push(client)
-      if (found.length >= most) break
+    for (const client of this.#clients.clients(tenant)) {
+      if (this.#open(tenant, client)?.socket.remoteAddress === address) found.push(client)
+      if (found.length >= limit) break
     }
     return found
   }
 
-  /** Returns the number of clean sessions subscribed to a filter, and up to `most` of their client ids. */
-  subscribers(tenant: TenantId, filter: string, most: number): { total: number; clients: string[] } {
-    const subscribers = this.#front.table.subscribers(tenant, filter)
+  /** Returns the number of clean sessions subscribed to a filter, and up to `limit` of their client ids. */
+  subscribers(tenant: TenantId, filter: string, limit: number): { total: number; clients: string[] } {
+    const subscribers = this.#services.table.subscribers(tenant, filter)
     const clients: string[] = []
     for (const { clientId } of subscribers?.keys() ?? []) {
-      if (clients.length >= most) break
+      if (clients.length >= limit) break
       clients.push(clientId)
     }
     return { total: subscribers?.size ?? 0, clients }
   }
 
   /** Returns up to `limit` sessions whose client ids start with `prefix` and sort after `after`. */
-  async page(tenant: TenantId, asked: { after: string; prefix: string; limit: number }): Promise<OpenPage> {
-    const { after, prefix, limit } = asked
+  async page(tenant: TenantId, query: { after: string; prefix: string; limit: number }): Promise<OpenPage> {
+    const { after, prefix, limit } = query
     const first = new TopKStrings(limit)
     const isNext = sortsAfter(after)
     let seen = 0
-    for (const client of this.#front.registry.clients(tenant)) {
+    for (const client of this.#clients.clients(tenant)) {
       if (isNext(client) && (prefix === '' || client.startsWith(prefix))) first.add(client)
-      if (++seen % SLICE === 0) await new Promise<void>((resolve) => this.#front.defer(resolve))
+      if (++seen % SLICE === 0) await new Promise<void>((resolve) => this.#services.defer(resolve))
     }
     const { texts, more } = first.finish()
     const sessions = texts.map((client) => this.find(tenant, client)).filter((session) => session !== null)
@@ -124,87 +124,72 @@ export class OpenSessions {
 
   /** Returns null if the client is not connected to this node. */
   find(tenant: TenantId, client: string): OpenSession | null {
-    const control = this.#open(tenant, client)
-    return control === null ? null : this.#describe(control)
+    const driver = this.#open(tenant, client)
+    return driver === null ? null : this.#describe(driver)
   }
 
   /**
    * Disconnects a client and resolves once its session is detached. Resolves with false if it is not connected to this
    * node.
    */
-  async end(tenant: TenantId, client: string, elsewhere: RedirectTarget | null): Promise<boolean> {
-    const control = this.#open(tenant, client)
-    if (control === null) return false
-    if (elsewhere === null) await control.leave(REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator')
+  async end(tenant: TenantId, client: string, target: RedirectTarget | null): Promise<boolean> {
+    const driver = this.#open(tenant, client)
+    if (driver === null) return false
+    if (target === null) await driver.disconnect(REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator')
     else {
-      const reasonCode = elsewhere.permanent ? REASON.SERVER_MOVED : REASON.USE_ANOTHER_SERVER
-      await control.leave(reasonCode, 'Redirected by an administrator', elsewhere.reference)
+      const reasonCode = target.permanent ? REASON.SERVER_MOVED : REASON.USE_ANOTHER_SERVER
+      await driver.disconnect(reasonCode, 'Redirected by an administrator', target.reference)
     }
     return true
   }
 
   subscriptions(tenant: TenantId, client: string): Subscribed[] | null {
-    return this.#open(tenant, client)?.subscriptions?.list() ?? null
+    return this.#open(tenant, client)?.subscriptionHandler?.subscriptions.list() ?? null
   }
 
   /**
    * Subscribes on the client's behalf, as if it had sent a SUBSCRIBE: its permissions apply and retained messages are
    * sent. Resolves with the SUBACK reason code, or null if the client is not connected to this node.
    */
-  async subscribe(tenant: TenantId, client: string, wish: AdminSubscription): Promise<number | null> {
-    const control = this.#open(tenant, client)
-    if (control === null) return null
-    const { session } = control.connection
-    const { permissions } = session.identity!
-    const { generation } = this.#front.auth
-    const allowed = permissions.all || (await permissions.subscribe(wish.filter, wish.qos))
-    if (session.state !== 'open') return null
-    const request = checkAdminSubscription(wish, allowed, session.settings!)
-    const retained = control.expectRetained()
-    const outcomes = await control.subscriptions!.subscribe([request])
-    control.step({ type: 'subscribed', packetId: 0, outcomes })
-    retained.settled()
-    enforceAclSince(generation, control.connection)
-    return outcomes[0]!.refusal || request.options.qos
+  async subscribe(tenant: TenantId, client: string, subscription: AdminSubscription): Promise<number | null> {
+    return this.#open(tenant, client)?.subscriptionHandler?.subscribeOnBehalf(subscription) ?? null
   }
 
   /** Resolves with whether the subscription existed, or null if the client is not connected to this node. */
   async unsubscribe(tenant: TenantId, client: string, filter: string): Promise<boolean | null> {
-    const control = this.#open(tenant, client)
-    if (control === null) return null
-    const [existed] = await control.subscriptions!.unsubscribe([filter])
+    const driver = this.#open(tenant, client)
+    if (driver === null) return null
+    const [existed] = await driver.subscriptionHandler!.subscriptions.unsubscribe([filter])
     return existed!
   }
 
   #open(tenant: TenantId, client: string): SessionDriver | null {
-    const control = this.#front.registry.get(tenant, client)
-    return control?.connection.session.state === 'open' ? control : null
+    const driver = this.#clients.get(tenant, client)
+    return driver?.session.state === 'open' ? driver : null
   }
 
-  #describe(control: SessionDriver): OpenSession {
-    const { clock } = this.#front
-    const { connection, info, persistent } = control
-    const { clientId: client, keepAliveSeconds, expirySeconds } = connection.session.agreement!
+  #describe(driver: SessionDriver): OpenSession {
+    const { clock } = this.#services
+    const { session, socket, persistent } = driver
+    const { outbound, output } = driver.sender!
+    const { clientId: client, keepAliveSeconds, expirySeconds } = session.agreement!
     return {
       client,
       persistent,
       keepAliveSeconds,
       expirySeconds,
-      user: connection.session.identity!.user,
-      address: info.remoteAddress,
-      listener: info.listener,
-      protocol: connection.version,
-      connectedAtMs: clock.now() - (clock.monotonic() - control.openedAtMs),
-      subscriptions: control.subscriptions!.size,
-      ...waitingOf(connection),
-      inFlight: connection.outbound!.inFlight,
-      bytesIn: connection.readBytes,
-      bytesOut: connection.output.writtenBytes,
-      lost: connection.lostMessages,
+      user: session.identity!.user,
+      address: socket.remoteAddress,
+      listener: socket.listener,
+      protocol: driver.version,
+      connectedAtMs: clock.now() - (clock.monotonic() - driver.openedAtMs),
+      subscriptions: driver.subscriptionHandler!.subscriptions.size,
+      waitingMessages: outbound.queuedMessages,
+      waitingBytes: outbound.queuedBytes + output.waitingBytes,
+      inFlight: outbound.inFlight,
+      bytesIn: driver.readBytes,
+      bytesOut: driver.writtenBytes,
+      lost: driver.lostMessages,
     }
   }
-}
-
-function waitingOf({ outbound, output }: Connection): Pick<OpenSession, 'waitingMessages' | 'waitingBytes'> {
-  return { waitingMessages: outbound!.queuedMessages, waitingBytes: outbound!.queuedBytes + output.waitingBytes }
 }

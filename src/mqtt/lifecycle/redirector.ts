@@ -1,9 +1,8 @@
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { SlotList } from '../../base/slot-list.ts'
 import { REASON } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
-import type { AttachRefusal } from './attach.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { Refusal } from '../session/effects.ts'
 
 /** A request to redirect connections to other nodes. */
 export interface RedirectRequest {
@@ -15,6 +14,14 @@ export interface RedirectRequest {
   /** Target servers and how many clients each should get. Clients beyond the total get no server reference. */
   to: readonly { reference: string; count: number }[]
 }
+
+/** The part of a client's connection that is needed to choose it for a redirect and to close it. */
+interface Redirectable extends Pick<Client, 'tenant' | 'session' | 'disconnect'> {
+  readonly openedAtMs: number
+  readonly willDelaySeconds: number | null
+}
+
+type Connections = Iterable<Redirectable> & { readonly size: number }
 
 const TICK_MS = 100
 /** Interval between passes while draining, to catch connections that were still connecting. */
@@ -28,39 +35,43 @@ const SLICE = 16_384
  * request never disconnects a client twice, even if it reconnects to this node.
  */
 export class Redirector {
-  readonly #connections: SlotList<Connection>
+  readonly #connections: Connections
   readonly #clock: Clock
-  readonly #hasPlace: (tenant: TenantId) => boolean
-  #order: RedirectRequest | null = null
+  readonly #isPlacedByPlugin: (tenant: TenantId) => boolean
+  #request: RedirectRequest | null = null
   #beganMs = 0
-  #candidates: Iterator<Connection | null> = [].values()
-  #allowance = 0
+  #candidates: Iterator<Redirectable | null> = [].values()
+  #tokens = 0
   #stopTimer: () => void = () => {}
   #moved = 0
   /** Set while the node is draining, and null otherwise. */
   #draining: Pick<RedirectRequest, 'perSecond' | 'to'> | null = null
   #refused = 0
   /** Connections redirected since the process started. */
-  movedTotal = 0
+  #movedTotal = 0
 
   /**
-   * @param hasPlace true if the balancer plugin places this tenant's clients itself; they are then redirected only by a
+   * @param isPlacedByPlugin true if the balancer plugin places this tenant's clients itself; they are then redirected only by a
    * drain
    */
-  constructor(connections: SlotList<Connection>, clock: Clock, hasPlace: (tenant: TenantId) => boolean) {
+  constructor(connections: Connections, clock: Clock, isPlacedByPlugin: (tenant: TenantId) => boolean) {
     this.#connections = connections
     this.#clock = clock
-    this.#hasPlace = hasPlace
+    this.#isPlacedByPlugin = isPlacedByPlugin
+  }
+
+  get movedTotal(): number {
+    return this.#movedTotal
   }
 
   /** How many connections the current request may still close, and how many it has closed. */
   get progress(): { left: number; moved: number } {
-    return { left: this.#order === null ? 0 : this.#order.count - this.#moved, moved: this.#moved }
+    return { left: this.#request === null ? 0 : this.#request.count - this.#moved, moved: this.#moved }
   }
 
   /** Starts a request, replacing the current one. Ignored while the node is draining. */
-  begin(order: RedirectRequest): void {
-    if (this.#draining === null) this.#begin(order)
+  begin(request: RedirectRequest): void {
+    if (this.#draining === null) this.#begin(request)
   }
 
   stop(): void {
@@ -80,26 +91,26 @@ export class Redirector {
   }
 
   /** Returns the refusal for new clients while the node is draining, and null otherwise. */
-  refusal(): AttachRefusal | null {
+  refusal(): Refusal | null {
     if (this.#draining === null) return null
     const { to } = this.#draining
     const refusal = { reasonCode: REASON.USE_ANOTHER_SERVER, reason: 'The node is draining' }
     return to.length === 0 ? refusal : { ...refusal, serverReference: to[this.#refused++ % to.length]!.reference }
   }
 
-  #begin(order: RedirectRequest): void {
+  #begin(request: RedirectRequest): void {
     this.#end()
-    this.#order = order
+    this.#request = request
     this.#beganMs = this.#clock.monotonic()
     this.#candidates = this.#candidatesInOrder()
     this.#moved = 0
     // The first connection is closed immediately, however low the rate.
-    this.#allowance = 1
+    this.#tokens = 1
     this.#tick()
   }
 
   #end(): void {
-    this.#order = null
+    this.#request = null
     this.#stopTimer()
   }
 
@@ -110,40 +121,41 @@ export class Redirector {
   }
 
   #tick(): void {
-    const order = this.#order!
-    while (this.#allowance >= 1) {
-      const next = this.#connections.size <= order.keep || this.#moved >= order.count ? null : this.#candidates.next()
+    const request = this.#request!
+    while (this.#tokens >= 1) {
+      const next =
+        this.#connections.size <= request.keep || this.#moved >= request.count ? null : this.#candidates.next()
       if (next === null || next.done) return this.#endPass()
       if (next.value === null) break
-      this.#allowance--
-      this.#move(next.value, order)
+      this.#tokens--
+      this.#move(next.value, request)
     }
-    this.#allowance += (order.perSecond * TICK_MS) / 1_000
+    this.#tokens += (request.perSecond * TICK_MS) / 1_000
     this.#stopTimer = this.#clock.after(TICK_MS, () => this.#tick())
   }
 
-  #move(connection: Connection, order: RedirectRequest): void {
-    const reference = referenceAt(order, this.#moved)
+  #move(connection: Redirectable, request: RedirectRequest): void {
+    const reference = referenceAt(request, this.#moved)
     this.#moved++
-    this.movedTotal++
+    this.#movedTotal++
     const reason = this.#draining === null ? 'Rebalancing connections between nodes' : 'The node is draining'
-    void connection.control.leave(REASON.USE_ANOTHER_SERVER, reason, reference)
+    void connection.disconnect(REASON.USE_ANOTHER_SERVER, reason, reference)
   }
 
   /**
    * Yields the connections that were accepted before the request began. Clients with an immediate will come last, and
    * within each class MQTT 5 clients come first. Yields null when the scan should pause until the next tick.
    */
-  *#candidatesInOrder(): Generator<Connection | null> {
+  *#candidatesInOrder(): Generator<Redirectable | null> {
     let seen = 0
     for (const willFires of [false, true]) {
       for (const isVersion5 of [true, false]) {
         for (const connection of this.#connections) {
           if (++seen % SLICE === 0) yield null
-          const { session, control, tenant } = connection
-          if (session.state !== 'open' || control.openedAtMs >= this.#beganMs) continue
-          if (this.#draining === null && this.#hasPlace(tenant)) continue
-          if ((control.willDelaySeconds === 0) !== willFires) continue
+          const { session, tenant, openedAtMs, willDelaySeconds } = connection
+          if (session.state !== 'open' || openedAtMs >= this.#beganMs) continue
+          if (this.#draining === null && this.#isPlacedByPlugin(tenant)) continue
+          if ((willDelaySeconds === 0) !== willFires) continue
           if ((session.agreement!.version === 5) === isVersion5) yield connection
         }
       }

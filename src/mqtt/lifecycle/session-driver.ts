@@ -1,99 +1,164 @@
 import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Message, QoS } from '../../base/message.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
-import type { AuthRequest, AuthResult, ExtendedAuthResult, SubscribeDecision } from '../../plugin/index.ts'
+import type { AuthRequest, AuthResult, ExtendedAuthResult, TenantSettings } from '../../plugin/index.ts'
+import { NO_QUOTAS, type TenantQuotaUsage } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import {
   type Connect,
   type DecodeError,
   encodeWithin,
-  PACKET,
   type Packet,
   type ProtocolVersion,
   REASON,
-  type Subscribe,
 } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
-import { Qos2Inbound } from '../inbound/qos2-inbound.ts'
-import { refusalStore } from '../inbound/refusal-store.ts'
-import type { ConnectionInfo } from '../listener/index.ts'
-import { ConnectionEvents } from '../metrics/client-events.ts'
-import { RetainedStream } from '../outbound/retained-stream.ts'
-import type { Published } from '../routing/publish-completion.ts'
-import type { BrokerContext } from '../services.ts'
-import type { Attachment, Effect, FilterOutcome, Input } from '../session/effects.ts'
-import { Outbound } from '../session/outbound.ts'
-import { failureReason, isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
-import { enforceAclSince } from '../subscriptions/acl-revocation.ts'
-import { PersistentSubscriptions } from '../subscriptions/persistent-subscriptions.ts'
-import type { Subscriptions } from '../subscriptions/subscriptions.ts'
-import { TransientSubscriptions } from '../subscriptions/transient-subscriptions.ts'
-import { attach } from './attach.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import { Connection, type ConnectionServices, type SessionHandler } from '../connection/connection.ts'
+import { pauseUntil } from '../connection/read-control.ts'
+import { Inbound, type InboundServices } from '../inbound/inbound.ts'
+import type { ConnectionInfo, Transport } from '../listener/index.ts'
+import type { ClientEvents } from '../metrics/client-events.ts'
+import type { TrafficCounters } from '../metrics/traffic-counters.ts'
+import { ClientSender, type SenderServices } from '../outbound/client-sender.ts'
+import type { Services } from '../services.ts'
+import type { Attachment, Effect, Input } from '../session/effects.ts'
+import { failureReason } from '../session/refusals.ts'
+import { Session } from '../session/session.ts'
+import { closeForLostSession } from '../subscriptions/persistent-subscriptions.ts'
+import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions/subscription-handler.ts'
+import { type AttachingClient, type AttachServices, attach } from './attach.ts'
 import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
-import { detach } from './detach.ts'
-import type { LocalClient } from './local-clients.ts'
-import { connectWithinRate, subscribeWithinRate, unsubscribeWithinRate } from './tenant-admission.ts'
 
 /**
  * Maximum time that a closed connection waits for its pending publishes before it releases the session to a newer one.
  */
 const SETTLE_MS = 1000
 
-const LOST_SESSION_REASONS = {
-  'taken-over': REASON.SESSION_TAKEN_OVER,
-  expired: REASON.ADMINISTRATIVE_ACTION,
-  removed: REASON.ADMINISTRATIVE_ACTION,
-  closed: REASON.SERVER_SHUTTING_DOWN,
+/**
+ * Maximum time that a CONNECT waits in line for the tenant's connection rate limit. The wait also slows down a client
+ * that retries as soon as it is refused.
+ */
+const RATE_WAIT_MS = 1_000
+/**
+ * Additional time that a CONNECT may wait for the tenant's connection rate limit. A refused client retries, and each retry
+ * costs as much as an accepted CONNECT (bench: `isolation`). The total stays below a typical client timeout of 10 s, so
+ * the client still gets the reason.
+ */
+const STANDBY_MS = 7_000
+
+const TOO_FAST = {
+  type: 'refused',
+  reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
+  reason: 'The tenant has exceeded its connection rate limit',
 } as const
 
+const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
+
+type Close = Extract<Effect, { type: 'close' }>
+
+/** The services that the session driver uses itself, and those of the parts that it creates. */
+export type DriverServices = Services<'assignClientId' | 'auth' | 'counters' | 'settings' | 'table' | 'traffic'> &
+  AttachServices &
+  ConnectionServices &
+  InboundServices &
+  SenderServices &
+  SubscriptionServices & { clientEvents: ClientEvents }
+
 /**
- * Drives the session state machine: feeds it inputs and performs its effects. Handles every packet except publishes and
- * their acknowledgements. Nothing here is on the hot path.
+ * Takes one client from accept to close. It feeds inputs to the session state machine and performs its effects:
+ * authenticate, attach, open and detach. It owns the connection, and creates the handlers for publishes, deliveries and
+ * subscriptions when the session opens. Those see it only as a `Client`, whose getters are the only hot code here.
  */
-export class SessionDriver implements LocalClient, ClaimedConnection {
-  /** Handle of the stored session, or null if the session is not stored in the inbox service. */
-  owner: SessionHandle | null = null
-  /** True if the subscriptions and the queue are stored in the inbox service. */
-  persistent = false
-  /** Delay before the will is published after an abnormal disconnect, or null if there is no will. */
-  willDelaySeconds: number | null = null
+export class SessionDriver implements SessionHandler, AttachingClient {
+  readonly socket: ConnectionInfo
+  token: ClaimedConnection['token'] = null
+  readonly #services: DriverServices
+  readonly #session: Session
+  readonly #connection: Connection
+  #inbound: Inbound | null = null
+  #sender: ClientSender | null = null
+  #subscriptionHandler: SubscriptionHandler | null = null
+  #version: ProtocolVersion = 4
+  #clientId = ''
+  #clientPacketBytesMax = Number.POSITIVE_INFINITY
+  #tenant = '' as TenantId
+  #traffic: TrafficCounters
+  #quota: TenantQuotaUsage = NO_QUOTAS.of(this.#tenant)
+  #owner: SessionHandle | null = null
+  #persistent = false
+  #willDelaySeconds: number | null = null
   /**
    * The will's fields that the ACL is checked against again at disconnect. Null if there is no will or the ACL is not
    * evaluated locally.
    */
-  will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
-  token: ClaimedConnection['token'] = null
-  readonly info: ConnectionInfo
-  readonly #connection: Connection
-  readonly #front: BrokerContext
-  readonly events: ConnectionEvents
-  /** Created on the first SUBSCRIBE. */
-  #retained: RetainedStream | null = null
-  #subscriptions: Subscriptions | null = null
-  /** Created on the first QoS 2 publish of a persistent session. */
-  #qos2: Qos2Inbound | null = null
-  /** The subscriptions of the resumed session. */
-  #resumed: readonly InboxSubscription[] = []
-  #version: ProtocolVersion = 4
-  /** The client id from CONNECT, or the one that the broker assigned. */
-  #clientId = ''
-  #exchange = {}
-  #request: AuthRequest | null = null
-  #waitsForAcks = false
+  #will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
+  /** The stored subscriptions of a resumed session, kept from its attachment until it opens. */
+  #resumed = NO_SUBSCRIPTIONS
+  /** Identifies the enhanced authentication exchange in progress to the auth plugin. Null between exchanges. */
+  #exchange: object | null = null
+  #authRequest: AuthRequest | null = null
   #openedAtMs = 0
-  /** The pending attach call, or null once its outcome is handled. */
+  /** The pending call that attaches the session, or null once its outcome is handled. */
   #attaching: ReturnType<typeof attach> | null = null
+  #abortOnClose: AbortController | null = null
   #released: Promise<void> | null = null
-  #settled: (() => void) | null = null
-  /** Called as the last step of closing, after the session is detached. */
-  onGone: (() => void) | null = null
+  #onReleased: (() => void) | null = null
 
-  constructor(connection: Connection, info: ConnectionInfo) {
-    this.#connection = connection
-    this.#front = connection.front
-    this.info = info
-    this.events = new ConnectionEvents(connection, info)
+  constructor(transport: Transport, socket: ConnectionInfo, services: DriverServices) {
+    this.socket = socket
+    this.#services = services
+    this.#traffic = services.traffic.unknownTenant
+    this.#session = new Session(socket.acceptedAtMs, services.limits)
+    this.#connection = new Connection(transport, this, services)
+  }
+
+  get tenant(): TenantId {
+    return this.#tenant
+  }
+
+  get clientId(): string {
+    return this.#clientId
+  }
+
+  get version(): ProtocolVersion {
+    return this.#version
+  }
+
+  get session(): ClientInfo['session'] & { readonly lastInputAtMs: number } {
+    return this.#session
+  }
+
+  get traffic(): TrafficCounters {
+    return this.#traffic
+  }
+
+  get quota(): TenantQuotaUsage {
+    return this.#quota
+  }
+
+  get owner(): SessionHandle | null {
+    return this.#owner
+  }
+
+  get persistent(): boolean {
+    return this.#persistent
+  }
+
+  /** Sends messages to the client. Null until the session is open. */
+  get sender(): ClientSender | null {
+    return this.#sender
+  }
+
+  /** Changes the client's subscriptions. Null until the session is open. */
+  get subscriptionHandler(): SubscriptionHandler | null {
+    return this.#subscriptionHandler
+  }
+
+  /** Delay before the will is published after an abnormal disconnect, or null if the client has no will. */
+  get willDelaySeconds(): number | null {
+    return this.#willDelaySeconds
   }
 
   /** Monotonic time at which the CONNECT was accepted, or 0 before that. */
@@ -102,23 +167,61 @@ export class SessionDriver implements LocalClient, ClaimedConnection {
   }
 
   get hasForwarded(): boolean {
-    return this.#connection.hasForwarded
+    return this.#inbound?.hasForwarded ?? false
   }
 
-  // --- from the connection
+  get readBytes(): number {
+    return this.#connection.readBytes
+  }
+
+  get writtenBytes(): number {
+    return this.#connection.output.writtenBytes
+  }
+
+  get lostMessages(): number {
+    return this.#sender?.lostMessages ?? 0
+  }
+
+  /** Number of QoS 1 and 2 messages that were sent to the client and are not fully acknowledged. */
+  get inFlight(): number {
+    return this.#sender?.outbound.inFlight ?? 0
+  }
+
+  /** Bytes buffered for this client: unprocessed input, unsent output and messages queued in memory. */
+  get heldBytes(): number {
+    return this.#connection.heldBytes + (this.#sender?.outbound.queuedBytes ?? 0)
+  }
+
+  /**
+   * Monotonic time at which the session needs its next tick. Keep-alive is not enforced while reads are paused, because
+   * the client's packets cannot be seen, and it restarts when they resume.
+   */
+  get deadlineMs(): number {
+    const session = this.#session
+    return session.state === 'open' && this.#connection.paused ? session.identityUntilMs : session.deadlineMs
+  }
+
+  onActivity(nowMs: number): void {
+    this.#session.lastInputAtMs = nowMs
+  }
+
+  onTransportClosed(violation?: string): void {
+    this.step(violation === undefined ? { type: 'closed' } : { type: 'closed', violation })
+  }
 
   onPacket(packet: Packet): void {
     switch (packet.type) {
       case 'connect':
-        if (this.#connection.session.state === 'new') this.#begin(packet)
+        if (this.#session.state === 'new') this.#begin(packet)
         return this.step({ type: 'connect', packet })
       case 'subscribe':
-        return this.#authorizeSubscribe(packet)
+        if (this.#session.state === 'open') return this.#subscriptionHandler!.authorize(packet)
+        return this.step({ type: 'subscribe', packet, allowed: [] })
       case 'unsubscribe':
       case 'disconnect':
       case 'auth':
       case 'pingreq':
-        if (this.#connection.session.state === 'new') break
+        if (this.#session.state === 'new') break
         return this.step({ type: packet.type, packet } as Input)
       default:
     }
@@ -130,20 +233,16 @@ export class SessionDriver implements LocalClient, ClaimedConnection {
     })
   }
 
-  /**
-   * Records what applies as soon as CONNECT arrives, before negotiation: protocol version, maximum packet size and
-   * client id.
-   */
+  /** Records the protocol version, maximum packet size and client id as soon as CONNECT arrives, because a refusal already needs them. */
   #begin(packet: Connect): void {
     this.#version = packet.version
-    this.#connection.version = packet.version
-    this.#connection.clientPacketBytesMax = packet.properties.maximumPacketSize ?? Number.POSITIVE_INFINITY
-    this.#clientId = packet.clientId === '' ? this.#front.assignClientId() : packet.clientId
+    this.#clientPacketBytesMax = packet.properties.maximumPacketSize ?? Number.POSITIVE_INFINITY
+    this.#clientId = packet.clientId === '' ? this.#services.assignClientId() : packet.clientId
   }
 
-  decodeFailed(error: DecodeError): void {
-    this.#front.counters.malformed++
-    if (this.#connection.session.state !== 'new' || error.connackVersion === 0) {
+  onDecodeError(error: DecodeError): void {
+    this.#services.counters.malformed++
+    if (this.#session.state !== 'new' || error.connackVersion === 0) {
       return this.step({ type: 'end', reasonCode: error.reasonCode, reason: error.message })
     }
     this.#version = error.connackVersion
@@ -152,8 +251,8 @@ export class SessionDriver implements LocalClient, ClaimedConnection {
 
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
-    const { session } = this.#connection
-    const effects = session.step(input, this.#front.clock.monotonic())
+    const session = this.#session
+    const effects = session.step(input, this.#services.clock.monotonic())
     // The session may have another owner by now, so only the DISCONNECT is sent.
     if (session.state === 'closed') this.#connection.output.discardSuspended()
     for (const effect of effects) {
@@ -164,147 +263,70 @@ export class SessionDriver implements LocalClient, ClaimedConnection {
     }
   }
 
-  drained(): void {
-    this.#retained?.wake()
+  /** Sets the callback for the last step of closing, after the client's session is detached. */
+  whenReleased(callback: () => void): void {
+    this.#onReleased = callback
   }
 
-  /** Called after the outcome of a publish was written. May resume reads or complete a pending close. */
-  onAckWritten(): void {
-    if (this.#waitsForAcks && this.#connection.inbound.mayResumeReads) {
-      this.#waitsForAcks = false
-      this.#connection.unblock()
-    }
-    if (this.#settled !== null && this.#connection.pendingPublishes === 0) this.#settled()
+  abortOnClose(controller: AbortController | null): void {
+    this.#abortOnClose = controller
   }
 
-  /** Pauses reads until enough of the client's pending publishes are acknowledged. */
-  pauseForAcks(): void {
-    if (this.#waitsForAcks) return
-    this.#waitsForAcks = true
-    this.#connection.block()
+  suspend(isSuspended: boolean): void {
+    this.#connection.output.suspend(isSuspended)
+    if (isSuspended) this.#connection.pause()
+    else this.#connection.resume()
   }
 
-  /**
-   * Closes the connection because a resumed subscription has no route. Staying connected would silently miss messages.
-   */
-  resumeFailed(error: unknown): void {
-    this.#front.log.warn(
-      { err: error, tenant: this.#connection.tenant },
-      'Could not restore the route of a resumed subscription',
-    )
-    this.step({ type: 'end', reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'A subscription could not be resumed' })
+  checkOutput(): void {
+    this.#connection.checkOutput()
   }
 
-  get connection(): Connection {
-    return this.#connection
+  enforceAcl(): void {
+    this.#subscriptionHandler?.enforceAcl()
   }
 
-  /** Null until the session is open. */
-  get subscriptions(): Subscriptions | null {
-    return this.#subscriptions
+  /** Applies changed tenant settings to this client. */
+  renewSettings(settings: TenantSettings): void {
+    this.#session.settings = settings
+    if (this.#session.state !== 'open') return
+    this.#connection.applyRateLimits()
+    this.#subscriptionHandler!.subscriptions.settingsChanged?.()
   }
-
-  get retained(): RetainedStream | null {
-    return this.#retained
-  }
-
-  /** Announces a pending SUBSCRIBE to the retained stream. The caller must call `settled` on the result afterwards. */
-  expectRetained(): RetainedStream {
-    this.#retained ??= new RetainedStream(this.#connection)
-    this.#retained.expect()
-    return this.#retained
-  }
-
-  mayReceive(topic: string): boolean {
-    const { permissions } = this.#connection.session.identity!
-    return permissions.all || permissions.receive(topic)
-  }
-
-  /** Handles a QoS 2 publish from a persistent session. */
-  receiveQos2(packetId: number, message: Message, dup: boolean): void {
-    this.#qos2 ??= new Qos2Inbound(this.#connection)
-    this.#qos2.receive(this.owner!, packetId, message, dup)
-  }
-
-  /** Called when a negative PUBREC is about to be sent for this packet id. */
-  refusedQos2(packetId: number): void {
-    this.#qos2?.refusalSent(this.owner!, packetId)
-  }
-
-  releaseQos2(packetId: number): void {
-    const connection = this.#connection
-    connection.requestBegan(1)
-    this.#front.inbox.release(this.owner!, packetId).then(
-      (known) => {
-        const reason = known ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND
-        if (connection.session.state === 'open') connection.writeAck(PACKET.PUBCOMP, packetId, reason)
-        connection.requestEnded(1)
-      },
-      (error: Error) => this.#closeOnError(error),
-    )
-  }
-
-  /**
-   * Routes a publish that left the hot path: it waited for its permission or the match lease, or follows a refused publish.
-   * @param hasLease the match lease was valid just now
-   */
-  publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
-    const stored = message.qos > 0 ? this.#connection.inbound.storeRefusals(message.topic) : null
-    if (stored === null) return this.#routeLate(message, packetId, dup, hasLease)
-    this.#blockFor(stored, () => {
-      if (this.#connection.session.state === 'open') this.#routeLate(message, packetId, dup, false)
-    })
-  }
-
-  #routeLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
-    if (message.qos === 2 && this.persistent) return this.receiveQos2(packetId, message, dup)
-    const { topic, payload } = message
-    if (message.qos === 0)
-      return this.#publish(message, 0, this.#connection.inbound.publishEventCallback(topic, payload.length))
-    const type = message.qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    if (message.qos === 2) {
-      if (this.#connection.inbound.received.has(packetId))
-        return this.#connection.inbound.expectAck(type, packetId, topic, payload.length)(null, 1)
-      this.#connection.inbound.received.add(packetId)
-    }
-    const settle = this.#connection.inbound.expectAck(type, packetId, topic, payload.length)
-    if (hasLease) return this.#publish(message, packetId, settle)
-    this.#front.router.awaitMatchLease(this.#connection.tenant, message, (error) => {
-      if (error === null) this.#publish(message, packetId, settle)
-      else settle(error, 0)
-    })
-  }
-
-  /** Puts a retained message of QoS 1 or 2 into the session's own queue, which gives it its packet id. */
-  queueRetained(
-    message: Message,
-    qos: QoS,
-    subscriptionIds: readonly number[],
-    done: (error: Error | null, stored: boolean) => void,
-  ): void {
-    const { tenant, inbox, incarnation } = this.owner!
-    const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds }
-    this.#front.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) =>
-      done(error, results?.[0] === 'ok'),
-    )
-  }
-
-  // --- from the registry and the node
 
   /** Closes the connection because a newer one has the same client id [MQTT-3.1.4-3]. */
   takeOver(): Promise<void> {
-    this.#front.counters.takeovers++
-    return this.leave(REASON.SESSION_TAKEN_OVER, 'Session taken over by another connection with the same client id')
+    this.#services.counters.takeovers++
+    const reason = 'Session taken over by another connection with the same client id'
+    return this.disconnect(REASON.SESSION_TAKEN_OVER, reason)
   }
 
-  /** Closes the connection. Resolves once its session is detached. */
-  leave(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
+  disconnect(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
     const input = { type: 'end', reasonCode, reason } as const
-    this.step(serverReference === undefined ? input : { ...input, serverReference })
+    this.step(serverReference === undefined ? input : { serverReference, ...input })
     return this.#released ?? Promise.resolve()
   }
 
-  // --- effects
+  fail(reasonCode: number, reason: string): void {
+    this.#inbound?.endRun()
+    this.#services.counters.malformed++
+    this.step({ type: 'end', reasonCode, reason })
+  }
+
+  closeOnError(error: unknown): void {
+    const tenant = this.#tenant
+    if (error instanceof BrokerError) {
+      if (error.code === 'CONFLICT') return closeForLostSession(this, 'taken-over')
+      this.#services.log.warn({ err: error, tenant }, 'Closing connection: session store unavailable')
+      return this.step({
+        type: 'end',
+        reasonCode: failureReason(error),
+        reason: 'The session store is temporarily unavailable',
+      })
+    }
+    this.#services.log.error({ err: error, tenant }, 'Closing connection: internal error')
+    this.step({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
+  }
 
   #perform(effect: Exclude<Effect, { type: 'send' }>): void {
     switch (effect.type) {
@@ -313,257 +335,241 @@ export class SessionDriver implements LocalClient, ClaimedConnection {
       case 'authenticate-extended':
         return this.#authenticateExtended(effect)
       case 'attach':
-        return connectWithinRate(this.#connection, this.#attach.bind(this, effect, this.#front.auth.generation))
+        this.#joinTenant()
+        return this.#withinConnectRate(this.#attach.bind(this, effect, this.#services.auth.generation))
       case 'open':
         return this.#open(effect.attachment)
       case 'subscribe':
-        return this.#subscribe(effect)
+        return this.#subscriptionHandler!.subscribe(effect.packetId, effect.filters)
       case 'unsubscribe':
-        return this.#await(unsubscribeWithinRate(this.#connection, this.#subscriptions!, effect.filters), (existed) => {
-          this.step({ type: 'unsubscribed', packetId: effect.packetId, existed })
-          this.events.unsubscribed(effect.filters.filter((_, i) => existed[i]))
-        })
+        return this.#subscriptionHandler!.unsubscribe(effect.packetId, effect.filters)
       case 'retained':
-        return this.#retained!.add(effect.filter, effect.options)
+        return this.#sender!.retained!.add(effect.filter, effect.options)
       case 'reauthenticated':
-        this.events.authenticatedAgain(this.#version, effect.identity)
-        return this.#connection.permissionsChanged(effect.identity.permissions)
+        this.#services.clientEvents.authenticatedAgain(this)
+        this.#inbound!.permissionsChanged(effect.identity.permissions)
+        return this.enforceAcl()
       case 'close':
         return this.#close(effect)
     }
   }
 
-  #subscribe({ packetId, filters }: Extract<Effect, { type: 'subscribe' }>): void {
-    const { auth, clock } = this.#front
-    const { generation } = auth
-    const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
-    const finish = (outcomes: readonly FilterOutcome[]) => {
-      this.step({ type: 'subscribed', packetId, outcomes })
-      this.events.subscribed(outcomes)
-      this.#retained?.settled()
-      this.#connection.subscribeEnded(outcomes.length)
-      enforceAclSince(generation, this.#connection)
-    }
-    this.#await(subscribeWithinRate(this.#connection, this.#subscriptions!, filters), (outcomes) => {
-      const delayMs = outcomes.some(({ refusal }) => isTemporaryReason(refusal)) ? retryAtMs - clock.monotonic() : 0
-      if (delayMs > 0) clock.after(delayMs, () => finish(outcomes))
-      else finish(outcomes)
-    })
-  }
-
   /** Encodes and buffers a packet. Returns false if it exceeds the client's maximum packet size. */
   #send(packet: Packet): boolean {
-    const { output, clientPacketBytesMax } = this.#connection
-    const bytes = encodeWithin(packet, this.#version, clientPacketBytesMax)
+    const { output } = this.#connection
+    const bytes = encodeWithin(packet, this.#version, this.#clientPacketBytesMax)
     if (bytes !== null) output.append(bytes, 0, bytes.length)
     return bytes !== null
   }
 
   #authenticate(packet: Connect): void {
-    const answer = this.#front.auth.authenticate(toAuthRequest(packet, this.#clientId, this.info))
+    const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket))
     const done = (result: AuthResult) =>
-      this.#authenticated(result.result === 'accepted' ? { ...result, data: null } : result)
-    if (answer instanceof Promise) this.#blockFor(answer, done)
-    else done(answer)
+      this.#authenticated(
+        result.result === 'accepted' ? { result: 'accepted', identity: result.identity, data: null } : result,
+      )
+    if (response instanceof Promise) pauseUntil(this.#connection, this, response, done)
+    else done(response)
   }
 
   #authenticateExtended(effect: Extract<Effect, { type: 'authenticate-extended' }>): void {
-    const { session } = this.#connection
-    const connect = (this.#request ??= toAuthRequest(session.connect!, this.#clientId, this.info))
+    const session = this.#session
+    const connect = (this.#authRequest ??= toAuthRequest(session.connect!, this.#clientId, this.socket))
     const { method, data, reauthentication } = effect
-    const authenticate = this.#front.auth.authenticateExtended
+    const authenticate = this.#services.auth.authenticateExtended
     if (authenticate === undefined) {
       const reason = 'Enhanced authentication is not enabled'
       return this.#authenticated({ result: 'refused', reasonCode: REASON.BAD_AUTHENTICATION_METHOD, reason })
     }
-    const request = { ...connect, method, data, reauthentication, exchange: this.#exchange }
-    this.#blockFor(authenticate(request), (result) => this.#authenticated(result))
+    const exchange = (this.#exchange ??= {})
+    const request = { ...connect, method, data, reauthentication, exchange }
+    pauseUntil(this.#connection, this, authenticate(request), (result) => this.#authenticated(result))
   }
 
-  #authenticated(answer: ExtendedAuthResult): void {
-    const result = checkCertificateTenant(answer, this.info)
-    if (result.result !== 'continue') this.#exchange = {}
+  #authenticated(response: ExtendedAuthResult): void {
+    const result = checkCertificateTenant(response, this.socket)
+    if (result.result !== 'continue') this.#exchange = null
     const assignedClientId = this.#clientId
     if (result.result !== 'accepted') {
       return this.step({ type: 'authenticated', result, settings: null, assignedClientId })
     }
-    const { clock } = this.#front
-    const settings = this.#front.settings.of(result.identity.tenant)
+    const { clock } = this.#services
+    const settings = this.#services.settings.of(result.identity.tenant)
     const { expiresAtMs = null } = result.identity
     const untilMs =
       expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
     this.step({ type: 'authenticated', result, settings, assignedClientId, untilMs })
   }
 
-  /** @param generation the version of the ACL rules at the time the client authenticated */
-  #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
-    const connection = this.#connection
-    const { will } = packet
-    this.willDelaySeconds = will && Math.min(will.properties.willDelayInterval ?? 0, agreement.expirySeconds)
-    if (will !== null && connection.session.identity!.permissions.atHand === true) {
-      this.will = { topic: will.topic, qos: will.qos, retain: will.retain }
-    }
-    const attaching = attach(this.#front, connection, this, agreement, packet)
-    this.#attaching = attaching
-    this.#blockFor(attaching, (outcome) => {
-      if (connection.session.state === 'closed') return
-      this.#attaching = null
-      if ('reasonCode' in outcome) return this.step({ type: 'refused', ...outcome })
-      this.owner = outcome.owner
-      this.#resumed = outcome.subscriptions
-      this.step({ type: 'attached', attachment: outcome })
-      this.#inheritRefusals(outcome.refusedPacketIds)
-      enforceAclSince(generation, connection)
-    })
+  /** From here on, the client's traffic counts towards the metrics and quotas of the tenant that it authenticated for. */
+  #joinTenant(): void {
+    this.#tenant = this.#session.identity!.tenant
+    this.#traffic = this.#connection.output.traffic = this.#services.traffic.of(this.#tenant)
+    this.#quota = this.#services.table.quotas.of(this.#tenant)
   }
 
-  #inheritRefusals(packetIds: readonly number[]): void {
-    const connection = this.#connection
-    if (packetIds.length === 0 || connection.session.state !== 'open') return
-    if (connection.version === 5) return connection.inbound.refusals.inherit(packetIds)
-    // The client has switched to MQTT 3.x, which has no negative acknowledgement.
-    const store = refusalStore(this.#front.inbox, this.owner!)
-    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => this.#closeOnError(error))
+  /**
+   * Calls `proceed` once the tenant's connection rate limit allows it, or refuses the client. Connections that had to wait
+   * resume one per event loop turn, even when all are refused together. Uses callbacks instead of promises, because
+   * hundreds may wait and every garbage collection copies them.
+   */
+  #withinConnectRate(proceed: () => void): void {
+    const { clock, readScheduler } = this.#services
+    let waited = false
+    const decided = (granted: boolean) => {
+      const resume = () => {
+        if (this.#session.state === 'closed') return
+        if (granted) proceed()
+        else this.step(TOO_FAST)
+        this.#connection.resume()
+      }
+      if (waited) readScheduler.later({ tenant: this.#tenant, isConnecting: true, alone: true, resume })
+      else resume()
+    }
+    this.#connection.pause()
+    this.#quota.rates.connectsPerSecond.acquire(1, clock.monotonic() + RATE_WAIT_MS, decided, STANDBY_MS)
+    waited = true
+  }
+
+  /** @param generation the version of the ACL rules at the time the client authenticated */
+  #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
+    const { will } = packet
+    this.#willDelaySeconds = will && Math.min(will.properties.willDelayInterval ?? 0, agreement.expirySeconds)
+    if (will !== null && this.#session.identity!.permissions.atHand === true) {
+      this.#will = { topic: will.topic, qos: will.qos, retain: will.retain }
+    }
+    const attaching = attach(this.#services, this, this.#connection, agreement, packet)
+    this.#attaching = attaching
+    pauseUntil(this.#connection, this, attaching, (outcome) => {
+      if (this.#session.state === 'closed') return
+      this.#attaching = null
+      if ('reasonCode' in outcome) return this.step({ type: 'refused', ...outcome })
+      this.#owner = outcome.owner
+      this.#resumed = outcome.subscriptions
+      this.step({ type: 'attached', attachment: outcome })
+      this.#inbound?.inheritRefusals(outcome.refusedPacketIds)
+      this.#subscriptionHandler?.enforceAclSince(generation)
+    })
   }
 
   #open(attachment: Attachment): void {
     const connection = this.#connection
-    const { front, session } = connection
-    const agreement = session.agreement!
-    this.persistent = attachment.persistent
-    this.#openedAtMs = front.clock.monotonic()
-    const outbound = new Outbound({
-      version: agreement.version,
-      clientReceiveMaximum: agreement.clientReceiveMaximum,
-      clientPacketBytesMax: agreement.clientPacketBytesMax,
-      clientTopicAliasMax: agreement.clientTopicAliasMax,
-      persistent: attachment.persistent,
-      resumed: attachment.sessionPresent,
-      waitingBytesMax: connection.outputBytesMax,
-      queueBytesMax: session.settings!.queueBytesMax,
-      target: connection.output,
-      traffic: connection.traffic,
-      nowMs: () => front.clock.now(),
-      dropped: (count, reason, topic, qos) => connection.dropped(count, reason, topic, qos),
-      watch: front.events,
-      sent: (packet) => front.events.report('deliver.sent', connection.tenant, connection.clientId, 0, packet),
-    })
-    outbound.onRoom = this.drained.bind(this)
-    connection.opened(outbound)
-    this.#subscriptions = attachment.persistent
-      ? new PersistentSubscriptions(connection, attachment.owner!, this.#resumed, (reason) => this.#lostSession(reason))
-      : new TransientSubscriptions(connection)
-    this.events.opened(this.#version, attachment)
+    const services = this.#services
+    this.#persistent = attachment.persistent
+    this.#openedAtMs = services.clock.monotonic()
+    this.#clientPacketBytesMax = this.#session.agreement!.clientPacketBytesMax
+    this.#traffic.connects++
+    this.#traffic.connections++
+    this.#sender = new ClientSender(this, connection.output, connection, services, attachment.sessionPresent)
+    this.#inbound = new Inbound(this, connection, services)
+    connection.opened(this.#inbound, this.#sender)
+    this.#subscriptionHandler = new SubscriptionHandler(this, connection, this.#sender, services, this.#resumed)
+    this.#resumed = NO_SUBSCRIPTIONS
+    services.clientEvents.opened(this, attachment)
   }
 
-  #close(effect: Extract<Effect, { type: 'close' }>): void {
+  #close(effect: Close): void {
+    const unreadDisconnect = this.#endSocket(effect)
+    this.#reportClose(effect)
+    this.#sender?.retained?.stop()
+    this.#subscriptionHandler?.subscriptions.close()
+    this.#inbound?.close()
+    this.#connection.closed()
+    this.#abortOnClose?.abort()
+    this.#sender?.closed()
+    this.#released = this.#releaseSession(effect, unreadDisconnect)
+  }
+
+  /** Flushes and closes the socket. For a client with a will, starts the search for a DISCONNECT that was not read. */
+  #endSocket(effect: Close): Promise<boolean> | null {
     const connection = this.#connection
-    const { front } = connection
-    connection.finish(this.#withdrawsWill(effect))
-    if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) front.counters.keepAliveTimeouts++
-    if (this.#openedAtMs > 0) this.events.ended(this.#version, effect, this.#openedAtMs)
-    else this.events.refused(this.#version, this.#clientId, effect)
-    this.#retained?.stop()
-    if (this.#openedAtMs > 0) front.counters.disconnected(effect.reasonCode)
-    else front.counters.refused(effect.reasonCode)
-    this.#subscriptions?.close()
-    this.#qos2?.close()
-    const unanswered = connection.pendingPublishes
-    connection.closed()
-    this.#released = this.#releaseSession(effect, unanswered)
+    connection.flushAll()
+    if (this.#discardsWill(effect)) {
+      connection.linger()
+      return null
+    }
+    connection.end()
+    return this.#willDelaySeconds === null ? null : connection.findUnreadDisconnect()
   }
 
-  /** After such a DISCONNECT the socket stays open until the detach is done, so that its close confirms the withdrawal. */
-  #withdrawsWill({ detach }: Extract<Effect, { type: 'close' }>): boolean {
-    return detach.discardWill && this.willDelaySeconds !== null
+  /**
+   * True if the client has a will and its DISCONNECT discards it. The socket then stays open until the session is
+   * detached, so that the close confirms to the client that the will is gone.
+   */
+  #discardsWill({ detach }: Close): boolean {
+    return detach.discardWill && this.#willDelaySeconds !== null
   }
 
-  async #releaseSession(effect: Extract<Effect, { type: 'close' }>, unanswered: number): Promise<void> {
-    const { tenant, clientId, session } = this.#connection
+  #reportClose(effect: Close): void {
+    const { counters, clientEvents } = this.#services
+    if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
+    if (this.#sender === null) {
+      clientEvents.refused(this, effect)
+      return counters.refused(effect.reasonCode)
+    }
+    clientEvents.ended(this, effect, this.#openedAtMs)
+    counters.disconnected(effect.reasonCode)
+    this.#traffic.connections--
+    this.#traffic.disconnects++
+  }
+
+  async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {
+    const { clients, localClients } = this.#services
     if (this.#attaching !== null) {
       // The client disconnected while its session was being attached. Wait for the attachment, then detach.
-      this.#front.clients?.abandon(this)
+      clients?.abandon(this)
       const outcome = await this.#attaching
-      this.#front.clients?.release(this) // never accepted, so the client's next CONNECT need not wait for it
-      if (!('reasonCode' in outcome)) this.owner = outcome.owner
+      clients?.release(this) // This connection was never accepted, so the client's next CONNECT need not wait for it.
+      if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
-    if (unanswered > 0) await this.#settle()
-    if (this.owner !== null) await detach(this.#connection, this.owner, effect)
-    if (this.#withdrawsWill(effect)) this.#connection.transport.end()
-    if (session.agreement !== null) this.#front.registry.release(tenant, clientId, this)
-    this.#front.clients?.release(this)
-    this.onGone?.()
+    // The publishes that were already read must have their outcome before another connection may use the session.
+    const settled = this.#inbound?.settled(SETTLE_MS) ?? null
+    if (settled !== null) await settled
+    if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
+    if (this.#discardsWill(effect)) this.#connection.end()
+    if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
+    clients?.release(this)
+    this.#onReleased?.()
   }
 
-  /** Waits for the outcome of the publishes already read, before another connection may use the session. */
-  #settle(): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = this.#front.clock.after(SETTLE_MS, resolve)
-      this.#settled = () => {
-        cancel()
-        resolve()
-      }
-    })
-  }
-
-  // --- helpers
-
-  #authorizeSubscribe(packet: Subscribe): void {
-    const { session } = this.#connection
-    if (session.state !== 'open') return this.step({ type: 'subscribe', packet, allowed: [] })
-    this.expectRetained()
-    this.#connection.subscribeBegan(packet.subscriptions.length)
-    const permissions = session.identity!.permissions
-    if (permissions.all) {
-      return this.step({ type: 'subscribe', packet, allowed: packet.subscriptions.map(() => true) })
-    }
-    const { filtersPerSubscribeMax: max } = session.settings!
-    // Filters over the per-packet limit are refused without authorization, because each check may be a webhook call.
-    const answers = packet.subscriptions.map(({ filter, qos }, i) => i < max && permissions.subscribe(filter, qos))
-    if (!answers.some((answer) => answer instanceof Promise)) {
-      return this.step({ type: 'subscribe', packet, allowed: answers as SubscribeDecision[] })
-    }
-    this.#blockFor(Promise.all(answers), (allowed) => this.step({ type: 'subscribe', packet, allowed }))
-  }
-
-  #publish(message: Message, packetId: number, done: Published): void {
-    const { inbound, tenant } = this.#connection
-    const error = message.qos > 0 ? inbound.refusalFor(packetId, message.topic, inbound.nextPosition) : null
-    if (error !== null) return done(error, 0)
-    this.#connection.hasForwarded = true
-    this.#front.router.publishKept(tenant, message, null, done, this.#connection)
-  }
-
-  /** Pauses reads until the promise resolves. */
-  #blockFor<Value>(answer: Promise<Value>, then: (value: Value) => void): void {
-    this.#connection.block()
-    this.#await(answer, (value) => {
-      then(value)
-      this.#connection.unblock()
-    })
-  }
-
-  #await<Value>(answer: Promise<Value>, then: (value: Value) => void): void {
-    answer.then(then).catch((error: unknown) => this.#closeOnError(error))
-  }
-
-  /** Closes the connection after a failed request or an unexpected error. Other connections are not affected. */
-  #closeOnError(error: unknown): void {
-    const { tenant } = this.#connection
-    if (error instanceof BrokerError) {
-      if (error.code === 'CONFLICT') return this.#lostSession('taken-over')
-      this.#front.log.warn({ err: error, tenant }, 'Closing connection: session store unavailable')
-      return this.step({
-        type: 'end',
-        reasonCode: failureReason(error),
-        reason: 'The session store is temporarily unavailable',
+  /** Detaches the stored session of a closed connection, and decides whether its will is discarded. Never rejects. */
+  async #detach(owner: SessionHandle, effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {
+    const { inbox, log } = this.#services
+    const { expirySeconds, discardWill } = effect.detach
+    await this.#subscriptionHandler?.subscriptions.settled()
+    const discardedByClient = discardWill || (await unreadDisconnect) === true
+    try {
+      await inbox.detach({
+        owner,
+        expirySeconds,
+        discardWill: discardedByClient || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied(),
+        sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
       })
+    } catch (error) {
+      if (error instanceof BrokerError && error.code === 'CONFLICT') return // Another connection owns the session by now.
+      log.warn(
+        { err: error, tenant: owner.tenant, inbox: owner.inbox },
+        'Cannot mark a persistent session as offline after its client disconnected',
+      )
     }
-    this.#front.log.error({ err: error, tenant }, 'Closing connection: internal error')
-    this.step({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
   }
 
-  #lostSession(reason: keyof typeof LOST_SESSION_REASONS): void {
-    this.step({ type: 'end', reasonCode: LOST_SESSION_REASONS[reason], reason: `The session is ${reason}` })
+  /** True if the broker closed the connection for a shutdown or redirect, and the tenant has `willOnShutdown` off. */
+  #isExpectedBack(reasonCode: number): boolean {
+    const isShutdown = reasonCode === REASON.SERVER_SHUTTING_DOWN && this.#services.stopping()
+    return (isShutdown || reasonCode === REASON.USE_ANOTHER_SERVER) && this.#session.settings?.willOnShutdown === false
+  }
+
+  /** Checks the will against the ACL again, because permissions may have changed since CONNECT. Reports a denial. */
+  #isWillDenied(): boolean {
+    if (this.#will === null) return false
+    const { permissions } = this.#session.identity!
+    const { topic, qos, retain } = this.#will
+    const isAllowed = permissions.all || permissions.publish(topic, qos, retain) !== false
+    if (isAllowed && permissions.revoked !== true) return false
+    const { events } = this.#services
+    events.report('publish.denied', this.#tenant, this.#clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+    events.drop('not-authorized', this.#tenant, this.#clientId, topic, qos)
+    return true
   }
 }

@@ -1,53 +1,57 @@
 import { splitUserName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
-import type { Identity } from '../../plugin/index.ts'
-import { type ProtocolVersion, REASON, reasonName } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
-import type { ConnectionInfo } from '../listener/index.ts'
+import { REASON, reasonName } from '../codec/index.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { Services } from '../services.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
 import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
-/** Emits the events of one connection to the event bus. */
-export class ConnectionEvents {
-  readonly #connection: Connection
-  readonly #info: ConnectionInfo
+type EventServices = Services<'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
 
-  constructor(connection: Connection, info: ConnectionInfo) {
-    this.#connection = connection
-    this.#info = info
+/** Emits the events about client connections to the event bus. All connections of a node share one instance. */
+export class ClientEvents {
+  readonly #services: EventServices
+
+  constructor(services: EventServices) {
+    this.#services = services
   }
 
-  opened(version: ProtocolVersion, { sessionPresent }: Attachment): void {
-    const { front, tenant, clientId, session } = this.#connection
+  opened(client: ClientInfo, { sessionPresent }: Attachment): void {
+    const { events } = this.#services
+    const { tenant, clientId, session } = client
     const { cleanStart, keepAliveSeconds, expirySeconds } = session.agreement!
     const type = sessionPresent ? 'session.resumed' : 'session.started'
-    if (front.events.enabled(type)) front.events.report(type, tenant, clientId, 0, { expirySeconds })
-    if (!front.events.enabled('client.connected')) return
-    const detail = { ...this.#describe(session.identity!, version), cleanStart, sessionPresent, keepAliveSeconds }
-    front.events.report('client.connected', tenant, clientId, 0, detail)
+    if (events.enabled(type)) events.report(type, tenant, clientId, 0, { expirySeconds })
+    if (!events.enabled('client.connected')) return
+    const detail = Object.assign(describe(client), { cleanStart, sessionPresent, keepAliveSeconds })
+    events.report('client.connected', tenant, clientId, 0, detail)
   }
 
-  authenticatedAgain(version: ProtocolVersion, identity: Identity): void {
-    const { front, tenant, clientId } = this.#connection
-    if (!front.events.enabled('client.authenticated-again')) return
-    front.events.report('client.authenticated-again', tenant, clientId, 0, this.#describe(identity, version))
+  authenticatedAgain(client: ClientInfo): void {
+    const { events } = this.#services
+    const { tenant, clientId } = client
+    if (!events.enabled('client.authenticated-again')) return
+    events.report('client.authenticated-again', tenant, clientId, 0, describe(client))
   }
 
   /** Reports a connection that ended before its CONNECT was accepted. */
-  refused(version: ProtocolVersion, clientId: string, effect: Extract<Effect, { type: 'close' }>): void {
-    const { tenant, session, front } = this.#connection
+  refused(client: ClientInfo, effect: Extract<Effect, { type: 'close' }>): void {
+    const { events } = this.#services
+    const { tenant, clientId, session } = client
     const { reasonCode, initiator } = effect
     const eventReason = initiator === 'broker' ? brokerReason(refusalEventReason(reasonCode)) : 'connection-lost'
     if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
-      front.traffic.authFailed(this.#claimedTenant())
-    if (!front.events.enabled('client.refused')) return
+      this.#services.traffic.authFailed(claimedTenant(client))
+    if (!events.enabled('client.refused')) return
     const method = session.connect?.properties.authenticationMethod
     const aborted = method !== undefined && session.identity === null && initiator === 'network'
-    front.events.report('client.refused', tenant, clientId, reasonCode, {
-      ...this.#endpoint(version),
-      ...this.#login(),
+    events.report('client.refused', tenant, clientId, reasonCode, {
+      address: client.socket.remoteAddress,
+      listener: client.socket.listener,
+      protocol: client.version,
+      ...login(client),
       reason: aborted ? 'auth-aborted' : eventReason,
       initiator,
       message: withReasonName(effect.reason, reasonCode),
@@ -55,35 +59,40 @@ export class ConnectionEvents {
   }
 
   /** Reports the end of an accepted connection, and counts it towards flapping detection. */
-  ended(version: ProtocolVersion, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
-    const { tenant, clientId, session, front, control } = this.#connection
+  ended(client: ClientInfo, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
+    const { events } = this.#services
+    const { tenant, clientId } = client
     const { reasonCode, initiator } = effect
     // A fault of the broker must not get its clients banned. Overload and a full disk are reported as an exceeded quota.
     const isFault = isTemporaryReason(reasonCode) || reasonCode === REASON.QUOTA_EXCEEDED
-    const ours = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || front.stopping()
-    const abrupt = reasonCode !== REASON.SUCCESS && !ours
-    if (abrupt && front.flapping.disconnected(tenant, clientId, front.clock.monotonic())) {
-      front.events.report('client.banned', tenant, clientId, REASON.BANNED, { reason: 'flapping' })
+    const causedByBroker = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || this.#services.stopping()
+    const abrupt = reasonCode !== REASON.SUCCESS && !causedByBroker
+    if (abrupt && this.#services.flapping.disconnected(tenant, clientId, this.#services.clock.monotonic())) {
+      events.report('client.banned', tenant, clientId, REASON.BANNED, { reason: 'flapping' })
     }
-    if (front.events.enabled('client.disconnected')) {
-      front.events.report('client.disconnected', tenant, clientId, reasonCode, {
-        ...this.#describe(session.identity!, version),
+    if (events.enabled('client.disconnected')) {
+      const { address, listener, protocol, user } = describe(client)
+      events.report('client.disconnected', tenant, clientId, reasonCode, {
+        address,
+        listener,
+        protocol,
+        user,
         reason:
           initiator === 'broker' ? brokerReason(disconnectEventReason(reasonCode)) : REASON_BY_INITIATOR[initiator],
         initiator,
         message: withReasonName(effect.reason, reasonCode),
-        connectedMs: Math.round(front.clock.monotonic() - openedAtMs),
+        connectedMs: Math.round(this.#services.clock.monotonic() - openedAtMs),
       })
     }
     // For a stored session, the inbox service emits `session.stopped` when the session ends.
-    if (control.owner === null && front.events.enabled('session.stopped')) {
-      front.events.report('session.stopped', tenant, clientId, 0, { reason: 'disconnected' })
+    if (client.owner === null && events.enabled('session.stopped')) {
+      events.report('session.stopped', tenant, clientId, 0, { reason: 'disconnected' })
     }
   }
 
-  subscribed(outcomes: readonly FilterOutcome[]): void {
-    const { front, tenant, clientId } = this.#connection
-    const { events } = front
+  subscribed(client: ClientInfo, outcomes: readonly FilterOutcome[]): void {
+    const { events } = this.#services
+    const { tenant, clientId } = client
     for (const { request, refusal } of outcomes) {
       const { filter, options } = request
       const detail = { filter, qos: options.qos }
@@ -102,16 +111,17 @@ export class ConnectionEvents {
     }
   }
 
-  unsubscribed(filters: readonly string[]): void {
-    const { front, tenant, clientId } = this.#connection
-    if (!front.events.enabled('unsubscribe.acknowledged')) return
-    for (const filter of filters) front.events.report('unsubscribe.acknowledged', tenant, clientId, 0, { filter })
+  unsubscribed(client: ClientInfo, filters: readonly string[]): void {
+    const { events } = this.#services
+    const { tenant, clientId } = client
+    if (!events.enabled('unsubscribe.acknowledged')) return
+    for (const filter of filters) events.report('unsubscribe.acknowledged', tenant, clientId, 0, { filter })
   }
 
   /** Reports the outcome of a publish. Called only if it failed or if per-message events have a listener. */
-  published({ topic, qos, bytes }: PublishedMessage, error: Error | null, receivers: number): void {
-    const { front, tenant, clientId, session } = this.#connection
-    const { events } = front
+  published(client: ClientInfo, { topic, qos, bytes }: PublishedMessage, error: Error | null, receivers: number): void {
+    const { events } = this.#services
+    const { tenant, clientId, session } = client
     if (error !== null) {
       const reasonCode = error instanceof BrokerError ? error.reasonCode : REASON.UNSPECIFIED_ERROR
       const detail = { reason: eventFailureReason(error), topic, qos, message: error.message }
@@ -122,32 +132,27 @@ export class ConnectionEvents {
     const type = session.state === 'closed' ? 'publish.acknowledgement-lost' : 'publish.acknowledged'
     events.report(type, tenant, clientId, 0, { topic, qos, bytes, receivers })
   }
+}
 
-  #claimedTenant(): string {
-    const { identity, connect } = this.#connection.session
-    return (
-      identity?.tenant ?? this.#info.certificateTenant ?? splitUserName(withoutToken(connect?.username ?? '')).tenant
-    )
-  }
+function claimedTenant(client: ClientInfo): string {
+  const { identity, connect } = client.session
+  return (
+    identity?.tenant ?? client.socket.certificateTenant ?? splitUserName(withoutToken(connect?.username ?? '')).tenant
+  )
+}
 
-  /** The user and tenant that a refused client presented. They are unverified if authentication did not succeed. */
-  #login(): { user?: string; claimedTenant?: string } {
-    const { identity, connect } = this.#connection.session
-    if (identity !== null) return { user: identity.user, claimedTenant: identity.tenant }
-    if (connect === null) return {}
-    const { username } = connect
-    const user = username === null ? this.#info.certificate?.commonName : splitUserName(withoutToken(username)).user
-    return { user: user ?? '', claimedTenant: this.#claimedTenant() }
-  }
+/** The user and tenant that a refused client presented. They are unverified if authentication did not succeed. */
+function login(client: ClientInfo): { user?: string; claimedTenant?: string } {
+  const { identity, connect } = client.session
+  if (identity !== null) return { user: identity.user, claimedTenant: identity.tenant }
+  if (connect === null) return {}
+  const { username } = connect
+  const user = username === null ? client.socket.certificate?.commonName : splitUserName(withoutToken(username)).user
+  return { user: user ?? '', claimedTenant: claimedTenant(client) }
+}
 
-  #describe(identity: Identity, protocol: ProtocolVersion) {
-    return { ...this.#endpoint(protocol), user: identity.user }
-  }
-
-  #endpoint(protocol: ProtocolVersion) {
-    const { remoteAddress, listener } = this.#info
-    return { address: remoteAddress, listener, protocol }
-  }
+function describe({ socket, version, session }: ClientInfo) {
+  return { address: socket.remoteAddress, listener: socket.listener, protocol: version, user: session.identity!.user }
 }
 
 export interface PublishedMessage {

@@ -1,6 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
-import type { Connection } from '../connection/connection.ts'
-import type { BrokerContext } from '../services.ts'
+import type { Services } from '../services.ts'
 import type { TrafficCounters } from './traffic-counters.ts'
 
 /** A client's traffic over the measurement interval, as rates per second. */
@@ -39,8 +38,20 @@ export interface BusyQuery {
   ms: number
 }
 
+/** The counters of one connected client that are sampled. Byte and message counts are totals since it connected. */
+export interface SampledClient {
+  readonly tenant: string
+  readonly clientId: string
+  readonly readBytes: number
+  readonly writtenBytes: number
+  readonly lostMessages: number
+  readonly heldBytes: number
+}
+
+export type SamplingServices = Services<'clock' | 'defer' | 'traffic'>
+
 interface Sample {
-  connection: Connection
+  connection: SampledClient
   read: number
   written: number
   lost: number
@@ -53,23 +64,27 @@ const SLICE = 16_384
  * Finds the busiest clients and tenants by sampling their existing counters twice, `ms` apart. It adds no cost to the
  * hot path.
  */
-export async function findBusy(front: BrokerContext, { tenant, limit, ms }: BusyQuery): Promise<Busy> {
-  const beganMs = front.clock.monotonic()
-  const tenants = [...front.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
+export async function findBusy(
+  connections: Iterable<SampledClient>,
+  services: SamplingServices,
+  { tenant, limit, ms }: BusyQuery,
+): Promise<Busy> {
+  const beganMs = services.clock.monotonic()
+  const tenants = [...services.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
   const samples: Sample[] = []
-  for (const { connection } of front.registry.all()) {
+  for (const connection of connections) {
     if (tenant !== null && connection.tenant !== tenant) continue
-    const { readBytes: read, lostMessages: lost, output } = connection
-    samples.push({ connection, read, lost, written: output.writtenBytes })
-    if (samples.length % SLICE === 0) await new Promise<void>((resolve) => front.defer(resolve))
+    const { readBytes: read, lostMessages: lost, writtenBytes: written } = connection
+    samples.push({ connection, read, lost, written })
+    if (samples.length % SLICE === 0) await new Promise<void>((resolve) => services.defer(resolve))
   }
-  await new Promise<void>((resolve) => front.clock.after(ms, resolve))
-  const seconds = (front.clock.monotonic() - beganMs) / 1_000
+  await new Promise<void>((resolve) => services.clock.after(ms, resolve))
+  const seconds = (services.clock.monotonic() - beganMs) / 1_000
   const busy: BusyClient[] = []
   for (const [index, before] of samples.entries()) {
     const client = compare(before, seconds)
     if (client.bytesIn + client.bytesOut + client.waitingBytes + client.lost > 0) busy.push(client)
-    if (index % SLICE === SLICE - 1) await new Promise<void>((resolve) => front.defer(resolve))
+    if (index % SLICE === SLICE - 1) await new Promise<void>((resolve) => services.defer(resolve))
   }
   return {
     clients: topBy(busy, limit, byBytes),
@@ -110,13 +125,13 @@ function isSlow({ lost, waitingBytes }: BusyClient): boolean {
 }
 
 function compare({ connection, read, written, lost }: Sample, seconds: number): BusyClient {
-  const { tenant, clientId: client, readBytes, lostMessages, output } = connection
+  const { tenant, clientId: client, readBytes, lostMessages, writtenBytes } = connection
   return {
     tenant,
     client,
     waitingBytes: connection.heldBytes,
     bytesIn: (readBytes - read) / seconds,
-    bytesOut: (output.writtenBytes - written) / seconds,
+    bytesOut: (writtenBytes - written) / seconds,
     lost: (lostMessages - lost) / seconds,
   }
 }

@@ -1,4 +1,3 @@
-import { assert } from '../../base/assert.ts'
 import { BrokerError, ERRORS, isTemporary } from '../../base/errors.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
@@ -7,7 +6,10 @@ import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { Services } from '../services.ts'
+import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 
 /** Page size for reading retained messages, small enough that a read does not delay other clients. */
@@ -19,6 +21,22 @@ const QUEUED_MAX = 128
 const LIVE_TOPICS_MAX = 10_000
 /** Longest pause between retries of a read or write. They end with the subscription or the connection. */
 const RETRY_DELAY_MS_MAX = 5_000
+
+export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain'>
+
+/** The sending side of a client's connection, to which retained messages are written. */
+export interface RetainedTarget {
+  readonly outbound: Pick<Outbound, 'sendMessage'>
+  readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
+  readonly outputBytesMax: number
+  /** Turns on or off the reporting of the client's live messages to {@link RetainedStream.noteLive}. */
+  setStreaming(streaming: boolean): void
+}
+
+/** The topic filters to which a client is currently subscribed. */
+export interface SubscribedFilters {
+  has(filter: string): boolean
+}
 
 interface Job {
   filter: string
@@ -50,7 +68,10 @@ interface Queued {
  * works, while live messages keep flowing. Closing the connection would only take those away too.
  */
 export class RetainedStream {
-  readonly #connection: Connection
+  readonly #client: Client
+  readonly #target: RetainedTarget
+  readonly #filters: SubscribedFilters
+  readonly #services: RetainedServices
   /**
    * Subscriptions waiting for their retained messages, by filter. A filter that is subscribed again while it waits is
    * served once.
@@ -73,14 +94,17 @@ export class RetainedStream {
   #stopped = false
   #wake: (() => void) | null = null
 
-  constructor(connection: Connection) {
-    this.#connection = connection
+  constructor(client: Client, target: RetainedTarget, filters: SubscribedFilters, services: RetainedServices) {
+    this.#client = client
+    this.#target = target
+    this.#filters = filters
+    this.#services = services
   }
 
   /** Called when a SUBSCRIBE starts, because live messages for it may arrive from now on. */
   expect(): void {
     this.#expected++
-    this.#connection.streaming = true
+    this.#target.setStreaming(true)
   }
 
   /** Called when a SUBSCRIBE announced by {@link expect} is finished and its filters were added. */
@@ -90,7 +114,7 @@ export class RetainedStream {
   }
 
   /** This filter's retained messages will be {@link add}ed, since an earlier connection did not send them all. */
-  owe(filter: string): void {
+  markPending(filter: string): void {
     this.#pendingFilters.add(filter)
   }
 
@@ -98,11 +122,11 @@ export class RetainedStream {
     if (this.#stopped) return
     if (options.qos > 0) this.#pendingFilters.add(filter)
     this.#jobs.set(filter, options)
-    const { session, control } = this.#connection
+    const { session } = this.#client
     if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
       // The client keeps subscribing and unsubscribing without reading its retained messages.
       const reason = 'Too many subscriptions are waiting for their retained messages'
-      return control.step({ type: 'end', reasonCode: REASON.QUOTA_EXCEEDED, reason })
+      return void this.#client.disconnect(REASON.QUOTA_EXCEEDED, reason)
     }
     if (!this.#running) void this.#run()
   }
@@ -119,7 +143,7 @@ export class RetainedStream {
    * connection reads all matches again.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
-    const { tailAtAttach = 0 } = this.#connection.control.owner!
+    const { tailAtAttach = 0 } = this.#client.owner!
     const left = entries.filter((entry) => {
       const { message, standing, dup, sequence } = entry
       if (message === null) return true
@@ -186,33 +210,33 @@ export class RetainedStream {
   #failed(filter: string, error: unknown): void {
     this.#report(filter, error)
     if (!isTemporary(error)) this.#pendingFilters.delete(filter)
-    else void this.#connection.control.leave(failureReason(error), 'Retained messages are temporarily unavailable')
+    else void this.#client.disconnect(failureReason(error), 'Retained messages are temporarily unavailable')
   }
 
   #report(filter: string, error: unknown): void {
-    const { front, tenant, clientId } = this.#connection
+    const { tenant, clientId } = this.#client
     const message = error instanceof Error ? error.message : String(error)
-    front.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
+    this.#services.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
   }
 
   async #readPage(job: Job, request: RetainPageRequest): Promise<RetainPage> {
-    const { front, tenant } = this.#connection
+    const { tenant } = this.#client
     for (let failures = 1; this.#isWanted(job); failures++) {
       try {
-        return await front.retain.match(tenant, job.filter, request)
+        return await this.#services.retain.match(tenant, job.filter, request)
       } catch (error) {
         if (!(error instanceof BrokerError && isTemporary(error))) throw error
         if (failures === 1) this.#report(job.filter, error)
       }
-      await new Promise<void>((resolve) => void front.clock.after(retryDelayMs(failures), resolve))
+      await new Promise<void>((resolve) => void this.#services.clock.after(retryDelayMs(failures), resolve))
     }
     return { messages: [], next: null }
   }
 
   async #stream(job: Job): Promise<void> {
-    const { front, tenant, clientId, traffic } = this.#connection
+    const { tenant, clientId, traffic } = this.#client
     traffic.retainReads++
-    const { retainMatchMax } = this.#connection.session.settings!
+    const { retainMatchMax } = this.#client.session.settings!
     const matchesMax = retainMatchMax === 0 ? Number.POSITIVE_INFINITY : retainMatchMax
     let after: Uint8Array | null = null
     let count = 0
@@ -232,22 +256,25 @@ export class RetainedStream {
       }
       after = page.next
       // Yield to other clients between pages.
-      if (after !== null) await new Promise<void>((resolve) => front.defer(resolve))
+      if (after !== null) await new Promise<void>((resolve) => this.#services.defer(resolve))
     } while (after !== null && count < matchesMax && this.#isWanted(job))
     if (after !== null && count >= matchesMax) {
-      front.events.report('tenant.quota', tenant, clientId, 0, { resource: 'retainMatchMax', limit: matchesMax })
+      this.#services.events.report('tenant.quota', tenant, clientId, 0, {
+        resource: 'retainMatchMax',
+        limit: matchesMax,
+      })
     }
-    front.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
+    this.#services.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
   }
 
   /** False once the client has unsubscribed, because no further messages may be sent then [MQTT-3.10.4-2]. */
   #isWanted({ filter }: Job): boolean {
-    return !this.#stopped && this.#connection.control.subscriptions!.has(filter)
+    return !this.#stopped && this.#filters.has(filter)
   }
 
   /** Waits until the tenant's rate limits for retained matches allow these messages. */
   async #waitForRate(messages: readonly Message[]): Promise<void> {
-    const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#connection.use.rates
+    const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#client.quota.rates
     const bytes = messages.reduce((sum, { payload }) => sum + payload.length, 0)
     const wait = (rate: RateQuota, amount: number) =>
       new Promise((resolve) => rate.acquire(amount, Number.POSITIVE_INFINITY, resolve))
@@ -257,20 +284,20 @@ export class RetainedStream {
 
   /** Sends, queues or skips one message. Returns false if flow control requires waiting first. */
   #send(message: Message, job: Job): boolean {
-    const connection = this.#connection
-    const { output, control, outbound } = connection
-    assert(outbound !== null, 'Retained messages require an open session')
+    const { output, outbound, outputBytesMax } = this.#target
+    const { clientId, persistent, session } = this.#client
+    const { permissions } = session.identity!
     if (this.#isOld(message)) return true
-    if (job.options.noLocal && message.publisher === connection.clientId) return true // [MQTT-3.8.3-3]
-    if (!control.mayReceive(message.topic)) return true
+    if (job.options.noLocal && message.publisher === clientId) return true // [MQTT-3.8.3-3]
+    if (!permissions.all && !permissions.receive(message.topic)) return true
     const qos = message.qos < job.options.qos ? message.qos : job.options.qos
     const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]
-    if (qos > 0 && control.persistent) {
+    if (qos > 0 && persistent) {
       if (this.#retrying > 0 || this.#waiting.length >= QUEUED_MAX) return false
       this.#enqueue({ message, qos, ids, job, failures: 0 })
       return true
     }
-    if (output.waitingBytes > connection.outputBytesMax / 4) return false
+    if (output.waitingBytes > outputBytesMax / 4) return false
     return outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
   }
 
@@ -278,8 +305,11 @@ export class RetainedStream {
     const { message, qos, ids, job } = write
     const queued = { name: nameOf(message) }
     this.#waiting.push(queued)
-    this.#connection.control.queueRetained(message, qos, ids, (error, stored) => {
-      const at = stored ? -1 : this.#waiting.indexOf(queued)
+    // The message goes through the session's own queue, which gives it its packet id.
+    const { tenant, inbox, incarnation } = this.#client.owner!
+    const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }
+    this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) => {
+      const at = results?.[0] === 'ok' ? -1 : this.#waiting.indexOf(queued)
       if (at >= 0) this.#waiting.splice(at, 1)
       if (error !== null) this.#enqueueFailed(write, error)
       // The queue is full: the filter stays marked pending, and the session's next connection tries again.
@@ -292,7 +322,7 @@ export class RetainedStream {
   /** Retries only a write that was certainly not applied. Any other could deliver a QoS 2 message twice. */
   #enqueueFailed(write: QueueWrite, error: Error): void {
     if (!this.#isWanted(write.job)) return
-    const { clock } = this.#connection.front
+    const { clock } = this.#services
     const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
     if (!isUnapplied) return this.#failed(write.job.filter, error)
     if (++write.failures === 1) this.#report(write.job.filter, error)
@@ -306,11 +336,11 @@ export class RetainedStream {
   }
 
   #waitForCapacity(): Promise<void> {
-    const { output, front } = this.#connection
+    const { output } = this.#target
     return new Promise((resolve) => {
       this.#wake = resolve
       // Output that only waits for the end of this turn will be flushed by then, so check again.
-      if (output.queued) front.defer(() => this.wake())
+      if (output.queued) this.#services.defer(() => this.wake())
     })
   }
 
@@ -321,11 +351,11 @@ export class RetainedStream {
 
   #idle(): void {
     if (this.#running || this.#expected > 0 || this.#waiting.length + this.#retrying > 0 || this.#stopped) return
-    this.#connection.streaming = false
+    this.#target.setStreaming(false)
     this.#live.clear()
     if (this.#pendingFilters.size === 0) return
-    const { control, front } = this.#connection
-    if (control.persistent) front.inbox.confirm(control.owner!, [...this.#pendingFilters])
+    const { persistent, owner } = this.#client
+    if (persistent) this.#services.inbox.confirm(owner!, [...this.#pendingFilters])
     this.#pendingFilters.clear()
   }
 }

@@ -1,9 +1,12 @@
 import type { GroupKey } from '../../inbox/index.ts'
-import type { Connection } from '../connection/connection.ts'
-import { redeliverShared } from './shared-redelivery.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { Services } from '../services.ts'
+import type { ClientSender } from './client-sender.ts'
 
 /** Interval between checks for new acknowledgements. */
 const CHECK_INTERVAL_MS = 1_000
+
+export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
 
 /**
  * Detects a clean session in an ordered shared group that has stopped acknowledging. Each publisher is pinned to one
@@ -11,7 +14,10 @@ const CHECK_INTERVAL_MS = 1_000
  * other members until it acknowledges again. Persistent members are monitored by their group's feed instead.
  */
 export class SharedAckTimeout {
-  readonly #connection: Connection
+  readonly #client: ClientInfo
+  readonly #reads: { readonly paused: boolean }
+  readonly #sender: ClientSender
+  readonly #services: AckTimeoutServices
   readonly #groups: () => GroupKey[]
   #acknowledged = 0
   #sinceMs: number
@@ -19,10 +25,19 @@ export class SharedAckTimeout {
   #stop: () => void
 
   /** @param groups returns the ordered groups that the client belongs to */
-  constructor(connection: Connection, groups: () => GroupKey[]) {
-    this.#connection = connection
+  constructor(
+    client: ClientInfo,
+    reads: { readonly paused: boolean },
+    sender: ClientSender,
+    services: AckTimeoutServices,
+    groups: () => GroupKey[],
+  ) {
+    this.#client = client
+    this.#reads = reads
+    this.#sender = sender
+    this.#services = services
     this.#groups = groups
-    this.#sinceMs = connection.front.clock.monotonic()
+    this.#sinceMs = services.clock.monotonic()
     this.#stop = this.#scheduleCheck()
   }
 
@@ -31,18 +46,18 @@ export class SharedAckTimeout {
   }
 
   #scheduleCheck(): () => void {
-    return this.#connection.front.clock.after(CHECK_INTERVAL_MS, () => {
+    return this.#services.clock.after(CHECK_INTERVAL_MS, () => {
       this.#stop = this.#scheduleCheck()
       this.#check()
     })
   }
 
   #check(): void {
-    const { front, outbound, blocked, session } = this.#connection
-    const { acknowledged, inFlight } = outbound!
-    const nowMs = front.clock.monotonic()
+    const { session } = this.#client
+    const { acknowledged, inFlight } = this.#sender.outbound
+    const nowMs = this.#services.clock.monotonic()
     // While reads are paused, the broker could not have seen an acknowledgement, so that time does not count.
-    if (inFlight === 0 || blocked || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
+    if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
     // Add one check interval, because the first message may have been sent just before a check.
@@ -55,44 +70,43 @@ export class SharedAckTimeout {
    * the suspension with a delay.
    */
   async #suspend(acknowledged: number): Promise<void> {
-    const { front, tenant, clientId, outbound, session } = this.#connection
-    const answers = await Promise.all(
+    const { tenant, clientId, session } = this.#client
+    const withOthers = await Promise.all(
       this.#groups().map(async (group) => ((await this.#hasOthers(group)) ? [group] : [])),
     )
-    const groups = answers.flat()
-    if (groups.length === 0 || session.state !== 'open' || outbound!.acknowledged > acknowledged) return
-    for (const group of groups) front.table.setSuspended(group, this.#connection, true)
-    const unfinished = outbound!.unfinished((group) => groups.some((each) => isSame(each, group)))
+    const groups = withOthers.flat()
+    if (groups.length === 0 || session.state !== 'open' || this.#sender.outbound.acknowledged > acknowledged) return
+    for (const group of groups) this.#services.table.setSuspended(group, this.#sender, true)
+    const unfinished = this.#sender.outbound.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
       const text = 'Ordered group member is not acknowledging: sending its messages to other members until it does'
-      front.log.info({ tenant, clientId, messages: unfinished.length }, text)
+      this.#services.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true
-    redeliverShared(this.#connection, unfinished)
+    this.#sender.redeliverShared(unfinished)
     // Messages of other subscriptions may have been queued behind the removed ones.
-    outbound!.resume()
+    this.#sender.outbound.resume()
   }
 
   #reinstate(): void {
     this.#isSilent = false
-    for (const group of this.#groups()) this.#connection.front.table.setSuspended(group, this.#connection, false)
+    for (const group of this.#groups()) this.#services.table.setSuspended(group, this.#sender, false)
   }
 
   /** Whether the group has another active member. If not, this client keeps its messages. */
   async #hasOthers(key: GroupKey): Promise<boolean> {
-    const { front, tenant } = this.#connection
+    const { tenant } = this.#client
+    const { table, dist, inbox, node } = this.#services
     const { group, filter, ordered } = key
-    const here = front.table.group(tenant, group, filter, ordered)
-    if (here?.members.some(({ subscriber: who }) => who !== this.#connection && !here.suspended.has(who))) return true
+    const here = table.group(tenant, group, filter, ordered)
+    if (here?.members.some(({ subscriber }) => subscriber !== this.#sender && !here.suspended.has(subscriber)))
+      return true
     // Replace the wildcards to get a topic that matches the filter.
-    const { groups } = front.dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
+    const { groups } = dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
     const members = groups.find((each) => isSame({ ...each, tenant }, key))?.members ?? []
-    if (members.some((member) => member.kind === 'node' && member.node !== front.node && member.count > 0)) return true
+    if (members.some((member) => member.kind === 'node' && member.node !== node && member.count > 0)) return true
     const own = members.find((member) => member.kind === 'inbox')
-    return (
-      own !== undefined &&
-      (await front.inbox.isOnline({ tenant, inbox: own.inbox }, own.incarnation).catch(() => false))
-    )
+    return own !== undefined && (await inbox.isOnline({ tenant, inbox: own.inbox }, own.incarnation).catch(() => false))
   }
 }
 

@@ -12,8 +12,8 @@ export type Published = (error: Error | null, matched: number) => void
 export interface Source {
   requestBegan(size: number): void
   requestEnded(size: number): void
-  block(): void
-  unblock(): void
+  pause(): void
+  resume(): void
 }
 
 /**
@@ -68,12 +68,12 @@ export class PublishCompletion {
     if (source === null) return ignore
     const size = commands + (payloadBytes >> 10)
     const isOver = backlog.add(tenant, size)
-    if (isOver) source.block()
+    if (isOver) source.pause()
     if (!this.waits) source.requestBegan(size)
     return () => {
       backlog.remove(tenant, size)
       if (!this.waits) source.requestEnded(size)
-      if (isOver) source.unblock()
+      if (isOver) source.resume()
     }
   }
 

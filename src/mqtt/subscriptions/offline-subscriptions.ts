@@ -28,8 +28,8 @@ export class StoredSubscriptions {
   /**
    * Resolves with the SUBACK reason code. The ACL is not checked, because an offline client's permissions are unknown.
    */
-  async subscribe(head: StoredSession, wish: AdminSubscription): Promise<number> {
-    const { filter, options, refusal } = checkAdminSubscription(wish, true, this.#settings.of(head.tenant))
+  async subscribe(head: StoredSession, subscription: AdminSubscription): Promise<number> {
+    const { filter, options, refusal } = checkAdminSubscription(subscription, true, this.#settings.of(head.tenant))
     if (refusal !== 0) return refusal
     if (!(await this.#reserveQuota(head, filter))) return REASON.QUOTA_EXCEEDED
     const owner = ownerOf(head)

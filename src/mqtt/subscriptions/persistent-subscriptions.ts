@@ -3,11 +3,13 @@ import { isShared, parseSharedFilter } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
+import type { Client, ClientCloser } from '../connection/client-info.ts'
+import type { ClientSender } from '../outbound/client-sender.ts'
+import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
-import { withoutDenied } from './acl-revocation.ts'
+import { withoutDenied } from './acl-checks.ts'
 import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
@@ -18,16 +20,24 @@ const FEED_CREDIT_MAX = 32_766
 /** Longest time that a CONNACK or SUBACK waits for a group's queue to register the member. */
 const GROUP_OPEN_MS = 1_000
 
-type Lost = Parameters<FeedSink['lost']>[0]
+const LOST_SESSION_REASONS = {
+  'taken-over': REASON.SESSION_TAKEN_OVER,
+  expired: REASON.ADMINISTRATIVE_ACTION,
+  removed: REASON.ADMINISTRATIVE_ACTION,
+  closed: REASON.SERVER_SHUTTING_DOWN,
+} as const
+
+export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes'>
 
 /**
  * The subscriptions of a persistent session. Each is stored in the session's inbox and has its own route. This class
  * also owns the feeds that deliver the session's queue and its shared groups' queues to the client.
  */
 export class PersistentSubscriptions implements Subscriptions {
-  readonly #connection: Connection
+  readonly #client: Client
+  readonly #sender: ClientSender
+  readonly #services: PersistentServices
   readonly #owner: SessionHandle
-  readonly #lost: (reason: Lost) => void
   /** The options of each filter, which are needed to remove its route. */
   readonly #filters = new FilterMap<SubscriptionOptions>()
   /** Bytes of the filters that are being written to the inbox, reserved against the quota. */
@@ -37,19 +47,20 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #changes = new Set<Promise<unknown>>()
   readonly #feed: Feed
 
+  /** @param subscriptions the stored subscriptions of a resumed session */
   constructor(
-    connection: Connection,
-    owner: SessionHandle,
+    client: Client,
+    sender: ClientSender,
+    services: PersistentServices,
     subscriptions: readonly InboxSubscription[],
-    lost: (reason: Lost) => void,
   ) {
-    this.#connection = connection
-    this.#owner = owner
-    this.#lost = lost
-    const { front } = connection
-    this.#feed = front.inbox.open(this.#owner, this.#feedOptions(), {
+    this.#client = client
+    this.#sender = sender
+    this.#services = services
+    this.#owner = client.owner!
+    this.#feed = this.#services.inbox.open(this.#owner, this.#feedOptions(), {
       entries: (entries) => this.#deliver(this.#feed, entries),
-      lost: (reason) => this.#lost(reason),
+      lost: (reason) => closeForLostSession(this.#client, reason),
     })
     for (const subscription of subscriptions) this.#resume(subscription)
   }
@@ -75,7 +86,7 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   settingsChanged(): void {
-    const { routes } = this.#connection.front
+    const { routes } = this.#services
     for (const filter of this.#groups.keys()) void routes.renewLimits(this.#owner, filter, this.#filters.get(filter)!)
   }
 
@@ -99,8 +110,8 @@ export class PersistentSubscriptions implements Subscriptions {
     const claimedBefore = this.#claimedBytes
     const filters = requests.map((request) => this.#withinQuota(request))
     const claimedBytes = this.#claimedBytes - claimedBefore
-    const { traffic } = this.#connection
-    const { clock } = this.#connection.front
+    const { traffic } = this.#client
+    const { clock } = this.#services
     const beganMs = clock.monotonic()
     const accepted = filters.filter(({ refusal }) => refusal === 0)
     const subscriptions = accepted.map(({ filter, options }) => ({ filter, options, pending: true }))
@@ -127,7 +138,7 @@ export class PersistentSubscriptions implements Subscriptions {
    * overtake this request.
    */
   #store(subscriptions: readonly InboxSubscription[], claimedBytes: number) {
-    const stored = this.#connection.front.inbox.subscribe(this.#owner, subscriptions)
+    const stored = this.#services.inbox.subscribe(this.#owner, subscriptions)
     const release = () => {
       this.#claimedBytes -= claimedBytes
     }
@@ -141,10 +152,10 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   #withinQuota(request: FilterRequest): FilterRequest {
     if (request.refusal !== 0 || this.#filters.has(request.filter)) return request
-    const { filterBytesPerSessionMax } = this.#connection.session.settings!
+    const { filterBytesPerSessionMax } = this.#client.session.settings!
     const bytes = Buffer.byteLength(request.filter)
     const fits = this.#filters.bytes + this.#claimedBytes + bytes <= filterBytesPerSessionMax
-    if (!fits || !claimPersistent(this.#connection.use, request.filter)) {
+    if (!fits || !claimPersistent(this.#client.quota, request.filter)) {
       return { ...request, refusal: REASON.QUOTA_EXCEEDED }
     }
     this.#claimedBytes += bytes
@@ -152,13 +163,13 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   async #unsubscribe(filters: readonly string[]): Promise<boolean[]> {
-    const known = await this.#connection.front.inbox.unsubscribe(this.#owner, filters)
-    this.#connection.traffic.unsubscribes[1]! += filters.length
+    const known = await this.#services.inbox.unsubscribe(this.#owner, filters)
+    this.#client.traffic.unsubscribes[1]! += filters.length
     const gone = filters.filter((filter, i) => known[i] && this.#filters.has(filter))
     for (const filter of gone) this.#closeGroup(filter)
     const subscriptions = gone.map((filter) => ({ filter, options: this.#filters.get(filter)!, pending: false }))
     for (const filter of gone) this.#filters.delete(filter)
-    await this.#connection.front.routes.remove(this.#owner, this.#owner.incarnation, subscriptions)
+    await this.#services.routes.remove(this.#owner, this.#owner.incarnation, subscriptions)
     return known
   }
 
@@ -168,22 +179,21 @@ export class PersistentSubscriptions implements Subscriptions {
     // Open the group even if its route may be missing: no packet id is allocated until every group has reported the ids
     // still in use.
     this.#openGroup(filter)
-    const { front, control } = this.#connection
     if (!pending) {
-      if (isShared(filter)) void front.routes.renewLimits(this.#owner, filter, options)
+      if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
       return
     }
-    const retained = options.qos > 0 && !isShared(filter) ? control.expectRetained() : null
-    retained?.owe(filter)
-    this.#track(front.routes.add(this.#owner, filter, options)).then(
+    const retained = options.qos > 0 && !isShared(filter) ? this.#sender.expectRetained(this) : null
+    retained?.markPending(filter)
+    this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
       () => {
         this.#openGroup(filter)
-        if (retained === null) front.inbox.confirm(this.#owner, [filter])
+        if (retained === null) this.#services.inbox.confirm(this.#owner, [filter])
         else retained.add(filter, options)
         retained?.settled()
       },
       // The client may already have a SUBACK for this filter, so disconnect it. Its next connection retries.
-      (error: unknown) => control.resumeFailed(error),
+      (error: unknown) => this.#resumeFailed(error),
     )
   }
 
@@ -193,20 +203,22 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
-    const { front, session } = this.#connection
+    const { session } = this.#client
     try {
       this.#filters.set(filter, options)
-      await front.routes.add(this.#owner, filter, options)
+      await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
       // If retained messages are due, `RetainedStream` clears the pending mark after it has sent them.
-      if (options.qos === 0 || !getsRetained(request, fresh)) front.inbox.confirm(this.#owner, [filter])
+      if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
     } catch (error) {
       if (!fresh && isTemporary(error)) return failureReason(error)
       this.#filters.delete(filter)
-      await front.inbox.unsubscribe(this.#owner, [filter]).catch(() => {})
-      void this.#track(front.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]))
+      await this.#services.inbox.unsubscribe(this.#owner, [filter]).catch(() => {})
+      void this.#track(
+        this.#services.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]),
+      )
       return failureReason(error)
     }
   }
@@ -214,14 +226,14 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Throws if the session has ended, because its routes may then have been removed before this one was added. */
   async #assertSessionExists(): Promise<void> {
     const { inbox, incarnation } = this.#owner
-    const head = await this.#connection.front.inbox.head(this.#owner).catch(() => undefined)
+    const head = await this.#services.inbox.head(this.#owner).catch(() => undefined)
     if (head === undefined || head?.incarnation === incarnation) return
     throw new BrokerError('CONFLICT', `Cannot subscribe: session "${inbox}" has ended`)
   }
 
   #openGroup(filter: string): void {
     const group = groupOf(this.#owner.tenant, filter)
-    if (group === null || this.#connection.session.state !== 'open') return
+    if (group === null || this.#client.session.state !== 'open') return
     // The client unsubscribed while the route was being added.
     if (!this.#filters.has(filter)) return
     const feed = this.#openGroupFeed(group, filter)
@@ -232,14 +244,14 @@ export class PersistentSubscriptions implements Subscriptions {
   /** QoS 0 messages find a member only once the queue has registered it, so the CONNACK or SUBACK must not leave earlier. */
   #corkUntilOpen(feed: Feed): void {
     if (feed.whenOpen === undefined) return
-    const { output, front } = this.#connection
+    const { output } = this.#sender
     let isCorked = true
     const uncork = () => {
       cancel()
       if (isCorked) output.uncork()
       isCorked = false
     }
-    const cancel = front.clock.after(GROUP_OPEN_MS, uncork)
+    const cancel = this.#services.clock.after(GROUP_OPEN_MS, uncork)
     output.cork()
     feed.whenOpen(uncork)
   }
@@ -250,31 +262,31 @@ export class PersistentSubscriptions implements Subscriptions {
         for (const entry of entries) if (entry.qos === 0) this.#adapt(entry, filter)
         this.#deliver(this.#groups.get(filter)!, entries)
       },
-      lost: (reason) => this.#lost(reason),
+      lost: (reason) => closeForLostSession(this.#client, reason),
     }
-    const { session, outbound } = this.#connection
+    const { session } = this.#client
     const options = {
       ...this.#feedOptions(),
-      packetIds: outbound!.groupIds,
+      packetIds: this.#sender.outbound.groupIds,
       // Unordered groups need no acknowledgement timeout, because any member can take the next message.
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
       },
       absent: () => this.#rejoin(filter),
     }
-    return this.#connection.front.inbox.openGroup(group, this.#owner, options, sink)
+    return this.#services.inbox.openGroup(group, this.#owner, options, sink)
   }
 
   /**
    * Rejoins a group. An UNSUBSCRIBE from an earlier connection may have been applied after the client subscribed again.
    */
   #rejoin(filter: string): void {
-    const { front, control, session } = this.#connection
+    const { session } = this.#client
     const options = this.#filters.get(filter)
     if (options === undefined || session.state !== 'open') return
-    this.#track(front.routes.add(this.#owner, filter, options)).then(
+    this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
       () => this.#openGroup(filter),
-      (error: unknown) => control.resumeFailed(error),
+      (error: unknown) => this.#resumeFailed(error),
     )
   }
 
@@ -296,16 +308,30 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   #feedOptions() {
-    const { clientReceiveMaximum } = this.#connection.session.agreement!
-    return { credit: Math.min(clientReceiveMaximum, FEED_CREDIT_MAX), bytesMax: this.#connection.outputBytesMax }
+    const { clientReceiveMaximum } = this.#client.session.agreement!
+    return { credit: Math.min(clientReceiveMaximum, FEED_CREDIT_MAX), bytesMax: this.#sender.outputBytesMax }
   }
 
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
-    const connection = this.#connection
-    if (connection.session.state !== 'open') return
-    const kept = connection.streaming ? connection.control.retained!.filterEntries(feed, entries) : entries
+    if (this.#client.session.state !== 'open') return
+    const kept = this.#sender.withoutStaleRetained(feed, entries)
     // Group entries are not filtered here: a denied shared subscription is removed, and other members get its messages.
-    const allowed = feed === this.#feed ? withoutDenied(connection, feed, kept) : kept
-    connection.outbound!.deliverEntries(feed, allowed)
+    const allowed = feed === this.#feed ? withoutDenied(this.#client, this.#services.events, feed, kept) : kept
+    this.#sender.outbound.deliverEntries(feed, allowed)
   }
+
+  /** Closes the connection because a resumed subscription has no route. Staying connected would silently miss messages. */
+  #resumeFailed(error: unknown): void {
+    const { tenant } = this.#client
+    this.#services.log.warn(
+      { err: error, tenant },
+      'Cannot restore a subscription of a resumed session: closing the connection',
+    )
+    void this.#client.disconnect(REASON.SERVER_UNAVAILABLE, 'A subscription could not be resumed')
+  }
+}
+
+/** Closes the connection of a client whose stored session has ended or now belongs to another connection. */
+export function closeForLostSession(client: ClientCloser, reason: keyof typeof LOST_SESSION_REASONS): void {
+  void client.disconnect(LOST_SESSION_REASONS[reason], `The session is ${reason}`)
 }

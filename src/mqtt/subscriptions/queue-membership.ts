@@ -1,11 +1,15 @@
 import type { GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
-import type { Connection } from '../connection/connection.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { ClientSender } from '../outbound/client-sender.ts'
+import type { Services } from '../services.ts'
 
 /** Maximum entries in flight from one group queue, as for a persistent member. */
 const CREDIT_MAX = 32_766
 /** Delay before the next attempt to join, after the queue refused or removed the member. */
 const RETRY_MS = 1_000
+
+export type MembershipServices = Services<'clock' | 'inbox' | 'nextConnectionId' | 'routes'>
 
 /**
  * One shared subscription of a clean session, as a consumer of the group's queue.
@@ -14,22 +18,37 @@ const RETRY_MS = 1_000
  * joins the queue whenever it exists, so messages never wait for an offline member while this client is connected.
  */
 export class QueueMembership {
-  /** Replaced when the client subscribes to the same filter again. */
-  options: SubscriptionOptions
-  readonly #connection: Connection
+  #options: SubscriptionOptions
+  readonly #client: ClientInfo
+  readonly #sender: ClientSender
+  readonly #services: MembershipServices
   readonly #group: GroupKey
   readonly #unwatch: () => void
   #feed: Feed | null = null
   #cancelRetry: (() => void) | null = null
 
-  constructor(connection: Connection, queues: GroupQueues, group: GroupKey, options: SubscriptionOptions) {
-    this.#connection = connection
+  constructor(
+    client: ClientInfo,
+    sender: ClientSender,
+    services: MembershipServices,
+    queues: GroupQueues,
+    group: GroupKey,
+    options: SubscriptionOptions,
+  ) {
+    this.#client = client
+    this.#sender = sender
+    this.#services = services
     this.#group = group
-    this.options = options
+    this.#options = options
     this.#unwatch = queues.watch(group, (incarnation) => {
       this.#leave()
       if (incarnation !== null) this.#join(incarnation)
     })
+  }
+
+  /** Replaces the subscription's options when the client subscribes to the same filter again. */
+  setOptions(options: SubscriptionOptions): void {
+    this.#options = options
   }
 
   close(): void {
@@ -39,20 +58,22 @@ export class QueueMembership {
 
   /** @param incarnation of the group's queue */
   #join(incarnation: number): void {
-    const { front, session, outbound, outputBytesMax } = this.#connection
-    if (!front.inbox.acceptsTransientMembers) return this.#retry(incarnation)
+    const { session } = this.#client
+    const { outbound, outputBytesMax } = this.#sender
+    const { inbox, routes, nextConnectionId } = this.#services
+    if (!inbox.acceptsTransientMembers) return this.#retry(incarnation)
     const group = this.#group
     const options = {
       credit: Math.min(session.agreement!.clientReceiveMaximum, CREDIT_MAX),
       bytesMax: outputBytesMax,
-      packetIds: outbound!.groupIds,
+      packetIds: outbound.groupIds,
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
       },
-      subscription: () => this.options,
-      absent: () => front.routes.removeGroupQueue(group, incarnation),
+      subscription: () => this.#options,
+      absent: () => routes.removeGroupQueue(group, incarnation),
     }
-    const feed: Feed = front.inbox.openTransient(group, front.nextConnectionId(), options, {
+    const feed: Feed = inbox.openTransient(group, nextConnectionId(), options, {
       entries: (entries) => this.#deliver(feed, entries),
       lost: (reason) => {
         if (this.#feed === feed && reason !== 'closed') this.#retry(incarnation)
@@ -62,7 +83,7 @@ export class QueueMembership {
   }
 
   #retry(incarnation: number): void {
-    this.#cancelRetry = this.#connection.front.clock.after(RETRY_MS, () => this.#join(incarnation))
+    this.#cancelRetry = this.#services.clock.after(RETRY_MS, () => this.#join(incarnation))
   }
 
   #leave(): void {
@@ -73,11 +94,11 @@ export class QueueMembership {
   }
 
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
-    const connection = this.#connection
-    if (connection.session.state !== 'open') return
-    if (connection.streaming) {
-      for (const { message } of entries) if (message !== null) connection.noteLive(message.topic, message.timestamp)
+    const sender = this.#sender
+    if (this.#client.session.state !== 'open') return
+    if (sender.streaming) {
+      for (const { message } of entries) if (message !== null) sender.noteLive(message.topic, message.timestamp)
     }
-    connection.outbound!.deliverEntries(feed, entries)
+    sender.outbound.deliverEntries(feed, entries)
   }
 }

@@ -9,12 +9,12 @@ import {
   groupInbox,
   type Inbox,
   type InboxKey,
+  type InboxLimits,
   type InboxSubscription,
   type SessionHandle,
 } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { queueLimitsOf } from './queue-limits.ts'
 
 export interface SessionRoutesParts {
   dist: Dist
@@ -106,7 +106,7 @@ export class SessionRoutes {
     limited.add(name)
     await this.#join(owner, group, options).catch((error: unknown) => {
       limited.delete(name)
-      this.#log.warn({ err: error, tenant, filter }, 'Could not update the queue limits of a shared group')
+      this.#log.warn({ err: error, tenant, filter }, 'Cannot update the queue limits of a shared subscription')
     })
   }
 
@@ -137,7 +137,10 @@ export class SessionRoutes {
       await this.#remove(key, incarnation, filter, options)
       return false
     } catch (error) {
-      this.#log.warn({ err: error, tenant: key.tenant, inbox: key.inbox, filter }, 'Could not remove a route')
+      this.#log.warn(
+        { err: error, tenant: key.tenant, inbox: key.inbox, filter },
+        'Cannot remove a subscription from the routing table',
+      )
       return error instanceof BrokerError && ERRORS[error.code].retry !== 'never'
     }
   }
@@ -162,7 +165,8 @@ export class SessionRoutes {
     const { tenant, filter } = group
     const receiver = groupReceiver(group, groupInbox(group), incarnation)
     this.#dist.changeWith({ op: 'remove', tenant, filter, receiver, incarnation }, (error) => {
-      if (error !== null) this.#log.warn({ err: error, tenant, filter }, 'Could not remove the route of a group queue')
+      if (error !== null)
+        this.#log.warn({ err: error, tenant, filter }, 'Cannot remove a shared subscription from the routing table')
     })
   }
 
@@ -197,4 +201,16 @@ function groupReceiver(group: GroupKey, inbox: InboxId, incarnation: number) {
 export function groupOf(tenant: TenantId, filter: string): GroupKey | null {
   const shared = parseSharedFilter(filter)
   return shared === null ? null : { tenant, ...shared }
+}
+
+/** Derives the queue limits for a session or shared group from the tenant's settings. */
+export function queueLimitsOf(settings: TenantSettings): InboxLimits {
+  return {
+    messagesMax: settings.queueMessagesMax,
+    bytesMax: settings.queueBytesMax,
+    dropPolicy: settings.queueDropPolicy,
+    queueQos0: settings.queueQos0,
+    filtersMax: settings.filtersPerSessionMax,
+    groupMembersMax: settings.groupMembersMax,
+  }
 }

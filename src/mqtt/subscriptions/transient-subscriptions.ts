@@ -2,29 +2,43 @@ import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Connection } from '../connection/connection.ts'
-import { SharedAckTimeout } from '../outbound/shared-ack-timeout.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { ClientSender } from '../outbound/client-sender.ts'
+import { type AckTimeoutServices, SharedAckTimeout } from '../outbound/shared-ack-timeout.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
-import { QueueMembership } from './queue-membership.ts'
+import { type MembershipServices, QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
 import type { Subscribed, Subscriptions } from './subscriptions.ts'
+
+export type TransientServices = AckTimeoutServices & MembershipServices
 
 /**
  * The subscriptions of a clean session. They live in the node's local table, where all subscribers of a filter share
  * one route.
  */
 export class TransientSubscriptions implements Subscriptions {
-  readonly #connection: Connection
+  readonly #client: ClientInfo
+  readonly #reads: { readonly paused: boolean }
+  readonly #sender: ClientSender
+  readonly #services: TransientServices
   readonly #filters = new FilterMap<true>()
   /** Created when the client first joins an ordered group. */
   #ackTimeout: SharedAckTimeout | null = null
   /** By shared filter. Allocated with the first one. */
   #memberships: Map<string, QueueMembership> | null = null
 
-  constructor(connection: Connection) {
-    this.#connection = connection
+  constructor(
+    client: ClientInfo,
+    reads: { readonly paused: boolean },
+    sender: ClientSender,
+    services: TransientServices,
+  ) {
+    this.#client = client
+    this.#reads = reads
+    this.#sender = sender
+    this.#services = services
   }
 
   get size(): number {
@@ -36,9 +50,9 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   list(): Subscribed[] {
-    const { front, tenant } = this.#connection
+    const { tenant } = this.#client
     return [...this.#filters.keys()].flatMap((filter) => {
-      const options = front.table.optionsOf(tenant, filter, this.#connection)
+      const options = this.#services.table.optionsOf(tenant, filter, this.#sender)
       return options === undefined ? [] : [{ filter, options }]
     })
   }
@@ -48,7 +62,7 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   async unsubscribe(filters: readonly string[]): Promise<boolean[]> {
-    this.#connection.traffic.unsubscribes[0]! += filters.length
+    this.#client.traffic.unsubscribes[0]! += filters.length
     return filters.map((filter) => {
       const known = this.#filters.delete(filter)
       if (known) this.#remove(filter)
@@ -67,15 +81,15 @@ export class TransientSubscriptions implements Subscriptions {
 
   async #subscribe(request: FilterRequest): Promise<FilterOutcome> {
     const fresh = !this.#filters.has(request.filter)
-    const { front, traffic } = this.#connection
+    const { traffic } = this.#client
     const refusal = request.refusal !== 0 ? request.refusal : fresh ? this.#overQuota(request.filter) : 0
     if (refusal !== 0) return { request, refusal, fresh }
     if (fresh) traffic.subscriptions++
     this.#filters.set(request.filter, true)
-    const beganMs = front.clock.monotonic()
+    const beganMs = this.#services.clock.monotonic()
     try {
       await this.#add(request.filter, request.options)
-      traffic.subscribed('transient', front.clock.monotonic() - beganMs)
+      traffic.subscribed('transient', this.#services.clock.monotonic() - beganMs)
       return { request, refusal: 0, fresh }
     } catch (error) {
       // Remove the refused filter, so that it gets no messages even if its route is applied late.
@@ -85,8 +99,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   #overQuota(filter: string): number {
-    const { filtersPerSessionMax, filterBytesPerSessionMax } = this.#connection.session.settings!
-    const { transientSubscriptions, sharedSubscriptions } = this.#connection.use.totals
+    const { filtersPerSessionMax, filterBytesPerSessionMax } = this.#client.session.settings!
+    const { transientSubscriptions, sharedSubscriptions } = this.#client.quota.totals
     const fits =
       this.#filters.size < filtersPerSessionMax &&
       this.#filters.bytes + Buffer.byteLength(filter) <= filterBytesPerSessionMax &&
@@ -96,39 +110,46 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   #add(filter: string, options: SubscriptionOptions): Promise<void> {
-    const { front, tenant } = this.#connection
+    const { tenant } = this.#client
     const group = groupOf(tenant, filter)
-    if (group?.ordered) this.#ackTimeout ??= new SharedAckTimeout(this.#connection, () => this.#orderedGroups())
+    if (group?.ordered)
+      this.#ackTimeout ??= new SharedAckTimeout(this.#client, this.#reads, this.#sender, this.#services, () =>
+        this.#orderedGroups(),
+      )
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
-      if (group !== null) front.table.join(group, this.#connection, options, done)
-      else front.table.subscribe(tenant, filter, this.#connection, options, done)
+      if (group !== null) this.#services.table.join(group, this.#sender, options, done)
+      else this.#services.table.subscribe(tenant, filter, this.#sender, options, done)
     })
   }
 
   #joinQueue(filter: string, group: GroupKey, options: SubscriptionOptions): void {
-    const { front, session } = this.#connection
-    const queues = front.routes.groupQueues
+    const { session } = this.#client
+    const queues = this.#services.routes.groupQueues
     if (queues === null || session.state !== 'open') return
     this.#memberships ??= new Map()
     const known = this.#memberships.get(filter)
-    if (known !== undefined) known.options = options
-    else this.#memberships.set(filter, new QueueMembership(this.#connection, queues, group, options))
+    if (known !== undefined) known.setOptions(options)
+    else
+      this.#memberships.set(
+        filter,
+        new QueueMembership(this.#client, this.#sender, this.#services, queues, group, options),
+      )
   }
 
   #orderedGroups(): GroupKey[] {
-    const groups = [...this.#filters.keys()].map((filter) => groupOf(this.#connection.tenant, filter))
+    const groups = [...this.#filters.keys()].map((filter) => groupOf(this.#client.tenant, filter))
     return groups.filter((group) => group?.ordered === true) as GroupKey[]
   }
 
   #remove(filter: string): void {
-    const { front, tenant, traffic } = this.#connection
+    const { tenant, traffic } = this.#client
     traffic.subscriptions--
     this.#memberships?.get(filter)?.close()
     this.#memberships?.delete(filter)
     const group = groupOf(tenant, filter)
-    if (group !== null) front.table.leave(group, this.#connection)
-    else front.table.unsubscribe(tenant, filter, this.#connection)
+    if (group !== null) this.#services.table.leave(group, this.#sender)
+    else this.#services.table.unsubscribe(tenant, filter, this.#sender)
   }
 }

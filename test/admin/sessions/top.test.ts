@@ -2,43 +2,44 @@ import { expect, test } from 'vitest'
 import { TopClients } from '../../../src/admin/sessions/top.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { formatTop } from '../../../src/cli/commands/top.ts'
-import type { Connection } from '../../../src/mqtt/connection/connection.ts'
 import type { OpenSessions } from '../../../src/mqtt/index.ts'
-import { type BusyQuery, findBusy } from '../../../src/mqtt/metrics/top-clients.ts'
+import { type BusyQuery, findBusy, type SamplingServices } from '../../../src/mqtt/metrics/top-clients.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
-import type { BrokerContext } from '../../../src/mqtt/services.ts'
 import { World } from '../../sim/world.ts'
 import { localAdminCluster } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 
 /** A fake broker whose connections are only counters. */
-function front(...clients: [tenant: string, clientId: string][]) {
+function fakeBroker(...clients: [tenant: string, clientId: string][]) {
   const sim = new World({ seed: 1 })
   const connections = clients.map(([tenant, clientId]) => {
-    const output = { writtenBytes: 1_000 }
-    return { tenant, clientId, readBytes: 1_000, lostMessages: 1_000, heldBytes: 0, output } as unknown as Connection
+    return { tenant, clientId, readBytes: 1_000, lostMessages: 1_000, heldBytes: 0, writtenBytes: 1_000 }
   })
   const traffic = new Map(clients.map(([tenant]) => [tenant, new TrafficCounters()]))
   const parts = {
     clock: sim.clock,
     defer: sim.defer,
     traffic: { tenants: () => traffic },
-    registry: { all: () => connections.map((connection) => ({ connection })) },
-  } as unknown as BrokerContext
+  } as unknown as SamplingServices
   const look = async (query: Partial<BusyQuery>, meanwhile: () => void) => {
     sim.clock.after(500, meanwhile)
-    return sim.resolve(findBusy(parts, { tenant: null, limit: 10, ms: 2_000, ...query }))
+    return sim.resolve(findBusy(connections, parts, { tenant: null, limit: 10, ms: 2_000, ...query }))
   }
   return { connections, traffic, look }
 }
 
 test('busy clients are ranked by current bytes, slow ones by drops and backlog', async () => {
-  const { connections, traffic, look } = front(['acme', 'idle'], ['acme', 'busy'], ['acme', 'slow'], ['other', 'lost'])
+  const { connections, traffic, look } = fakeBroker(
+    ['acme', 'idle'],
+    ['acme', 'busy'],
+    ['acme', 'slow'],
+    ['other', 'lost'],
+  )
   const [, busy, slow, lost] = connections
   const meanwhile = () => {
     busy!.readBytes += 4_000
-    slow!.output.writtenBytes += 200
+    slow!.writtenBytes += 200
     Object.assign(slow!, { heldBytes: 50_000 })
     lost!.lostMessages += 2
     traffic.get('acme')!.received[1]! += 6

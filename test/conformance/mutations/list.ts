@@ -243,8 +243,8 @@ const INBOUND: readonly Mutation[] = [
   },
   {
     file: 'mqtt/inbound/inbound.ts',
-    before: 'this.received.add(packetId)',
-    after: 'this.received.delete(packetId)',
+    before: 'this.#received.add(packetId)',
+    after: 'this.#received.delete(packetId)',
     caughtBy: 'a QoS 2 PUBLISH repeated before PUBREL is acknowledged again and delivered once',
   },
   {
@@ -254,9 +254,9 @@ const INBOUND: readonly Mutation[] = [
     caughtBy: 'a PUBLISH over the announced QoS ends the connection with 0x9B',
   },
   {
-    file: 'mqtt/connection/connection.ts',
-    before: 'const known = this.#inbound!.released(packetId)',
-    after: 'const known = this.#inbound!.released(packetId) || true',
+    file: 'mqtt/inbound/inbound.ts',
+    before: 'const known = this.#received.delete(packetId)',
+    after: 'const known = this.#received.delete(packetId) || true',
     caughtBy: 'acks of unknown identifiers: PUBREL is answered by PUBCOMP and PUBREC by PUBREL, with 0x92',
   },
   {
@@ -408,10 +408,8 @@ const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   },
   {
     file: 'mqtt/lifecycle/session-driver.ts',
-    before:
-      "return this.leave(REASON.SESSION_TAKEN_OVER, 'Session taken over by another connection with the same client id')",
-    after:
-      "return this.leave(REASON.ADMINISTRATIVE_ACTION, 'Session taken over by another connection with the same client id')",
+    before: 'return this.disconnect(REASON.SESSION_TAKEN_OVER, reason)',
+    after: 'return this.disconnect(REASON.ADMINISTRATIVE_ACTION, reason)',
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {

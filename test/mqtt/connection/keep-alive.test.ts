@@ -1,32 +1,29 @@
 import { expect, test } from 'vitest'
 import { SlotList } from '../../../src/base/slot-list.ts'
-import type { Connection } from '../../../src/mqtt/connection/connection.ts'
-import { ConnectionSweep } from '../../../src/mqtt/lifecycle/keep-alive.ts'
+import { ConnectionSweep, type SweepServices, type SweptClient } from '../../../src/mqtt/lifecycle/keep-alive.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
-import type { BrokerContext } from '../../../src/mqtt/services.ts'
 import { Harness } from './harness.ts'
 
 /** Sweeps connections that buffer one byte each, in turns of `turnMs`. `between` is called between turns. */
 function sweep(count: number, turnMs: number, between = (_add: () => void, _removes: (() => void)[]) => {}) {
-  const roster = new SlotList<Connection>()
+  const connections = new SlotList<SweptClient>()
   const perTurn = [0]
   const connection = {
-    output: { unsentBytes: 0 },
     heldBytes: 1,
     traffic: new TrafficCounters(),
-    outbound: null,
+    inFlight: 0,
     deadlineMs: Infinity,
-    use: { addMemory: () => {} },
-    noteUnsent: () => perTurn[perTurn.length - 1]!++,
-  } as unknown as Connection
-  const removes = Array.from({ length: count }, () => roster.add(connection))
+    quota: { addMemory: () => {} },
+    checkOutput: () => perTurn[perTurn.length - 1]!++,
+  } as unknown as SweptClient
+  const removes = Array.from({ length: count }, () => connections.add(connection))
   const later: (() => void)[] = []
   const clock = { monotonic: () => (perTurn.length - 1) * turnMs }
-  const front = { clock, defer: (next: () => void) => void later.push(next) } as BrokerContext
+  const services = { clock, defer: (next: () => void) => void later.push(next) } as SweepServices
   const told: number[] = []
-  new ConnectionSweep(roster, front, 1).run((heldBytes) => told.push(heldBytes))
+  new ConnectionSweep(connections, services, 1).run((heldBytes) => told.push(heldBytes))
   while (later.length > 0) {
-    between(() => roster.add(connection), removes)
+    between(() => connections.add(connection), removes)
     perTurn.push(0)
     later.shift()!()
   }

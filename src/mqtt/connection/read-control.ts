@@ -1,0 +1,32 @@
+import type { ClientCloser } from './client-info.ts'
+
+/** Pauses and resumes reading from one client. Calls nest: reads continue once every `pause` has had its `resume`. */
+export interface ReadControl {
+  pause(): void
+  resume(): void
+}
+
+/** Counts one client's pending storage requests. Reads from the client pause while there are too many. */
+export interface RequestLimit {
+  requestBegan(size: number): void
+  requestEnded(size: number): void
+}
+
+/**
+ * Pauses reads from a client until `result` has resolved and `then` has run, so that no later packet overtakes the one
+ * that waits. If either fails, the client's connection is closed.
+ */
+export function pauseUntil<Value>(
+  reads: ReadControl,
+  client: Pick<ClientCloser, 'closeOnError'>,
+  result: Promise<Value>,
+  then: (value: Value) => void,
+): void {
+  reads.pause()
+  result
+    .then((value) => {
+      then(value)
+      reads.resume()
+    })
+    .catch((error: unknown) => client.closeOnError(error))
+}

@@ -1,0 +1,185 @@
+/**
+ * Everything that is published to one connected client passes through here: live messages from routing, queue entries
+ * and retained messages. This is the driver of the `Outbound` state machine.
+ *
+ * Hot path: routing reads the `Subscriber` fields for every delivery, so they are copied here instead of being looked up
+ * through other objects (bench: `fan-out`).
+ */
+import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
+import type { Feed, FeedEntry } from '../../inbox/index.ts'
+import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { AckWriter, DeliveryHandler } from '../connection/connection.ts'
+import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { TrafficCounters } from '../metrics/traffic-counters.ts'
+import type { Publication } from '../routing/publication.ts'
+import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
+import type { Services } from '../services.ts'
+import { type DropReason, Outbound } from '../session/outbound.ts'
+import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
+import {
+  type RetainedServices,
+  RetainedStream,
+  type RetainedTarget,
+  type SubscribedFilters,
+} from './retained-stream.ts'
+
+/**
+ * Delay before a failed redelivery of a shared-subscription message is retried, for example on a partitioned node. The
+ * publisher already has its acknowledgement, so the message must not be dropped.
+ */
+const REDELIVERY_RETRY_MS = 1_000
+
+export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'router' | 'stopping'>
+
+export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
+  readonly version: ProtocolVersion
+  readonly clientId: string
+  readonly output: WriteBuffer
+  readonly traffic: TrafficCounters
+  readonly clientPacketBytesMax: number
+  readonly outputBytesMax: number
+  readonly individual: boolean
+  readonly outbound: Outbound
+  #streaming = false
+  #lostMessages = 0
+  /** Sends retained messages. Created on the client's first SUBSCRIBE. */
+  #retained: RetainedStream | null = null
+  readonly #client: Client
+  readonly #acks: AckWriter
+  readonly #services: SenderServices
+
+  /** @param resumed true if the client's session existed before this connection */
+  constructor(client: Client, output: WriteBuffer, acks: AckWriter, services: SenderServices, resumed: boolean) {
+    const { agreement, settings } = client.session
+    const { version, clientReceiveMaximum, clientPacketBytesMax, clientTopicAliasMax } = agreement!
+    this.version = version
+    this.clientId = client.clientId
+    this.output = output
+    this.traffic = client.traffic
+    this.clientPacketBytesMax = clientPacketBytesMax
+    this.outputBytesMax = services.limits.outputBytesMax
+    this.individual = clientTopicAliasMax > 0
+    this.#client = client
+    this.#acks = acks
+    this.#services = services
+    this.outbound = new Outbound({
+      version,
+      clientReceiveMaximum,
+      clientPacketBytesMax,
+      clientTopicAliasMax,
+      persistent: client.persistent,
+      resumed,
+      waitingBytesMax: this.outputBytesMax,
+      queueBytesMax: settings!.queueBytesMax,
+      target: output,
+      traffic: this.traffic,
+      nowMs: () => this.#services.clock.now(),
+      dropped: (count, reason, topic, qos) => this.dropped(count, reason, topic, qos),
+      watch: services.events,
+      sent: (packet) => this.#services.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet),
+    })
+  }
+
+  /** Messages dropped for this client since it connected, for example because it was too slow or they were too large. */
+  get lostMessages(): number {
+    return this.#lostMessages
+  }
+
+  get streaming(): boolean {
+    return this.#streaming
+  }
+
+  setStreaming(streaming: boolean): void {
+    this.#streaming = streaming
+  }
+
+  deliver(message: Publication, target: LocalTarget): void {
+    if (this.#streaming) this.noteLive(message.topic, message.timestamp)
+    this.outbound.deliver(message, target)
+  }
+
+  noteLive(topic: string, timestamp: number): void {
+    this.#retained?.noteLive(topic, timestamp)
+  }
+
+  dropped(count: number, reason: DropReason | 'quota', topic: string, qos: number): void {
+    this.#lostMessages += count
+    this.#services.counters.dropped[reason] += count
+    this.#services.events.drop(reason, this.#client.tenant, this.clientId, topic, qos as QoS, count)
+  }
+
+  credit(): number {
+    return this.output.waitingBytes > this.outputBytesMax / 2 ? 0 : this.outbound.room
+  }
+
+  onAck({ type, packetId, reasonCode }: AckView): void {
+    const { outbound } = this
+    const { events } = this.#services
+    const expected = outbound.expectedInstead(type, packetId)
+    if (expected !== 0) {
+      const reason = `${packetName(type)} for packet id ${packetId}, which awaits ${packetName(expected)}`
+      return this.#client.fail(REASON.PROTOCOL_ERROR, reason)
+    }
+    const failed = reasonCode >= 0x80
+    if (events.messages || failed) {
+      const received = type === PACKET.PUBREC ? 'deliver.received' : 'deliver.acknowledged'
+      events.report(failed ? 'deliver.refused' : received, this.#client.tenant, this.clientId, reasonCode, { packetId })
+    }
+    if (type === PACKET.PUBACK) outbound.onPuback(packetId)
+    else if (type === PACKET.PUBCOMP) outbound.onPubcomp(packetId)
+    else {
+      // [MQTT-4.3.3-4]: an unknown PUBREC still gets a PUBREL, so that the client can finish the exchange.
+      const unknown = !outbound.onPubrec(packetId, failed) && !failed
+      if (unknown) this.#acks.writeAck(PACKET.PUBREL, packetId, REASON.PACKET_IDENTIFIER_NOT_FOUND)
+    }
+  }
+
+  onDrained(): void {
+    this.#retained?.wake()
+  }
+
+  /** The stream of retained messages for this client. Null until {@link expectRetained} is first called. */
+  get retained(): RetainedStream | null {
+    return this.#retained
+  }
+
+  /** Announces a pending SUBSCRIBE to the retained stream. The caller must call `settled` on the result afterwards. */
+  expectRetained(filters: SubscribedFilters): RetainedStream {
+    if (this.#retained === null) {
+      this.#retained = new RetainedStream(this.#client, this, filters, this.#services)
+      this.outbound.onRoom = this.onDrained.bind(this)
+    }
+    this.#retained.expect()
+    return this.#retained
+  }
+
+  /** Removes the retained messages that must no longer be sent from a batch of a persistent session's queue entries. */
+  withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
+    return this.#streaming ? this.#retained!.filterEntries(feed, entries) : entries
+  }
+
+  /** Called when the connection has closed. Hands unacknowledged shared-subscription messages to other group members. */
+  closed(): void {
+    const unfinished = this.outbound.unfinished()
+    if (unfinished.length > 0) this.#services.defer(() => this.redeliverShared(unfinished))
+  }
+
+  /** Redelivers a clean session's unacknowledged shared-subscription messages to other members of the group. */
+  redeliverShared(unfinished: readonly UnackedSharedMessage[]): void {
+    const { clock, router, events, stopping } = this.#services
+    for (const each of unfinished) {
+      const { topic, qos } = each.message
+      const expirySeconds = remainingExpirySeconds(each.message, clock.now())
+      if (expirySeconds === 0) {
+        this.dropped(1, 'expired', topic, qos)
+        continue
+      }
+      router.redeliver(each, expirySeconds, (error) => {
+        if (error === null) return
+        if (mayRepeat(error, qos) && !stopping()) clock.after(REDELIVERY_RETRY_MS, () => this.redeliverShared([each]))
+        else events.drop('unroutable', this.#client.tenant, this.clientId, topic, qos)
+      })
+    }
+  }
+}

@@ -1,0 +1,92 @@
+import { BrokerError } from '../../base/errors.ts'
+import { isShared } from '../../base/topic.ts'
+import type { EventBus } from '../../events/index.ts'
+import type { Feed, FeedEntry, Inbox, InboxKey } from '../../inbox/index.ts'
+import type { Identity, Permissions, SubscribeDecision } from '../../plugin/index.ts'
+import { REASON } from '../codec/index.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import { isTemporaryReason } from '../session/refusals.ts'
+import type { Subscribed } from './subscriptions.ts'
+
+/**
+ * Returns the denied shared subscriptions of a persistent session. Only these are removed, so that other members get
+ * their messages. Denied messages in the session's own queue are filtered on delivery by {@link withoutDenied}.
+ */
+export function deniedShares<Known extends Subscribed>(
+  permissions: Permissions,
+  subscriptions: readonly Known[],
+): Known[] {
+  return deniedOf(
+    permissions,
+    subscriptions.filter(({ filter }) => isShared(filter)),
+  )
+}
+
+/** Returns the subscriptions that the locally evaluated rules deny. */
+export function deniedOf<Known extends Subscribed>(permissions: Permissions, subscriptions: readonly Known[]): Known[] {
+  if (permissions.all || permissions.atHand !== true) return []
+  return subscriptions.filter(({ filter, options }) => {
+    const decision = permissions.subscribe(filter, options.qos)
+    return decision !== true && !isUndecided(decision)
+  })
+}
+
+/** The authorizer failed, so the filter is neither allowed nor denied. */
+function isUndecided(decision: SubscribeDecision | Promise<SubscribeDecision>): boolean {
+  return typeof decision === 'number' && isTemporaryReason(decision)
+}
+
+/**
+ * Drops the queue entries that the client is no longer allowed to receive. A QoS 2 exchange that may have started is
+ * completed, or the client would take the next message with that packet id for a duplicate.
+ */
+export function withoutDenied(
+  client: ClientInfo,
+  events: EventBus,
+  feed: Feed,
+  entries: readonly FeedEntry[],
+): readonly FeedEntry[] {
+  const { session, tenant, clientId } = client
+  const { permissions } = session.identity!
+  if (permissions.all || permissions.atHand !== true) return entries
+  return entries.filter(({ message, dup, qos, sequence }) => {
+    if (message === null || (dup && qos === 2) || permissions.receive(message.topic)) return true
+    events.drop('not-authorized', tenant, clientId, message.topic, qos)
+    if (qos > 0) feed.acknowledge(sequence)
+    return false
+  })
+}
+
+export function reportDenied(
+  events: EventBus,
+  { tenant, clientId }: Pick<ClientInfo, 'tenant' | 'clientId'>,
+  denied: readonly Subscribed[],
+): void {
+  for (const { filter, options } of denied)
+    events.report('subscribe.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { filter, qos: options.qos })
+}
+
+/**
+ * True if the stored session belongs to another user and has subscriptions that this user is denied. Knowing a client
+ * id must not give access to its queue. Rejects if the authorizer is unavailable, because the session must then be
+ * neither resumed nor deleted.
+ */
+export async function belongsToOtherUser(
+  inbox: Inbox,
+  key: InboxKey,
+  { user, permissions }: Identity,
+): Promise<boolean> {
+  if (permissions.all) return false
+  const head = await inbox.head(key)
+  if (head === null || head.user === user) return false
+  const subscriptions = await inbox.subscriptions(key)
+  const pending = subscriptions.map(({ filter, options }) => permissions.subscribe(filter, options.qos))
+  const decisions = await Promise.all(pending)
+  if (decisions.some(isUndecided)) {
+    throw new BrokerError(
+      'UNAVAILABLE',
+      'Cannot check the subscriptions of the session: authorization is not available',
+    )
+  }
+  return decisions.some((decision) => decision !== true)
+}

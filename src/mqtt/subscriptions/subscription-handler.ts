@@ -1,0 +1,239 @@
+import type { InboxSubscription } from '../../inbox/index.ts'
+import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
+import type { RateQuota } from '../../tenant/index.ts'
+import { REASON, type Subscribe } from '../codec/index.ts'
+import type { Client } from '../connection/client-info.ts'
+import { pauseUntil, type ReadControl, type RequestLimit } from '../connection/read-control.ts'
+import type { ClientEvents } from '../metrics/client-events.ts'
+import type { ClientSender } from '../outbound/client-sender.ts'
+import type { Services } from '../services.ts'
+import type { FilterOutcome, FilterRequest, Input } from '../session/effects.ts'
+import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
+import { deniedOf, deniedShares, reportDenied } from './acl-checks.ts'
+import { type PersistentServices, PersistentSubscriptions } from './persistent-subscriptions.ts'
+import type { Subscribed, Subscriptions } from './subscriptions.ts'
+import { type TransientServices, TransientSubscriptions } from './transient-subscriptions.ts'
+
+/**
+ * Maximum time that a SUBSCRIBE waits for the tenant's rate limit before it is refused. The wait also slows down a
+ * client that retries as soon as it is refused.
+ */
+const RATE_WAIT_MS = 1_000
+
+const NONE: readonly Subscribed[] = []
+
+export type SubscriptionServices = PersistentServices &
+  TransientServices &
+  Services<'auth'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
+
+/** A client whose session state machine can be given the results of its SUBSCRIBE and UNSUBSCRIBE packets. */
+interface SubscribingClient extends Client {
+  step(input: Extract<Input, { type: 'subscribe' | 'subscribed' | 'unsubscribed' }>): void
+}
+
+/** The flow control of a connection, as SUBSCRIBE and UNSUBSCRIBE need it. */
+interface SubscribeFlowControl extends ReadControl, RequestLimit {
+  readonly paused: boolean
+  subscribeBegan(filters: number): void
+  subscribeEnded(filters: number): void
+}
+
+/**
+ * Changes the subscriptions of one open session: for the client's SUBSCRIBE and UNSUBSCRIBE packets, for an operator,
+ * and when the ACL changes. It applies the client's permissions and the tenant's rate limits.
+ */
+export class SubscriptionHandler {
+  readonly subscriptions: Subscriptions
+  /** Subscriptions that an ACL change removed. They are restored if the ACL allows them again. */
+  #revoked = NONE
+  readonly #client: SubscribingClient
+  readonly #reads: SubscribeFlowControl
+  readonly #sender: ClientSender
+  readonly #services: SubscriptionServices
+
+  /** @param resumed the stored subscriptions of a resumed session */
+  constructor(
+    client: SubscribingClient,
+    reads: SubscribeFlowControl,
+    sender: ClientSender,
+    services: SubscriptionServices,
+    resumed: readonly InboxSubscription[],
+  ) {
+    this.#client = client
+    this.#reads = reads
+    this.#sender = sender
+    this.#services = services
+    this.subscriptions = client.persistent
+      ? new PersistentSubscriptions(client, sender, services, resumed)
+      : new TransientSubscriptions(client, reads, sender, services)
+  }
+
+  /** Checks each filter of a SUBSCRIBE against the client's permissions, and passes the decisions to the session. */
+  authorize(packet: Subscribe): void {
+    const client = this.#client
+    this.#sender.expectRetained(this.subscriptions)
+    this.#reads.subscribeBegan(packet.subscriptions.length)
+    const { permissions } = client.session.identity!
+    const decided = (allowed: SubscribeDecision[]) => client.step({ type: 'subscribe', packet, allowed })
+    if (permissions.all) return decided(packet.subscriptions.map(() => true))
+    const { filtersPerSubscribeMax: max } = client.session.settings!
+    // Filters over the per-packet limit are refused without authorization, because each check may be a webhook call.
+    const decisions = packet.subscriptions.map(({ filter, qos }, i) => i < max && permissions.subscribe(filter, qos))
+    if (!decisions.some((decision) => decision instanceof Promise)) return decided(decisions as SubscribeDecision[])
+    pauseUntil(this.#reads, client, Promise.all(decisions), decided)
+  }
+
+  /** Adds the filters of a SUBSCRIBE that {@link authorize} has seen, and passes the outcomes to the session. */
+  subscribe(packetId: number, filters: readonly FilterRequest[]): void {
+    const { auth, clock, clientEvents } = this.#services
+    const { generation } = auth
+    const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
+    const finish = (outcomes: readonly FilterOutcome[]) => {
+      this.#client.step({ type: 'subscribed', packetId, outcomes })
+      clientEvents.subscribed(this.#client, outcomes)
+      this.#sender.retained?.settled()
+      this.#reads.subscribeEnded(outcomes.length)
+      this.enforceAclSince(generation)
+    }
+    this.#subscribeWithinRate(filters)
+      .then((outcomes) => {
+        const delayMs = outcomes.some(({ refusal }) => isTemporaryReason(refusal)) ? retryAtMs - clock.monotonic() : 0
+        if (delayMs > 0) clock.after(delayMs, () => finish(outcomes))
+        else finish(outcomes)
+      })
+      .catch((error: unknown) => this.#client.closeOnError(error))
+  }
+
+  unsubscribe(packetId: number, filters: readonly string[]): void {
+    this.#unsubscribeWithinRate(filters)
+      .then((existed) => {
+        this.#client.step({ type: 'unsubscribed', packetId, existed })
+        const removed = filters.filter((_, i) => existed[i])
+        this.#services.clientEvents.unsubscribed(this.#client, removed)
+      })
+      .catch((error: unknown) => this.#client.closeOnError(error))
+  }
+
+  /**
+   * Subscribes for an operator, as if the client had sent a SUBSCRIBE: its permissions apply and retained messages are
+   * sent. Resolves with the SUBACK reason code, or null if the connection closed meanwhile.
+   */
+  async subscribeOnBehalf(subscription: AdminSubscription): Promise<number | null> {
+    const { session } = this.#client
+    const { permissions } = session.identity!
+    const { generation } = this.#services.auth
+    const allowed = permissions.all || (await permissions.subscribe(subscription.filter, subscription.qos))
+    if (session.state !== 'open') return null
+    const request = checkAdminSubscription(subscription, allowed, session.settings!)
+    const retained = this.#sender.expectRetained(this.subscriptions)
+    const outcomes = await this.subscriptions.subscribe([request])
+    this.#client.step({ type: 'subscribed', packetId: 0, outcomes })
+    retained.settled()
+    this.enforceAclSince(generation)
+    return outcomes[0]!.refusal || request.options.qos
+  }
+
+  /**
+   * Checks the client against the current ACL. Closes its connection if the user is revoked, and otherwise removes denied
+   * subscriptions. Subscriptions that are allowed again are restored, because the client was never told of their removal.
+   */
+  enforceAcl(): void {
+    const client = this.#client
+    const { tenant, clientId, session } = client
+    if (session.state !== 'open') return
+    const { permissions } = session.identity!
+    if (permissions.revoked === true)
+      return void client.disconnect(REASON.NOT_AUTHORIZED, "The user's access was revoked")
+    if (permissions.atHand !== true) return
+    this.#restoreAllowed(permissions)
+    const subscriptions = this.subscriptions.list()
+    const denied = client.persistent ? deniedShares(permissions, subscriptions) : deniedOf(permissions, subscriptions)
+    if (denied.length === 0) return
+    this.#revoked = [...this.#revoked, ...denied]
+    const { events, log } = this.#services
+    reportDenied(events, client, denied)
+    this.subscriptions.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
+      log.warn({ err: error, tenant, clientId }, 'Closing connection: could not remove a denied subscription')
+      // The subscriptions are checked again when the client reconnects.
+      void client.disconnect(
+        REASON.SERVER_UNAVAILABLE,
+        'A subscription that is no longer authorized could not be removed',
+      )
+    })
+  }
+
+  /** Checks the client again if the ACL changed after version `generation`, while an authorized request was in progress. */
+  enforceAclSince(generation: number): void {
+    if (generation !== this.#services.auth.generation) this.enforceAcl()
+  }
+
+  #restoreAllowed(permissions: Permissions): void {
+    const allowed = this.#revoked.filter(
+      ({ filter, options }) => permissions.all || permissions.subscribe(filter, options.qos) === true,
+    )
+    if (allowed.length === 0) return
+    this.#revoked = this.#revoked.filter((each) => !allowed.includes(each))
+    // Retained messages are not sent for a restored subscription.
+    const requests = allowed.map(({ filter, options }) => ({ filter, options, retainHandling: 2, refusal: 0 }))
+    void this.subscriptions.subscribe(requests).then((outcomes) => {
+      const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
+      if (failed !== undefined) void this.#client.disconnect(failed.refusal, 'A subscription could not be restored')
+    })
+  }
+
+  /** Cancels the automatic restoring of revoked filters that the client has since subscribed to or unsubscribed from. */
+  #forgetRevoked(filters: readonly string[]): void {
+    if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))
+  }
+
+  #subscribeWithinRate(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {
+    this.#forgetRevoked(filters.map(({ filter }) => filter))
+    const { persistentSubscribesPerSecond, transientSubscribesPerSecond } = this.#client.quota.rates
+    const rate = this.#client.persistent ? persistentSubscribesPerSecond : transientSubscribesPerSecond
+    return new Promise((resolve, reject) =>
+      this.#whenAllowed(rate, filters.length, this.#services.clock.monotonic() + RATE_WAIT_MS, (granted) => {
+        if (granted) this.subscriptions.subscribe(filters).then(resolve, reject)
+        else resolve(filters.map(refusedByRate))
+      }),
+    )
+  }
+
+  /**
+   * Unsubscribes under the tenant's rate limit. It waits without a timeout, because MQTT has no UNSUBSCRIBE refusal that
+   * a client could act on.
+   */
+  #unsubscribeWithinRate(filters: readonly string[]): Promise<boolean[]> {
+    this.#forgetRevoked(filters)
+    const { persistentUnsubscribesPerSecond, transientUnsubscribesPerSecond } = this.#client.quota.rates
+    const rate = this.#client.persistent ? persistentUnsubscribesPerSecond : transientUnsubscribesPerSecond
+    this.#reads.requestBegan(filters.length)
+    return new Promise((resolve, reject) =>
+      this.#whenAllowed(rate, filters.length, Number.POSITIVE_INFINITY, () => {
+        const done = this.subscriptions.unsubscribe(filters).then(resolve, reject)
+        void done.then(() => this.#reads.requestEnded(filters.length))
+      }),
+    )
+  }
+
+  /**
+   * Calls `then` synchronously if the tenant's rate limit allows `amount` now. Otherwise pauses reads until the limit has
+   * granted or refused it, so that no later packet overtakes this one.
+   */
+  #whenAllowed(rate: RateQuota, amount: number, untilMs: number, then: (granted: boolean) => void): void {
+    let decided = false
+    let paused = false
+    rate.acquire(amount, untilMs, (granted) => {
+      if (this.#client.session.state !== 'closed') then(granted)
+      if (paused) this.#reads.resume()
+      decided = true
+    })
+    if (decided) return
+    paused = true
+    this.#reads.pause()
+  }
+}
+
+function refusedByRate(request: FilterRequest): FilterOutcome {
+  return { request, refusal: request.refusal || REASON.MESSAGE_RATE_TOO_HIGH, fresh: false }
+}
