@@ -5,7 +5,9 @@ import type { HostId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { metadataOf } from '../../src/cluster/member-metadata.ts'
 import { Overlay } from '../../src/cluster/overlay/index.ts'
-import type { Address } from '../../src/cluster/underlay/core/index.ts'
+import type { Address, ClusterId } from '../../src/cluster/underlay/core/index.ts'
+import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
+import { UnderlayLoop } from '../../src/cluster/underlay/underlay-loop.ts'
 import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import { MqttServer } from '../../src/mqtt/index.ts'
 import { syncPeersWithMembership } from '../../src/node/links.ts'
@@ -20,13 +22,15 @@ import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import { Quotas, SettingsSource } from '../../src/tenant/index.ts'
 import { secretOf } from '../rpc/link/sim-links.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
-import { SimGossip, type StoredGossipState } from './gossip.ts'
+import { SimGossipTransport } from './gossip.ts'
 import { MachineClock } from './machine-clock.ts'
 import { MQTT_OPTIONS, SETTINGS, watchLog } from './setup.ts'
 import type { BrokerWorld } from './world.ts'
 
 const SERVICES = ['mqtt', 'dist', 'inbox', 'retain'] as const
 const RPC_PORT = 7947
+const NO_GOSSIP_STATE: SavedState = { clusterName: 'sim', incarnation: 0, cluster: null, peers: [], left: false }
+const SEED_LOOKUP_MS = 2
 /** The default of `store.hangMs`. */
 const HANG_MS = 5_000
 /** Shutdown timeouts, as in `assemble`: for transferring leadership, and for draining the links. */
@@ -44,7 +48,7 @@ export class Machine {
   readonly time: MachineClock
   /** The id in its data directory, which changes when the disk is wiped. */
   hostId: HostId
-  kept: StoredGossipState = { incarnation: 0, cluster: null, peers: [] }
+  gossipState = NO_GOSSIP_STATE
   /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
   /** Null while its process is down. */
@@ -79,7 +83,7 @@ export class Machine {
     this.lives = 0
     this.time.checkpoint = null
     this.hostId = `${this.name}-${this.#disks}` as HostId
-    this.kept = { incarnation: 0, cluster: null, peers: [] }
+    this.gossipState = NO_GOSSIP_STATE
   }
 }
 
@@ -90,7 +94,8 @@ export class Machine {
 export class Node {
   readonly machine: Machine
   readonly clock: ClusterClock
-  readonly gossip: SimGossip
+  readonly gossip: UnderlayLoop
+  gossipTransport: SimGossipTransport | undefined
   readonly peers: LinkedPeers
   readonly ranges: RangeNode
   readonly services: Services
@@ -115,24 +120,43 @@ export class Node {
     const engine = process.disk(machine.disk)
     const identity = { name: machine.name, version: '0', zone: null, roles: SERVICES, rpc: String(RPC_PORT) }
     const fatal = (error: Error) => it.nodeFailed(this, error)
-    this.gossip = new SimGossip({
-      world,
-      machine: process,
-      hostId: node,
+    const save = (state: SavedState) => {
+      machine.gossipState = state
+    }
+    this.gossip = new UnderlayLoop(
+      {
+        clusterName: 'sim',
+        hostId: node,
+        seeds,
+        expect: 0,
+        userData: it.hasUserData,
+        statePath: machine.disk,
+        dissolve: async () => {
+          if (it.hasUserData) return false
+          await this.ranges.dissolve()
+          return true
+        },
+        fatal,
+        log,
+        clock: process.clock(),
+        random,
+      },
+      { writeNow: save, writeSoon: save, settled: async () => {} },
+    )
+    const incarnation = this.gossip.nextIncarnation(machine.gossipState)
+    this.gossip.run({
       address,
       metadata: metadataOf(identity),
-      seeds,
-      kept: machine.kept,
-      keep: (kept) => {
-        machine.kept = kept
+      connect: (handlers) => {
+        this.gossipTransport = new SimGossipTransport(it, machine, handlers)
+        return this.gossipTransport
       },
-      userData: () => it.hasUserData,
-      dissolve: () => this.ranges.dissolve(),
-      fatal,
-      hostAt: (other) => it.nodeAt(other)?.gossip ?? null,
-      reaches: (other) => it.reach(address, other),
+      lookup: () =>
+        new Promise((resolve) =>
+          process.clock().after(SEED_LOOKUP_MS, () => resolve({ seeds: [...seeds], missing: [], own: null })),
+        ),
+      freshClusterId: () => `cluster-${random.below(2 ** 31)}` as ClusterId,
     })
-    const { incarnation } = this.gossip.self
     this.peers = new LinkedPeers({
       cluster: 'sim',
       node,
@@ -235,7 +259,7 @@ export class Node {
     this.#wires.reset(this.machine.rpcAddress)
     this.#endListening()
     this.#overlay.stop()
-    await this.gossip.pause()
+    await this.gossip.stop()
   }
 
   /** Ends the process, so that none of its callbacks runs again. */

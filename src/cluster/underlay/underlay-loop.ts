@@ -1,0 +1,394 @@
+import { assert } from '../../base/assert.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { HostId } from '../../base/ids.ts'
+import type { UnderlayDriverOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
+import {
+  type Address,
+  type ClusterId,
+  type ClusterIdentity,
+  type HostRecord,
+  type HostView,
+  type Input,
+  LAN,
+  METADATA_BYTES_MAX,
+  type Metadata,
+  metadataBytes,
+  type Persistent,
+  type Ready,
+  type SwimOptions,
+  Underlay,
+} from './core/index.ts'
+import type { Lookup } from './shell/address-resolver.ts'
+import { MembershipLog } from './shell/event-log.ts'
+import { SEAL_BYTES } from './shell/keyring.ts'
+import { LagMeter } from './shell/lag-meter.ts'
+import type { SavedState, StateFile } from './shell/state-file.ts'
+import { DATAGRAM_BYTES_MAX, type Transport, type TransportHandlers } from './shell/transport.ts'
+
+/** Extra time that a stopping node waits for its departure to be announced to the cluster, beyond `leaveMs`. */
+const DEPARTURE_GRACE_MS = 500
+
+export type UnderlayLoopOptions = Pick<
+  UnderlayDriverOptions,
+  | 'clusterName'
+  | 'hostId'
+  | 'seeds'
+  | 'expect'
+  | 'userData'
+  | 'statePath'
+  | 'dissolve'
+  | 'fatal'
+  | 'log'
+  | 'clock'
+  | 'random'
+  | 'swim'
+>
+
+/** Where the membership state is persisted: a file, or a simulated disk. */
+export type StateStore = Pick<StateFile, 'writeNow' | 'writeSoon' | 'settled'>
+
+/** Sends gossip packets, over sockets or a simulated network. */
+export type GossipTransport = Pick<Transport, 'send' | 'exchange' | 'answer' | 'close'>
+
+/** The node's gossip address and metadata, and the network on which the membership protocol runs. */
+export interface UnderlayRun {
+  address: Address
+  metadata: Metadata
+  /** Creates the gossip transport, which must pass every packet that it receives to `handlers`. */
+  connect(handlers: TransportHandlers): GossipTransport
+  /** Resolves the addresses of the seed nodes, and this node's own address. */
+  lookup(): Promise<Lookup>
+  freshClusterId(): ClusterId
+}
+
+/** The parts of the gossip loop that exist only between `run` and `stop`. */
+interface Running {
+  core: Underlay
+  transport: GossipTransport
+  lookup: UnderlayRun['lookup']
+  lag: LagMeter
+}
+
+/**
+ * Drives the SWIM membership state machine over an injected network, clock and state store. It contains no protocol
+ * logic. `UnderlayDriver` adds real sockets and files, and the simulator supplies simulated ones.
+ *
+ * The loop feeds in datagrams, TCP frames, seed addresses and ticks, and performs the effects in this order: persist a
+ * changed cluster id, send packets, notify listeners.
+ */
+export class UnderlayLoop implements UnderlayPort {
+  readonly #options: UnderlayLoopOptions
+  readonly #swim: SwimOptions
+  readonly #membershipLog: MembershipLog
+  readonly #state: StateStore
+  readonly #listeners = new Set<(notice: UnderlayNotice) => void>()
+  #receiver: ((from: HostId, payload: Uint8Array) => void) | null = null
+  #running: Running | null = null
+  #saved: SavedState | null = null
+  #lastSelf: HostRecord | null = null
+  #events: Ready['events'] = []
+  #dispatching = false
+  #lookingUp = false
+  #wakeAtMs = Number.POSITIVE_INFINITY
+  #cancelWake: () => void = () => {}
+  #refusalsSeen = { foreignName: 0, otherVersion: 0 }
+  #departed: () => void = () => {}
+
+  constructor(options: UnderlayLoopOptions, state: StateStore) {
+    this.#options = options
+    // Gossip packets must leave space in a datagram for the encryption overhead.
+    this.#swim = { ...LAN, ...options.swim, packetBytesMax: DATAGRAM_BYTES_MAX - SEAL_BYTES }
+    this.#membershipLog = new MembershipLog(options.log, options.clock, options.clusterName, options.seeds)
+    this.#state = state
+  }
+
+  /** Durably increments the node's incarnation number and returns it. Must be called before `run`. */
+  nextIncarnation(saved: SavedState): number {
+    const incarnation = saved.incarnation + 1
+    this.#save({ ...saved, incarnation }, true)
+    return incarnation
+  }
+
+  /**
+   * Starts the membership protocol.
+   * @param listening called once the node has its member record, before it sends its first packet
+   */
+  run(run: UnderlayRun, listening?: () => void): void {
+    const core = this.#makeCore(run)
+    const transport = run.connect({
+      datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
+      request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),
+      exchanged: (exchange, bytes) => this.#step({ type: 'exchanged', exchange, bytes }),
+      // Replayed packets are not logged, because networks duplicate packets in normal operation.
+      refused: (fault, from) => fault !== 'replayed' && this.#membershipLog.refused(fault, from),
+    })
+    const lag = new LagMeter(this.#options.clock, (lagMs) => this.#step({ type: 'lag', lagMs }))
+    this.#running = { core, transport, lookup: run.lookup, lag }
+    lag.start()
+    listening?.()
+    this.#perform()
+  }
+
+  /**
+   * Announces the shutdown, closes the sockets and flushes the state file. After `pause`, the other nodes expect this
+   * one back. After `leave`, it is removed permanently and its data directory cannot be started again.
+   */
+  async stop(how: 'pause' | 'leave' = 'pause'): Promise<void> {
+    if (this.#running !== null) {
+      if (how === 'leave') this.#save({ ...this.#saved!, left: true }, true)
+      await this.#depart(how === 'leave')
+      await this.#close()
+    }
+    await this.#state.settled()
+  }
+
+  get self(): HostRecord {
+    const self = this.#running?.core.self ?? this.#lastSelf
+    assert(self !== null, 'The underlay has no member record before it has started')
+    return self
+  }
+
+  get cluster(): ClusterIdentity | null {
+    return this.#running?.core.cluster ?? null
+  }
+
+  /** The local health score, from 0 (healthy) to 7. See LocalHealth. */
+  get healthScore(): number {
+    return this.#running?.core.healthScore ?? 0
+  }
+
+  members(): HostView[] {
+    return this.#running?.core.members() ?? []
+  }
+
+  member(host: HostId): HostView | null {
+    return this.#running?.core.member(host) ?? null
+  }
+
+  /** Returns how long a member has been in its state in the local view, or null if it is unknown. */
+  stateAgeMs(host: HostId): number | null {
+    return this.#running?.core.stateAgeMs(host, this.#options.clock.monotonic()) ?? null
+  }
+
+  on(listener: (notice: UnderlayNotice) => void): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void {
+    assert(this.#receiver === null, 'Only one payload receiver may be registered')
+    this.#receiver = receiver
+  }
+
+  sendPayload(to: HostId, payload: Uint8Array): void {
+    this.#step({ type: 'send', to, payload })
+  }
+
+  setMetadata(metadata: Metadata): void {
+    assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
+    this.#step({ type: 'update', metadata })
+  }
+
+  doubt(host: HostId): void {
+    this.#step({ type: 'doubt', host })
+  }
+
+  /** Reports whether the node holds user data. A cluster with user data is never dissolved into an older one. */
+  setUserData(present: boolean): void {
+    this.#step({ type: 'user-data', present })
+  }
+
+  /**
+   * Call after a `formed` notice, once the new cluster has been initialized and persisted. Clears `cluster.founding`.
+   */
+  founded(): void {
+    this.#step({ type: 'founded' })
+  }
+
+  /** The membership state machine, or null while the loop is not running. */
+  protected get core(): Underlay | null {
+    return this.#running?.core ?? null
+  }
+
+  #makeCore({ address, metadata, freshClusterId }: UnderlayRun): Underlay {
+    const { clock, random, clusterName, hostId, seeds, expect, userData } = this.#options
+    const { incarnation, cluster, peers } = this.#saved!
+    return new Underlay(
+      {
+        swim: this.#swim,
+        random,
+        clusterName,
+        hostId,
+        incarnation,
+        startedMs: clock.now(),
+        address,
+        metadata,
+        seeded: seeds.length > 0,
+        expect,
+        cluster,
+        peers,
+        userData,
+        freshClusterId,
+      },
+      clock.monotonic(),
+    )
+  }
+
+  /** Announces the shutdown. Resolves when the announcement is complete or has timed out. */
+  #depart(forever: boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#options.clock.after(this.#swim.leaveMs + DEPARTURE_GRACE_MS, resolve)
+      this.#departed = () => {
+        cancel()
+        resolve()
+      }
+      this.#step({ type: 'leave', forever })
+    })
+  }
+
+  async #close(): Promise<void> {
+    const running = this.#running
+    if (running === null) return
+    this.#lastSelf = running.core.self
+    this.#running = null
+    this.#cancelWake()
+    running.lag.stop()
+    await running.transport.close()
+  }
+
+  #fail(error: Error): void {
+    const { fatal } = this.#options
+    this.#close().then(
+      () => fatal(error),
+      () => fatal(error),
+    )
+    this.#departed()
+  }
+
+  /** Passes a packet to the core. The core only counts rejected packets, so their sender is logged here. */
+  #receive(input: Input, from: string): void {
+    this.#step(input)
+    if (this.#running === null) return
+    const { foreignName, otherVersion } = this.#running.core.counters
+    if (foreignName !== this.#refusalsSeen.foreignName) this.#membershipLog.refused('foreign-name', from)
+    if (otherVersion !== this.#refusalsSeen.otherVersion) this.#membershipLog.refused('other-version', from)
+    this.#refusalsSeen = { foreignName, otherVersion }
+  }
+
+  #step(input: Input): void {
+    this.#running?.core.step(input, this.#options.clock.monotonic())
+    this.#perform()
+  }
+
+  #perform(): void {
+    const running = this.#running
+    if (running === null) return
+    const ready = running.core.ready()
+    if (ready.persist !== null && !this.#persist(ready.persist)) return
+    for (const datagram of ready.datagrams) running.transport.send(datagram)
+    for (const exchange of ready.exchanges) running.transport.exchange(exchange)
+    for (const answer of ready.answers) running.transport.answer(answer)
+    if (ready.lookup) void this.#lookup(running)
+    this.#scheduleTick(running)
+    this.#events.push(...ready.events)
+    this.#dispatchEvents()
+  }
+
+  async #lookup(running: Running): Promise<void> {
+    if (this.#lookingUp) return
+    this.#lookingUp = true
+    const { seeds, missing, own } = await running.lookup()
+    this.#lookingUp = false
+    if (this.#running !== running) return
+    if (missing.length > 0) this.#options.log.debug({ names: missing }, `Cannot resolve seeds: ${missing.join(', ')}`)
+    this.#step({ type: 'seeds', addresses: seeds, complete: missing.length === 0 })
+    // The machine's IP address may have changed.
+    if (this.#running === running && own !== null && own !== this.self.address)
+      this.#step({ type: 'update', address: own })
+  }
+
+  #scheduleTick(running: Running): void {
+    const deadlineMs = running.core.deadlineMs()
+    if (deadlineMs === this.#wakeAtMs) return
+    this.#cancelWake()
+    this.#wakeAtMs = deadlineMs
+    this.#cancelWake = () => {}
+    if (deadlineMs === Number.POSITIVE_INFINITY) return
+    const { clock } = this.#options
+    this.#cancelWake = clock.after(Math.max(0, Math.ceil(deadlineMs - clock.monotonic())), () => {
+      this.#wakeAtMs = Number.POSITIVE_INFINITY
+      this.#step({ type: 'tick' })
+    })
+  }
+
+  /** Persists the state. If that fails, stops the underlay and returns false. */
+  #persist(persistent: Persistent): boolean {
+    const { cluster } = this.#saved!
+    const now = JSON.stringify(cluster) !== JSON.stringify(persistent.cluster)
+    try {
+      this.#save({ ...this.#saved!, ...persistent }, now)
+    } catch (error) {
+      this.#options.log.error({ err: error }, 'Cannot write the cluster identity to disk: stopping the node')
+      this.#fail(error as Error)
+      return false
+    }
+    return true
+  }
+
+  #save(state: SavedState, now: boolean): void {
+    this.#saved = state
+    if (now) return this.#state.writeNow(state)
+    const { log, statePath } = this.#options
+    this.#state.writeSoon(state, (error) =>
+      log.warn({ err: error }, `Cannot write "${statePath}": the node may take longer to rejoin after a restart`),
+    )
+  }
+
+  /**
+   * Dispatches the queued events in order. Events caused by a listener are queued instead of being dispatched
+   * re-entrantly.
+   */
+  #dispatchEvents(): void {
+    if (this.#dispatching) return
+    this.#dispatching = true
+    try {
+      for (let event = this.#events.shift(); event !== undefined; event = this.#events.shift()) {
+        if (event.type === 'payload') this.#receiver?.(event.from, event.payload)
+        else this.#notify(event)
+      }
+    } finally {
+      this.#dispatching = false
+    }
+  }
+
+  #notify(notice: UnderlayNotice): void {
+    this.#membershipLog.logNotice(notice)
+    for (const listener of this.#listeners) listener(notice)
+    if (notice.type === 'departed') this.#departed()
+    else if (notice.type === 'dissolve') void this.#dissolve()
+    else if (notice.type === 'duplicate-id' && notice.refused) {
+      this.#fail(duplicateError(this.#options.hostId, notice.address))
+    }
+  }
+
+  async #dissolve(): Promise<void> {
+    let done = false
+    try {
+      done = await this.#options.dissolve()
+    } catch (error) {
+      this.#options.log.error(
+        { err: error },
+        'Cannot delete the data of the cluster that this node founded: not joining the existing cluster with the same name',
+      )
+    }
+    this.#step({ type: 'dissolved', done })
+  }
+}
+
+export function duplicateError(hostId: HostId, address: Address): BrokerError {
+  return new BrokerError(
+    'CONFLICT',
+    `Cannot start: node id "${hostId}" is in use at ${address}, so this data directory is a copy of that node's; ` +
+      'start with an empty data directory, or stop the other node first',
+  )
+}
