@@ -1,5 +1,11 @@
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
-import type { AclSubject } from './acl.ts'
+
+/** The client for which the ACL is evaluated. */
+export interface AclSubject {
+  tenant: string
+  user: string
+  clientId: string
+}
 
 type Name = 'clientId' | 'user' | 'tenant'
 const NAMES: Readonly<Record<string, Name>> = { c: 'clientId', u: 'user', t: 'tenant' }

@@ -1,5 +1,5 @@
 import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../base/topic.ts'
-import type { TopicTemplate } from './acl-template.ts'
+import type { AclSubject, TopicTemplate } from './acl-template.ts'
 import { filterCovers, filtersOverlap } from './filter-subset.ts'
 import { globMatches } from './glob.ts'
 
@@ -26,13 +26,6 @@ export interface AclRule {
   tenants: readonly string[] | null
   clients: readonly string[] | null
   topics: readonly TopicTemplate[]
-}
-
-/** The client for which the ACL is evaluated. */
-export interface AclSubject {
-  tenant: string
-  user: string
-  clientId: string
 }
 
 interface Entry {

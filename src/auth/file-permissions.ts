@@ -1,5 +1,6 @@
 import type { Permissions } from '../plugin/contract.ts'
-import type { AclSubject, ClientAcl } from './acl.ts'
+import type { ClientAcl } from './acl.ts'
+import type { AclSubject } from './acl-template.ts'
 
 /** The current rules of the users file. Every reload creates a new object. */
 export interface FileRules {

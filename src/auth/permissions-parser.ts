@@ -1,5 +1,6 @@
 import type { Permissions } from '../plugin/contract.ts'
-import { type Acl, AclIndex, type AclRule, type AclSubject } from './acl.ts'
+import { type Acl, AclIndex, type AclRule } from './acl.ts'
+import type { AclSubject } from './acl-template.ts'
 import { TopicTemplate } from './acl-template.ts'
 import { ALL_PERMISSIONS } from './none.ts'
 

@@ -5,12 +5,14 @@ import { readConfigFile } from './config-file.ts'
 import { checkRules } from './cross-validation.ts'
 import { INPUT_ROOT } from './input-schema.ts'
 import { Layers, type Source } from './layers.ts'
+import type { LoadedConfig } from './loaded-config.ts'
 import type { Environment } from './references.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { findWarnings } from './warnings.ts'
 
 export { exampleFile } from './example.ts'
 export { jsonSchema } from './json-schema.ts'
+export type { LoadedConfig } from './loaded-config.ts'
 export { printConfig } from './print.ts'
 export type { Config, ListenerConfig } from './schema.ts'
 export type { Source }
@@ -36,16 +38,6 @@ export interface Machine {
   memoryBytes: number
   /** Number of CPU cores available to this process. */
   cores: number
-}
-
-export interface LoadedConfig {
-  config: Config
-  /** Source of every value, by its dotted key. */
-  origins: Map<string, Source>
-  /** Keys whose value came from a file and is never printed. */
-  hidden: ReadonlySet<string>
-  /** One line for each setting that is valid but probably not what the operator meant. */
-  warnings: string[]
 }
 
 export interface InspectedConfig extends LoadedConfig {

@@ -1,8 +1,8 @@
 import { stringify } from 'yaml'
 import type { OptionSpec, OptionTable } from '../base/option.ts'
 import { MASK } from '../base/redaction.ts'
-import type { LoadedConfig } from './index.ts'
 import { join, type Path } from './keys.ts'
+import type { LoadedConfig } from './loaded-config.ts'
 import { SCHEMA } from './schema.ts'
 import { isSecret, maskUrl } from './secrets.ts'
 

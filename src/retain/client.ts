@@ -3,20 +3,18 @@ import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../base/topic.ts'
-import type { RangeClient } from '../kv/client/client.ts'
 import type { PeerClocks } from '../rpc/index.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainResult, RetainSetOptions, RetainStats } from './contract.ts'
 import { RetainFull } from './errors.ts'
 import type { RetainObserver } from './observer.ts'
 import { PendingWrites } from './pending-writes.ts'
 import { RetainQuota } from './quota.ts'
+import type { RetainRanges } from './ranges.ts'
 import { type OtherNodes, RemoteWriteBarrier } from './remote-write-barrier.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
-import type { RetainQuery, RetainQueryResult } from './store/coprocessor.ts'
+import type { RetainQuery } from './store/coprocessor.ts'
 import { TopicMatcher } from './store/matcher.ts'
 import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
-
-export type RetainRanges = RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult>
 
 /**
  * Maximum number of range queries per `match` call. After that many, the call returns an empty page, which lets the

@@ -1,7 +1,7 @@
 import type { TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
-import type { RetainRanges } from './client.ts'
 import type { RetainLimits } from './contract.ts'
+import type { RetainRanges } from './ranges.ts'
 import { afterSubtree, tenantStart } from './store/schema.ts'
 import type { Usage } from './store/usage-index.ts'
 

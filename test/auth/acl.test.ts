@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { AclIndex, type AclSubject, type ClientAcl } from '../../src/auth/acl.ts'
+import { AclIndex, type ClientAcl } from '../../src/auth/acl.ts'
+import type { AclSubject } from '../../src/auth/acl-template.ts'
 import { TopicTemplate } from '../../src/auth/acl-template.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
 import { isValidTopicFilter, topicMatches } from '../../src/base/topic.ts'

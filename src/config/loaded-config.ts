@@ -1,0 +1,12 @@
+import type { Source } from './layers.ts'
+import type { Config } from './schema.ts'
+
+export interface LoadedConfig {
+  config: Config
+  /** Source of every value, by its dotted key. */
+  origins: Map<string, Source>
+  /** Keys whose value came from a file and is never printed. */
+  hidden: ReadonlySet<string>
+  /** One line for each setting that is valid but probably not what the operator meant. */
+  warnings: string[]
+}
