@@ -18,14 +18,20 @@ export function within(key: Uint8Array, bounds: { start?: Uint8Array | undefined
   return bounds.end === undefined || compareBytes(key, bounds.end) < 0
 }
 
-/** Returns the later of two inclusive start keys. Undefined is unlimited. */
+/**
+ * Returns the later of two inclusive start keys of key ranges. An undefined start key means that the range has no lower
+ * bound.
+ */
 export function laterStart(a: Uint8Array | undefined, b: Uint8Array | undefined): Uint8Array | undefined {
   if (a === undefined) return b
   if (b === undefined) return a
   return compareBytes(a, b) >= 0 ? a : b
 }
 
-/** Returns the earlier of two exclusive end keys. Undefined is unlimited. */
+/**
+ * Returns the earlier of two exclusive end keys of key ranges. An undefined end key means that the range has no upper
+ * bound.
+ */
 export function earlierEnd(a: Uint8Array | undefined, b: Uint8Array | undefined): Uint8Array | undefined {
   if (a === undefined) return b
   if (b === undefined) return a
@@ -37,7 +43,7 @@ export function overlaps(a: Bounds, b: Bounds): boolean {
   return startsBefore(a, b) && startsBefore(b, a)
 }
 
-/** Returns the sections of `whole` that none of `parts` covers. */
+/** Returns the sections of the key range `whole` that none of the key ranges in `parts` covers. */
 export function subtract(whole: Bounds, parts: readonly Bounds[]): Bounds[] {
   let left: Bounds[] = [{ start: whole.start, end: whole.end }]
   for (const part of parts) left = left.flatMap((each) => (overlaps(each, part) ? around(each, part) : [each]))

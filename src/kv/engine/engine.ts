@@ -5,15 +5,18 @@
  * Keys and values are immutable: the caller must not modify them after writing or reading them.
  */
 export interface Engine {
-  /** False if nothing survives the process, so that a store can skip writes that only a restart would read. */
+  /**
+   * False if the engine keeps its data only in memory. Callers can then skip writes that are needed only for recovery
+   * after a restart.
+   */
   readonly persistent: boolean
   /** The value of `key`, or undefined. */
   get(family: Family, key: Uint8Array): Uint8Array | undefined
   /** Opens a cursor over a snapshot of [start, end). The caller must close it. */
   cursor(family: Family, bounds: Bounds): Cursor
   /**
-   * Loads keys into memory, so that a cursor does not block on the disk. Never rejects. Returns null if it is not
-   * worthwhile.
+   * Loads a range of keys into the cache in the background, so that a later cursor does not block on the disk. Never
+   * rejects. Returns null if prefetching is not worthwhile.
    */
   prefetch?(family: Family, scan: Scan): Promise<void> | null
   /**
@@ -43,7 +46,7 @@ export interface Bounds {
   end?: Uint8Array | undefined
 }
 
-/** The first keys of [start, end), limited by their number and by the total size of their values. */
+/** A request for the first keys of [start, end), limited by their number and by the total size of their values. */
 export interface Scan {
   start: Uint8Array
   end: Uint8Array
@@ -75,8 +78,8 @@ export type Write =
 export interface Batch {
   writes: { family: Family; write: Write }[]
   /**
-   * If true, the write resolves after an fdatasync. If false, it resolves once readable, and the next synced batch
-   * makes it durable.
+   * If true, writing the batch resolves after an fdatasync. If false, it resolves once the batch is readable, and the
+   * next synced batch makes it durable.
    */
   sync: boolean
 }
@@ -88,7 +91,7 @@ export interface EngineStats {
   diskBytes?: number
   batches: number
   syncs: number
-  /** The disk's backlog; absent for the memory engine. */
+  /** Indicators of how far the disk is behind the writes; absent for the memory engine. */
   pressure?: EnginePressure
 }
 

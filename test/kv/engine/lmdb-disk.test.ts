@@ -99,8 +99,8 @@ describe('lost writes are reported and the data is refused', () => {
   test('a newer format, which is left unchanged', async () => {
     const path = newDirectory(MEMORY)
     await fill(path, 1, 1)
-    const { environment, own } = openEnvironment(join(path, 'lmdb'), { mapBytes: MIB, families: [] })
-    own.putSync(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))
+    const { environment, internal } = openEnvironment(join(path, 'lmdb'), { mapBytes: MIB, families: [] })
+    internal.putSync(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))
     await environment.close()
     const refused = { code: 'STORAGE_FAILED', message: expect.stringContaining('format 9 is newer') }
     await expect(open(path)).rejects.toMatchObject(refused)

@@ -17,7 +17,7 @@ import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { closeDatabase, openDatabase } from '../../../src/kv/engine/rocksdb/database.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
-import { OWN_FAMILY, PENDING_KEY } from '../../../src/kv/engine/rocksdb/layout.ts'
+import { INTERNAL_FAMILY, PENDING_KEY } from '../../../src/kv/engine/rocksdb/layout.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../src/kv/engine/rocksdb/tuning.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
@@ -171,7 +171,7 @@ describe('opening is refused for', () => {
     const path = await filledDirectory()
     await withDatabase(path, (binding, database, columns) => {
       const batch = binding.batch_init()
-      binding.batch_put(batch, FORMAT_KEY, Buffer.from([0, 0, 0, 9]), { column: columns[OWN_FAMILY]! })
+      binding.batch_put(batch, FORMAT_KEY, Buffer.from([0, 0, 0, 9]), { column: columns[INTERNAL_FAMILY]! })
       binding.batch_write(database, batch, { sync: true })
     })
     const refused = { code: 'STORAGE_FAILED', message: expect.stringContaining('format 9 is newer') }
@@ -262,14 +262,14 @@ describe('a large deleteRange', () => {
     record = group.bytes.slice(0, group.used)
     await withDatabase(path, (binding, database, columns) => {
       const batch = binding.batch_init()
-      binding.batch_put(batch, PENDING_KEY, record!, { column: columns[OWN_FAMILY]! })
+      binding.batch_put(batch, PENDING_KEY, record!, { column: columns[INTERNAL_FAMILY]! })
       binding.batch_write(database, batch, { sync: true })
     })
     const next = await open(path)
     expect([count(next, 'inbox'), next.get('inbox', bytes('00000005'))]).toEqual([1, Buffer.from('after')])
     await next.close()
     await withDatabase(path, (binding, database, columns) => {
-      const options = { column: columns[OWN_FAMILY]!, valueEncoding: 'buffer' } as const
+      const options = { column: columns[INTERNAL_FAMILY]!, valueEncoding: 'buffer' } as const
       expect(binding.db_get_many_sync(database, [PENDING_KEY], options)).toEqual([undefined])
     })
   })

@@ -8,7 +8,7 @@ export interface Now {
 }
 
 /**
- * A write by the local node to the gossiped state. Validate it with {@link import('./overlay.ts').OverlayCore.refuses}
+ * A write by the local node to the gossiped state. Validate it with `OverlayCore.refuses`
  * first.
  */
 export type Write =

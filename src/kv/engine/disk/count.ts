@@ -1,10 +1,16 @@
 import type { Cursor } from '../engine.ts'
 
-/** The size of a family with fewer entries and bytes than this is counted exactly. */
+/**
+ * The size of a column family is counted exactly, instead of estimated, if it has fewer entries and bytes than these
+ * limits.
+ */
 const COUNTED_ROWS = 64
 const COUNTED_BYTES = 64 * 1024
 
-/** Sums the bytes of a family's first entries. `all` is true if that was the whole family. Closes the cursor. */
+/**
+ * Sums the sizes of the first entries of a column family, and closes the cursor. `all` is true if the family has no
+ * further entries.
+ */
 export function countFirst(cursor: Cursor): { bytes: number; all: boolean } {
   let bytes = 0
   let all = false

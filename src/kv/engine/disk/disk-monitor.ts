@@ -5,26 +5,26 @@ import { diskSpace } from './disk-space.ts'
 const POLL_MS = 1_000
 
 /** Polls the disk's free space once per second, together with statistics that the engine supplies. */
-export class DiskMonitor<Seen> {
+export class DiskMonitor<Stats> {
   readonly #path: string
   readonly #clock: Clock
-  readonly #readStats: () => Promise<Seen> | Seen
+  readonly #readStats: () => Promise<Stats> | Stats
   #stopTimer: (() => void) | null = null
   #stopped = false
-  /** The free space available to this user. */
+  /** The free disk space, in bytes, that the broker's operating system user may use. */
   freeBytes = Number.POSITIVE_INFINITY
   diskBytes = 0
-  seen: Seen
+  engineStats: Stats
 
-  /** @param first the value of `seen` until the first poll */
-  constructor(path: string, clock: Clock, readStats: () => Promise<Seen> | Seen, first: Seen) {
+  /** @param first the storage engine statistics to report until the first poll has completed */
+  constructor(path: string, clock: Clock, readStats: () => Promise<Stats> | Stats, first: Stats) {
     this.#path = path
     this.#clock = clock
     this.#readStats = readStats
-    this.seen = first
+    this.engineStats = first
   }
 
-  /** Polls once, and then periodically until {@link stop}. */
+  /** Polls the disk's free space now, and then periodically until {@link stop} is called. */
   async start(): Promise<void> {
     await this.#poll()
     if (this.#stopped) return
@@ -36,13 +36,13 @@ export class DiskMonitor<Seen> {
     this.#stopTimer?.()
   }
 
-  /** A failed poll keeps the previous values, because it must not stop a database that still works. */
+  /** Reads the free disk space. If that fails, the previous values are kept, because the database may still work. */
   async #poll(): Promise<void> {
     try {
       const { freeBytes, totalBytes } = diskSpace(this.#path, await statfs(this.#path))
       this.freeBytes = freeBytes
       this.diskBytes = totalBytes
-      if (!this.#stopped) this.seen = await this.#readStats()
+      if (!this.#stopped) this.engineStats = await this.#readStats()
     } catch {
       return
     }

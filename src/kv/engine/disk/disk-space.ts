@@ -11,7 +11,7 @@ interface FileSystemStats {
 
 const DF_TIMEOUT_MS = 2_000
 
-/** Fragment sizes by file system type and `bsize`, so that `df` runs once per thread. */
+/** Caches the block size (`frsize`) of each file system by its type and `bsize`, so that `df` runs once per thread. */
 const fragmentSizes = new Map<string, number>()
 
 /**
@@ -25,7 +25,10 @@ export function diskSpace(path: string, stats: FileSystemStats): { freeBytes: nu
   return { freeBytes: stats.bavail * unit, totalBytes: stats.blocks * unit }
 }
 
-/** For versions of Node.js that do not report `frsize`. Only Linux has two sizes in `statfs`. */
+/**
+ * Finds the unit of the `statfs` block counts when Node.js does not report `frsize`. It can differ from `bsize` only on
+ * Linux.
+ */
 function fragmentSize(path: string, { type, bsize, blocks }: FileSystemStats): number {
   if (process.platform !== 'linux') return bsize
   const key = `${type}:${bsize}`
@@ -35,8 +38,9 @@ function fragmentSize(path: string, { type, bsize, blocks }: FileSystemStats): n
 }
 
 /**
- * Divides the total size that `df` prints by the block count. Rounding to a power of two absorbs a file system that
- * grows between the two readings. Returns null if `df` is missing or fails.
+ * Derives the file system's block size by dividing the total size that `df` prints by the block count. The result is
+ * rounded to a power of two, in case the file system grows between the two readings. Returns null if `df` is missing or
+ * fails.
  */
 function fragmentSizeFromDf(path: string, blocks: number): number | null {
   const { stdout } = spawnSync('df', ['-Pk', resolve(path)], { encoding: 'utf8', timeout: DF_TIMEOUT_MS })

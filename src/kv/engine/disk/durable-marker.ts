@@ -3,11 +3,14 @@ import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { syncDirectory } from '../../../base/io/sync-directory.ts'
 
-/** A slot is: batch number u64 LE | magic u32 | CRC-32 of the preceding bytes u32. */
+/**
+ * The file stores the last durable batch number in two slots. Each is: batch number u64 LE | magic u32 | CRC-32 of the
+ * preceding bytes u32.
+ */
 const SLOT_BYTES = 16
-/** Each slot has its own sector, so that a torn write damages only one. */
+/** The two copies of the batch number are in different disk sectors, so that a torn write damages only one. */
 const SLOT_DISTANCE = 512
-const MARK = 0x464d5131
+const MAGIC = 0x464d5131
 
 /**
  * The durable marker: a file next to the database with the sequence number of a batch that is known to be durable. A
@@ -18,8 +21,8 @@ const MARK = 0x464d5131
  */
 export class DurableMarker {
   readonly #file: number
-  #turn = 0
-  /** The stored batch number, or null if neither slot is valid. */
+  #nextSlot = 0
+  /** The last durable batch number that the file records, or null if both of its copies are invalid. */
   number: number | null = null
 
   constructor(path: string) {
@@ -30,24 +33,27 @@ export class DurableMarker {
     for (const [slot, number] of slots.entries()) {
       if (number === null || (this.number !== null && number < this.number)) continue
       this.number = number
-      this.#turn = 1 - slot
+      this.#nextSlot = 1 - slot
     }
   }
 
-  /** Writes the number and blocks until it is on disk. */
+  /** Records the sequence number of the last durable batch in the file, and blocks until the file is synced. */
   write(number: number): void {
-    this.note(number)
+    this.writeUnsynced(number)
     fdatasyncSync(this.#file)
-    this.#turn = 1 - this.#turn
+    this.#nextSlot = 1 - this.#nextSlot
   }
 
-  /** Writes the number without syncing. It survives a process crash, but not a power loss. */
-  note(number: number): void {
+  /**
+   * Records the sequence number of the last durable batch without syncing the file. The record survives a process
+   * crash, but not a power loss.
+   */
+  writeUnsynced(number: number): void {
     const slot = Buffer.alloc(SLOT_BYTES)
     slot.writeBigUInt64LE(BigInt(number), 0)
-    slot.writeUInt32LE(MARK, 8)
+    slot.writeUInt32LE(MAGIC, 8)
     slot.writeUInt32LE(crc32(slot.subarray(0, 12)), 12)
-    writeSync(this.#file, slot, 0, SLOT_BYTES, this.#turn * SLOT_DISTANCE)
+    writeSync(this.#file, slot, 0, SLOT_BYTES, this.#nextSlot * SLOT_DISTANCE)
     this.number = number
   }
 
@@ -66,7 +72,7 @@ export class DurableMarker {
   #read(slot: number): number | null {
     const bytes = Buffer.alloc(SLOT_BYTES)
     if (readSync(this.#file, bytes, 0, SLOT_BYTES, slot * SLOT_DISTANCE) < SLOT_BYTES) return null
-    if (bytes.readUInt32LE(8) !== MARK || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null
+    if (bytes.readUInt32LE(8) !== MAGIC || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null
     return Number(bytes.readBigUInt64LE(0))
   }
 }

@@ -12,19 +12,19 @@ export interface GroupCommitOptions {
   clock: Clock
   /** The sequence number of the last batch in the database. */
   number: number
-  /** A write that takes longer is reported by {@link GroupCommit.health}. Default 10,000 ms. */
+  /** A disk write that takes longer than this is reported as hung by {@link GroupCommit.health}. Default 10,000 ms. */
   hangMs?: number | undefined
   /** Enables value deduplication: see `value-dedup.ts`. */
   share?: Share
-  /** Called before a group's batches are written. */
+  /** Called before a group of write batches is sent to the disk. */
   begin?: (batches: readonly Batch[]) => void
-  /** Called once a group is written and visible to reads. */
+  /** Called once a group of write batches is in the database and visible to reads. */
   onWritten?: (group: WriteGroup) => void
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: ((error: Error) => void) | undefined
 }
 
-/** Once a group reaches this size, further batches start a new one. */
+/** The size in bytes at which a group commit is full. Further write batches go into the next group. */
 const GROUP_BYTES_MAX = 16 * 1024 * 1024
 
 /**
@@ -35,12 +35,12 @@ const GROUP_BYTES_MAX = 16 * 1024 * 1024
 export class GroupCommit {
   readonly #options: GroupCommitOptions
   readonly #pool = new WriteGroupPool()
-  /** Groups waiting to be written. The last one is still being filled. */
+  /** Groups of write batches that wait for the disk. New batches are still being added to the last group. */
   #queue: WriteGroup[] = []
   #inFlight: WriteGroup | null = null
   #sentMs = 0
   #scheduled = false
-  /** Callbacks that run as soon as no group is in flight. */
+  /** Callbacks that run as soon as no disk write is in flight. */
   #calls: (() => void)[] = []
   #number: number
   #durable: number
@@ -66,17 +66,17 @@ export class GroupCommit {
     return this.#number
   }
 
-  /** Whether the disk or the writer failed. */
+  /** True if a disk write has failed or the storage thread has died. */
   get failed(): boolean {
     return this.#failure !== null
   }
 
-  /** The numbers of batches and syncs since startup. */
+  /** The numbers of write batches and of disk syncs since startup. */
   get counts(): { batches: number; syncs: number } {
     return { batches: this.#batches, syncs: this.#syncs }
   }
 
-  /** How long the current group has been in flight. */
+  /** How long the current disk write has been in flight, in ms. */
   get oldestWriteMs(): number {
     return this.#inFlight === null ? 0 : this.#options.clock.monotonic() - this.#sentMs
   }
@@ -85,9 +85,9 @@ export class GroupCommit {
     return this.#add((group) => group.add(batch, this.#options.share))
   }
 
-  /** Deletes some of the engine's internal keys. The deletion becomes durable with the next synced batch. */
-  removeOwn(keys: readonly Uint8Array[]): Promise<void> {
-    return this.#add((group) => group.addOwnDeletes(keys))
+  /** Deletes some of the storage engine's internal keys. The deletion becomes durable with the next synced batch. */
+  removeInternal(keys: readonly Uint8Array[]): Promise<void> {
+    return this.#add((group) => group.addInternalDeletes(keys))
   }
 
   #add(fill: (group: WriteGroup) => void): Promise<void> {
@@ -105,7 +105,7 @@ export class GroupCommit {
     })
   }
 
-  /** Runs `work` while no batch is in flight, so that all its reads see the state of batch {@link lastWritten}. */
+  /** Runs `work` while no write is in flight, so that all its reads see the database as of the last written batch. */
   between<Result>(work: () => Result): Promise<Result> {
     return new Promise((resolve, reject) => {
       const call = () => {

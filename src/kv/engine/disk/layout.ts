@@ -6,7 +6,7 @@
  *   batch:  length u32, including the header | number of deleteRanges u32 | writes
  *   write:  type u8 | index of the family in FAMILIES u8 | key length u32 | value length u32 | key | value
  *
- * The family index OWN_PLACE selects the engine's internal keys. For a deleteRange, the value is the end key.
+ * The family index INTERNAL_FAMILY_INDEX selects the engine's internal keys. For a deleteRange, the value is the end key.
  */
 
 export const BATCH_HEADER_BYTES = 8
@@ -15,13 +15,15 @@ export const PUT = 0
 export const DELETE = 1
 export const DELETE_RANGE = 2
 
-/** The family index of the engine's internal keys. */
-export const OWN_PLACE = 255
+/** The column family index that marks a write to one of the storage engine's internal keys. */
+export const INTERNAL_FAMILY_INDEX = 255
 /** The version of the engine's on-disk format (u32 BE). A newer one is refused. Version 2 added deduplicated values. */
 export const FORMAT = 2
 export const FORMAT_KEY = Buffer.from('format')
-/** The key of the last batch's sequence number (u64 BE), which every write updates. */
-export const NUMBER_KEY = Buffer.from('number')
+/**
+ * The internal database key that stores the sequence number of the last write batch (u64 BE). Every write updates it.
+ */
+export const LAST_BATCH_KEY = Buffer.from('number')
 
 export interface Write {
   type: number
@@ -30,20 +32,14 @@ export interface Write {
   value: Uint8Array
 }
 
-/**
- * @param number a whole number, at most 2^53
- * @returns as u64 BE
- */
+/** Encodes a whole number of at most 2^53 as a big-endian u64. */
 export function encodeNumber(number: number): Buffer {
   const bytes = Buffer.allocUnsafe(8)
   bytes.writeBigUInt64BE(BigInt(number))
   return bytes
 }
 
-/**
- * @param bytes the output of {@link encodeNumber}
- * @returns 0 if `bytes` is undefined
- */
+/** Decodes a big-endian u64. Returns 0 if `bytes` is undefined. */
 export function decodeNumber(bytes: Uint8Array | undefined): number {
   if (bytes === undefined) return 0
   return Number(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readBigUInt64BE())
@@ -63,8 +59,8 @@ export function* writesOf(bytes: Uint8Array, from: number, to: number): Generato
 }
 
 /**
- * @param view a view of the same bytes
- * @returns its key and value are views, not copies
+ * Decodes the serialized put, delete or deleteRange at offset `at`. `view` must cover the same bytes as the array. The
+ * returned key and value are views, not copies.
  */
 export function readWrite({ buffer, byteOffset }: Uint8Array, view: DataView, at: number): Write {
   const keyAt = at + WRITE_HEADER_BYTES

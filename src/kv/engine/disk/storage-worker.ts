@@ -1,6 +1,6 @@
 import type { MessagePort } from 'node:worker_threads'
 import { DurableMarker } from './durable-marker.ts'
-import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.ts'
+import { decodeNumber, FORMAT, FORMAT_KEY, LAST_BATCH_KEY } from './layout.ts'
 
 /**
  * The storage worker: the thread that writes groups of batches, because a synced write blocks until it is on disk.
@@ -11,11 +11,11 @@ import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.ts'
 
 export interface StorageWorkerData {
   /** The path of the file that records the sequence number of the last durable batch. */
-  sidePath: string
+  markerPath: string
   acceptLoss: boolean
   families: readonly string[]
   /** The shared memory through which the main thread passes write batches to the storage worker. */
-  mailbox: Uint8Array
+  sharedBuffer: Uint8Array
 }
 
 /** Writes groups of batches to a database. All methods block, and throw if the disk fails. */
@@ -25,9 +25,9 @@ export interface BatchWriter {
   /** True if the database's syncs reach the drive, but do not flush the drive's volatile cache. */
   readonly leavesDriveCache?: boolean
   /** Reads one of the storage engine's internal keys, such as its format version. */
-  getOwn(key: Uint8Array): Uint8Array | undefined
+  getInternal(key: Uint8Array): Uint8Array | undefined
   /** Writes one of the storage engine's internal keys and syncs it to disk. */
-  putOwn(key: Uint8Array, value: Uint8Array): void
+  putInternal(key: Uint8Array, value: Uint8Array): void
   /** Completes a database write that a crash interrupted. */
   resume(): void
   /** Writes a group of batches. `first` is the sequence number of the group's first batch. */
@@ -40,7 +40,7 @@ export interface BatchWriter {
 /** A request to write a group of batches. Their bytes are in shared memory or, if too large for it, in `enclosed`. */
 interface GroupRequest {
   type: 'group'
-  enclosed: Uint8Array | null
+  inline: Uint8Array | null
   bytes: number
   first: number
   count: number
@@ -70,13 +70,13 @@ export type Reply =
   | { type: 'failed'; message: string }
   | { type: 'closed' }
 
-/** The minimum interval between two syncs of the durable marker. */
+/** The minimum interval between two syncs of the file that records the last durable batch number. */
 const MARKER_SYNC_MS = 100
 
 export class StorageWorker {
   readonly #port: MessagePort
   readonly #writer: BatchWriter
-  readonly #mailbox: Uint8Array
+  readonly #sharedBuffer: Uint8Array
   #marker: DurableMarker | null = null
   #written = 0
   #durable = 0
@@ -87,24 +87,24 @@ export class StorageWorker {
   constructor(port: MessagePort, writer: BatchWriter, setup: StorageWorkerData) {
     this.#port = port
     this.#writer = writer
-    this.#mailbox = setup.mailbox
+    this.#sharedBuffer = setup.sharedBuffer
     this.#open(setup)
     port.on('message', (request: Request) => this.#handle(request))
   }
 
-  #open({ sidePath, acceptLoss }: StorageWorkerData): void {
-    const format = this.#writer.getOwn(FORMAT_KEY)
-    const number = decodeNumber(this.#writer.getOwn(NUMBER_KEY))
+  #open({ markerPath, acceptLoss }: StorageWorkerData): void {
+    const format = this.#writer.getInternal(FORMAT_KEY)
+    const number = decodeNumber(this.#writer.getInternal(LAST_BATCH_KEY))
     if (format !== undefined && Buffer.from(format).readUInt32BE() > FORMAT) {
       throw new Error(
         `its format ${Buffer.from(format).readUInt32BE()} is newer than ${FORMAT}, the latest that this release supports`,
       )
     }
-    const marker = new DurableMarker(sidePath)
+    const marker = new DurableMarker(markerPath)
     const known = marker.number
     if (!acceptLoss && known === null && number > 0) {
       throw new Error(
-        `"${sidePath}" is missing or damaged, so batches after ${number} may be lost; use --accept-loss to start anyway`,
+        `"${markerPath}" is missing or damaged, so batches after ${number} may be lost; use --accept-loss to start anyway`,
       )
     }
     const lost = Math.max(0, (known ?? 0) - number)
@@ -117,7 +117,7 @@ export class StorageWorker {
     if (format === undefined || Buffer.from(format).readUInt32BE() < FORMAT) {
       const bytes = Buffer.alloc(4)
       bytes.writeUInt32BE(FORMAT)
-      this.#writer.putOwn(FORMAT_KEY, bytes)
+      this.#writer.putInternal(FORMAT_KEY, bytes)
     }
     this.#writer.resume()
     this.#written = number
@@ -142,18 +142,18 @@ export class StorageWorker {
     }
   }
 
-  #writeGroup({ enclosed, bytes, first, count, sync }: GroupRequest): void {
-    this.#writer.writeGroup(enclosed ?? this.#mailbox.subarray(0, bytes), first, sync)
+  #writeGroup({ inline, bytes, first, count, sync }: GroupRequest): void {
+    this.#writer.writeGroup(inline ?? this.#sharedBuffer.subarray(0, bytes), first, sync)
     this.#written = first + count - 1
     if (sync) {
       this.#markDurable()
-      this.#marker?.note(this.#durable)
+      this.#marker?.writeUnsynced(this.#durable)
     }
     this.#post({ type: 'written', durable: this.#durable, syncs: this.#writer.syncs })
     if (sync) this.#scheduleMarkerSync()
   }
 
-  /** Call after the database has synced all that is written. */
+  /** Records that all written batches are durable. Must be called only after the database has been synced. */
   #markDurable(): void {
     if (this.#writer.leavesDriveCache) this.#marker?.flushDriveCache()
     this.#durable = this.#written

@@ -16,15 +16,19 @@ export const SHARED_PREFIX: Uint8Array = Buffer.from('shared')
 const MARK = Buffer.from([0xf1, 0x0c, 0x6b, 0x5a, 0xe2, 0x94, 0x01, 0xdd])
 const NUMBER_BYTES = 13
 const REFERENCE_BYTES = MARK.length + NUMBER_BYTES
-/** With fewer keys or shorter values, the saving is not worth an extra lookup on every read. */
+/**
+ * A value is deduplicated only if it has this many keys and bytes. Below that, the saving is not worth an extra lookup
+ * on every read.
+ */
 const KEYS_MIN = 8
 const VALUE_BYTES_MIN = 256
 
-/** Allocates the id of a value that keys of one family will share. */
-export type Share = (place: number, bytes: number) => number
+/** Allocates the id of a deduplicated value, which several keys of one column family will refer to. */
+export type Share = (familyIndex: number, bytes: number) => number
 
 /**
- * True if a stored value is a reference. A user value that looks like one is escaped by storing it as a shared value.
+ * True if a stored value is a reference to a deduplicated value. A caller's value that happens to look like a reference
+ * is escaped by storing it as a deduplicated value.
  */
 export function isReference(value: Uint8Array): boolean {
   if (value.length !== REFERENCE_BYTES || value[0] !== MARK[0]) return false
@@ -32,7 +36,7 @@ export function isReference(value: Uint8Array): boolean {
   return true
 }
 
-/** Returns the internal key of the value that a reference points to. */
+/** Returns the internal database key of the deduplicated value that a reference points to. */
 export function sharedKeyOf(reference: Uint8Array): Uint8Array {
   const key = Buffer.allocUnsafe(SHARED_PREFIX.length + NUMBER_BYTES)
   key.set(SHARED_PREFIX)
@@ -52,21 +56,23 @@ export function sharedBytesOf(key: Uint8Array): number {
   return viewOf(key).getUint32(SHARED_PREFIX.length + 8)
 }
 
-export function sharedPlaceOf(key: Uint8Array): number {
+export function sharedFamilyIndexOf(key: Uint8Array): number {
   return key[SHARED_PREFIX.length + 12]!
 }
 
-export function referenceTo(id: number, bytes: number, place: number): Uint8Array {
+export function referenceTo(id: number, bytes: number, familyIndex: number): Uint8Array {
   const reference = Buffer.allocUnsafe(REFERENCE_BYTES)
   reference.set(MARK)
   reference.writeUInt32BE(Math.floor(id / 0x1_0000_0000), 8)
   reference.writeUInt32BE(id % 0x1_0000_0000, 12)
   reference.writeUInt32BE(bytes, 16)
-  reference[20] = place
+  reference[20] = familyIndex
   return reference
 }
 
-/** Returns the values of a batch that should be deduplicated. Almost always there are none, and it returns null. */
+/**
+ * Returns the values of a write batch that should be deduplicated, or null if there are none, which is the usual case.
+ */
 export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array> | null {
   let found: Set<Uint8Array> | null = null
   let counts: Map<Uint8Array, number> | null = null
@@ -85,7 +91,7 @@ export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array>
   return found
 }
 
-/** Returns the exclusive upper bound of the keys of all shared values. */
+/** Returns the exclusive upper bound of the database keys under which deduplicated values are stored. */
 export function prefixEnd(): Uint8Array {
   const end = Buffer.from(SHARED_PREFIX)
   end[end.length - 1]!++

@@ -1,14 +1,20 @@
 import { assert } from '../../../base/assert.ts'
 import { type Batch, FAMILIES, type Family, type Write } from '../engine.ts'
-import { BATCH_HEADER_BYTES, DELETE, DELETE_RANGE, OWN_PLACE, PUT, WRITE_HEADER_BYTES } from './layout.ts'
+import { BATCH_HEADER_BYTES, DELETE, DELETE_RANGE, INTERNAL_FAMILY_INDEX, PUT, WRITE_HEADER_BYTES } from './layout.ts'
 import { findShared, referenceTo, type Share, sharedKeyOf } from './value-dedup.ts'
 
 // Hot path: every stored byte is copied here once, at about 0.2 us per write (bench/micro/rocksdb.ts).
 
-const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, place) => [family, place])) as Record<Family, number>
+const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, familyIndex) => [family, familyIndex])) as Record<
+  Family,
+  number
+>
 const TYPES: Record<Write['type'], number> = { put: PUT, delete: DELETE, deleteRange: DELETE_RANGE }
 const START_BYTES = 64 * 1024
-/** A larger buffer is not reused for the next group. */
+/**
+ * A serialization buffer that has grown beyond this size is freed instead of reused for the next group of write
+ * batches.
+ */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024
 const KEPT_MAX = 2
 /** Keys and values up to this length are copied with a loop, which is faster than `set()`. */
@@ -19,10 +25,10 @@ export class WriteGroup {
   bytes: Uint8Array
   used = 0
   readonly batches: Batch[] = []
-  /** The bytes of keys and values, by index in FAMILIES. */
+  /** The total size of the keys and values that these batches write to each column family, in the order of FAMILIES. */
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
-  /** The id of the last deduplicated value in this group, or 0. */
+  /** The id of the last deduplicated value that these write batches store, or 0 if they store none. */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []
   #view: DataView
@@ -32,7 +38,7 @@ export class WriteGroup {
     this.#view = new DataView(buffer)
   }
 
-  /** @param share enables value deduplication: see `value-dedup.ts` */
+  /** Serializes a write batch into the buffer. Passing `share` enables value deduplication: see `value-dedup.ts`. */
   add(batch: Batch, share: Share | null = null): void {
     const start = this.used
     this.#reserve(BATCH_HEADER_BYTES)
@@ -41,19 +47,19 @@ export class WriteGroup {
     const shared = share === null ? null : findShared(batch.writes)
     const references = shared === null ? null : new Map<Uint8Array, Uint8Array>()
     for (const { family, write } of batch.writes) {
-      const place = FAMILY_INDEXES[family]
+      const familyIndex = FAMILY_INDEXES[family]
       const { type, key, value } = partsOf(write)
       if (type === DELETE_RANGE) ranges++
       if (references !== null && type === PUT && shared!.has(value)) {
         let reference = references.get(value)
         if (reference === undefined) {
-          this.sharedId = share!(place, value.length)
-          reference = referenceTo(this.sharedId, value.length, place)
+          this.sharedId = share!(familyIndex, value.length)
+          reference = referenceTo(this.sharedId, value.length, familyIndex)
           references.set(value, reference)
-          this.#append(PUT, OWN_PLACE, sharedKeyOf(reference), value)
+          this.#append(PUT, INTERNAL_FAMILY_INDEX, sharedKeyOf(reference), value)
         }
-        this.#append(PUT, place, key, reference)
-      } else this.#append(type, place, key, value)
+        this.#append(PUT, familyIndex, key, reference)
+      } else this.#append(type, familyIndex, key, value)
     }
     this.#view.setUint32(start, this.used - start, true)
     this.#view.setUint32(start + 4, ranges, true)
@@ -62,23 +68,23 @@ export class WriteGroup {
   }
 
   /** Adds a batch that deletes some of the engine's internal keys. */
-  addOwnDeletes(keys: readonly Uint8Array[]): void {
+  addInternalDeletes(keys: readonly Uint8Array[]): void {
     const start = this.used
     this.#reserve(BATCH_HEADER_BYTES)
     this.used += BATCH_HEADER_BYTES
-    for (const key of keys) this.#append(DELETE, OWN_PLACE, key, NOTHING)
+    for (const key of keys) this.#append(DELETE, INTERNAL_FAMILY_INDEX, key, NOTHING)
     this.#view.setUint32(start, this.used - start, true)
     this.#view.setUint32(start + 4, 0, true)
     this.batches.push({ writes: [], sync: false })
   }
 
-  #append(type: number, place: number, key: Uint8Array, value: Uint8Array): void {
+  #append(type: number, familyIndex: number, key: Uint8Array, value: Uint8Array): void {
     const bytes = WRITE_HEADER_BYTES + key.length + value.length
     this.#reserve(bytes)
     const at = this.used
-    if (place !== OWN_PLACE) this.familyBytes[place]! += key.length + value.length
+    if (familyIndex !== INTERNAL_FAMILY_INDEX) this.familyBytes[familyIndex]! += key.length + value.length
     this.#view.setUint8(at, type)
-    this.#view.setUint8(at + 1, place)
+    this.#view.setUint8(at + 1, familyIndex)
     this.#view.setUint32(at + 2, key.length, true)
     this.#view.setUint32(at + 6, value.length, true)
     copy(key, this.bytes, at + WRITE_HEADER_BYTES)
@@ -97,7 +103,7 @@ export class WriteGroup {
   }
 }
 
-/** Reuses the buffers of groups that have been written. */
+/** A pool that reuses the serialization buffers of write batches after they have been written. */
 export class WriteGroupPool {
   #buffers: ArrayBuffer[] = []
 

@@ -5,30 +5,33 @@ import { startWorker } from './start-worker.ts'
 import type { GroupWriteResult, Opened, Reply } from './storage-worker.ts'
 import type { WriteGroup } from './write-group.ts'
 
-/** The engine's interface to the storage worker. Only one group may be in flight. */
+/** The storage engine's interface to its writer thread. Only one group of write batches may be in flight at a time. */
 export interface Writer {
   /**
-   * Copies and writes a group. Resolves once it is readable and, if it requests a sync, durable. Rejects if the disk
-   * fails.
+   * Copies a group of batches and writes it to the database. Resolves once the batches are readable and, if one
+   * requests a sync, durable. Rejects if the disk fails.
    */
   writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult>
   close(): Promise<void>
 }
 
 export interface WriterSetup {
-  /** The URL of the engine's `worker.js`. */
+  /** The URL of the built script that the storage thread runs. */
   worker: URL
-  sidePath: string
+  markerPath: string
   acceptLoss: boolean
-  /** Engine-specific data for the worker. */
+  /** The `workerData` fields that only the RocksDB or only the LMDB storage thread needs. */
   data: object
 }
 
 /** Called once when the disk or the worker fails, even if no write is pending. */
 export type OnFailure = (error: Error) => void
 
-/** The size of the shared buffer. A larger group is copied into its message instead. */
-const MAILBOX_BYTES = 4 * 1024 * 1024
+/**
+ * The size of the memory shared with the storage thread. A larger group of write batches is copied with `postMessage`
+ * instead.
+ */
+const SHARED_BUFFER_BYTES = 4 * 1024 * 1024
 
 /**
  * Starts the storage worker thread and sends it groups to write.
@@ -38,7 +41,7 @@ const MAILBOX_BYTES = 4 * 1024 * 1024
  */
 export class WorkerWriter implements Writer {
   readonly #worker: Worker
-  readonly #mailbox = new Uint8Array(new SharedArrayBuffer(MAILBOX_BYTES))
+  readonly #sharedBuffer = new Uint8Array(new SharedArrayBuffer(SHARED_BUFFER_BYTES))
   #waiting: { resolve: (reply: Reply) => void; reject: (error: Error) => void } | null = null
   #failure: Error | null = null
   #closing = false
@@ -46,12 +49,12 @@ export class WorkerWriter implements Writer {
 
   private constructor(setup: WriterSetup, onFailure: OnFailure) {
     this.#onFailure = onFailure
-    const { worker, data, sidePath, acceptLoss } = setup
+    const { worker, data, markerPath, acceptLoss } = setup
     this.#worker = startWorker(worker, 'storage', {
-      sidePath,
+      markerPath,
       acceptLoss,
       families: FAMILIES,
-      mailbox: this.#mailbox,
+      sharedBuffer: this.#sharedBuffer,
       ...data,
     })
     this.#worker.on('message', (reply: Reply) => this.#handleReply(reply))
@@ -59,7 +62,7 @@ export class WorkerWriter implements Writer {
     this.#worker.on('exit', () => this.#fail(new Error('the storage worker exited')))
   }
 
-  /** Starts the thread. Rejects with the reason if the database cannot be used. */
+  /** Starts the storage thread. Rejects with the reason if the database cannot be used. */
   static async open(setup: WriterSetup, onFailure: OnFailure): Promise<{ writer: WorkerWriter; opened: Opened }> {
     const writer = new WorkerWriter(setup, onFailure)
     const opened = await writer.#reply('opened')
@@ -70,9 +73,9 @@ export class WorkerWriter implements Writer {
     const { bytes, used, batches, sync } = group
     const written = this.#reply('written')
     if (this.#failure === null) {
-      const enclosed = used > MAILBOX_BYTES ? bytes.slice(0, used) : null
-      if (enclosed === null) this.#mailbox.set(bytes.subarray(0, used))
-      this.#worker.postMessage({ type: 'group', enclosed, bytes: used, first, count: batches.length, sync })
+      const inline = used > SHARED_BUFFER_BYTES ? bytes.slice(0, used) : null
+      if (inline === null) this.#sharedBuffer.set(bytes.subarray(0, used))
+      this.#worker.postMessage({ type: 'group', inline, bytes: used, first, count: batches.length, sync })
     }
     return written
   }

@@ -5,7 +5,7 @@ import {
   DELETE,
   decodeNumber,
   encodeNumber,
-  NUMBER_KEY,
+  LAST_BATCH_KEY,
   PUT,
   viewOf,
   type Write,
@@ -15,7 +15,7 @@ import type { BatchWriter } from '../disk/storage-worker.ts'
 import type { Environment } from './environment.ts'
 import { NODE_KEY } from './layout.ts'
 import { readPages } from './pages.ts'
-import { LengthFile } from './size-marker.ts'
+import { SizeMarker } from './size-marker.ts'
 import type { Tree } from './tree.ts'
 
 /** The number of keys that a deleteRange collects and deletes per step. */
@@ -28,37 +28,37 @@ const MIB = 1024 * 1024
  */
 export class LmdbBatchWriter implements BatchWriter {
   readonly #environment: Environment['environment']
-  readonly #own: Environment['own']
+  readonly #internal: Environment['internal']
   readonly #databases: Environment['databases']
   readonly #trees: readonly Tree[]
   readonly #path: string
-  readonly #length: LengthFile
+  readonly #length: SizeMarker
   #nextNode: number
   syncs = 0
 
-  constructor(path: string, { environment, own, databases, trees }: Environment) {
+  constructor(path: string, { environment, internal, databases, trees }: Environment) {
     this.#path = path
-    this.#length = new LengthFile(path)
+    this.#length = new SizeMarker(path)
     this.#environment = environment
-    this.#own = own
+    this.#internal = internal
     this.#databases = databases
     this.#trees = trees
-    // Node 0 is the root.
-    this.#nextNode = Math.max(1, decodeNumber(this.getOwn(NODE_KEY)))
+    // Long keys are stored in a tree of numbered nodes. Number 0 is its root, so new numbers start at 1.
+    this.#nextNode = Math.max(1, decodeNumber(this.getInternal(NODE_KEY)))
   }
 
-  getOwn(key: Uint8Array): Uint8Array | undefined {
-    return this.#own.get(Buffer.from(key))
+  getInternal(key: Uint8Array): Uint8Array | undefined {
+    return this.#internal.get(Buffer.from(key))
   }
 
-  putOwn(key: Uint8Array, value: Uint8Array): void {
-    this.#commit(() => this.#putOwn(key, value))
+  putInternal(key: Uint8Array, value: Uint8Array): void {
+    this.#commit(() => this.#putInternal(key, value))
   }
 
-  /** Nothing to recover, because transactions are atomic. */
+  /** LMDB needs no recovery after a crash, because its transactions are atomic. */
   resume(): void {}
 
-  /** Nothing to sync, because every commit is durable. */
+  /** LMDB needs no separate sync, because every commit is durable. */
   sync(): void {}
 
   close(): void {
@@ -67,8 +67,8 @@ export class LmdbBatchWriter implements BatchWriter {
   }
 
   /**
-   * Writes a group, and blocks until it is durable.
-   * @param first the sequence number of its first batch
+   * Writes a group of batches in one LMDB transaction, and blocks until it is durable.
+   * @param first the sequence number of the group's first batch
    */
   writeGroup(group: Uint8Array, first: number): void {
     if (!this.#hasSpace(group.length)) throw new Error('no space left on device')
@@ -81,8 +81,8 @@ export class LmdbBatchWriter implements BatchWriter {
         for (const write of writesOf(group, at + BATCH_HEADER_BYTES, end)) this.#apply(write)
         at = end
       }
-      if (this.#nextNode !== node) this.#putOwn(NODE_KEY, encodeNumber(this.#nextNode))
-      this.#putOwn(NUMBER_KEY, encodeNumber(number - 1))
+      if (this.#nextNode !== node) this.#putInternal(NODE_KEY, encodeNumber(this.#nextNode))
+      this.#putInternal(LAST_BATCH_KEY, encodeNumber(number - 1))
     })
   }
 
@@ -117,13 +117,13 @@ export class LmdbBatchWriter implements BatchWriter {
     }
   }
 
-  #putOwn(key: Uint8Array, value: Uint8Array): void {
-    this.#own.putSync(Buffer.from(key), Buffer.from(value))
+  #putInternal(key: Uint8Array, value: Uint8Array): void {
+    this.#internal.putSync(Buffer.from(key), Buffer.from(value))
   }
 
   #commit(work: () => void): void {
     this.#environment.transactionSync(work)
-    this.#length.note()
+    this.#length.record()
     this.syncs++
   }
 }

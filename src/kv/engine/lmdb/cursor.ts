@@ -13,7 +13,7 @@ const NOTHING = new Uint8Array(0)
  */
 export class LmdbCursor implements Cursor {
   readonly #tree: Tree
-  readonly #state: Transaction
+  readonly #transaction: Transaction
   readonly #bounds: Bounds
   readonly #released: (cursor: LmdbCursor) => void
   #walk: Walk | null = null
@@ -21,10 +21,10 @@ export class LmdbCursor implements Cursor {
   #isFresh = true
   #closed = false
 
-  /** Takes ownership of the read transaction `state`, and releases it on close. */
-  constructor(tree: Tree, state: Transaction, bounds: Bounds, released: (cursor: LmdbCursor) => void) {
+  /** The cursor takes ownership of the LMDB read transaction, and releases it when it is closed. */
+  constructor(tree: Tree, transaction: Transaction, bounds: Bounds, released: (cursor: LmdbCursor) => void) {
     this.#tree = tree
-    this.#state = state
+    this.#transaction = transaction
     this.#bounds = bounds
     this.#released = released
   }
@@ -51,7 +51,7 @@ export class LmdbCursor implements Cursor {
     assert(!this.#closed, 'A cursor was used after it was closed')
     this.#isFresh = false
     const { start, end } = this.#bounds
-    const last = this.#read(() => this.#tree.lastBefore(earlierEnd(end, key), this.#state))
+    const last = this.#read(() => this.#tree.lastBefore(earlierEnd(end, key), this.#transaction))
     if (last === null || (start !== undefined && compareBytes(last, start) < 0)) return this.#invalidate()
     return this.#seek(last)
   }
@@ -66,13 +66,13 @@ export class LmdbCursor implements Cursor {
     if (this.#closed) return
     this.#invalidate()
     this.#closed = true
-    this.#state.done()
+    this.#transaction.done()
     this.#released(this)
   }
 
   #seek(start: Uint8Array): boolean {
     this.#walk?.close()
-    this.#walk = this.#read(() => this.#tree.walk({ start, end: this.#bounds.end }, { state: this.#state }))
+    this.#walk = this.#read(() => this.#tree.walk({ start, end: this.#bounds.end }, { transaction: this.#transaction }))
     return this.#step()
   }
 

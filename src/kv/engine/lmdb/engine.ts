@@ -23,19 +23,17 @@ import {
 import { LmdbCursor } from './cursor.ts'
 import { type Pages, readPages } from './pages.ts'
 import { loadEnvironment } from './platform.ts'
-import { refuseShortFile } from './size-marker.ts'
+import { checkNotTruncated } from './size-marker.ts'
 import type { Tree } from './tree.ts'
 
 export interface LmdbOptions {
-  /**
-   * The directory of the database and its durable marker, created if missing. The caller must lock out other processes.
-   */
+  /** The database directory, which is created if missing. The caller must lock out other processes. */
   path: string
   /** Opens the database even if it has lost durable batches: see {@link LmdbEngine.lost}. Default false. */
   acceptLoss?: boolean
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: (error: Error) => void
-  /** A write that takes longer is reported by {@link LmdbEngine.health}. Default 10,000 ms. */
+  /** A disk write that takes longer than this is reported as hung by {@link LmdbEngine.health}. Default 10,000 ms. */
   hangMs?: number
   /**
    * The initial size of the memory map, which grows as needed. Default: the size of the disk, limited to 1 to 16 GiB.
@@ -44,7 +42,10 @@ export interface LmdbOptions {
   clock?: Clock
 }
 
-const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, place) => [family, place])) as Record<Family, number>
+const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, familyIndex) => [family, familyIndex])) as Record<
+  Family,
+  number
+>
 /** Bounds on the initial memory map. Emulators and some small machines have little address space. */
 const MAP_BYTES_MIN = 1024 ** 3
 const MAP_BYTES_MAX = 16 * 1024 ** 3
@@ -63,17 +64,17 @@ export class LmdbEngine implements Engine {
   readonly #environment: RootDatabase
   readonly #trees: readonly Tree[]
   readonly #writer: Writer
-  readonly #watch: DiskMonitor<Pages>
+  readonly #monitor: DiskMonitor<Pages>
   readonly #commit: GroupCommit
   readonly #cursors = new Set<LmdbCursor>()
   #closing: Promise<void> | null = null
   #released = false
 
-  private constructor({ options, environment, trees, writer, watch, opened }: Parts) {
+  private constructor({ options, environment, trees, writer, monitor, opened }: Parts) {
     this.#environment = environment
     this.#trees = trees
     this.#writer = writer
-    this.#watch = watch
+    this.#monitor = monitor
     const { hangMs, fatal, clock = systemClock } = options
     this.#commit = new GroupCommit({
       writer,
@@ -94,13 +95,13 @@ export class LmdbEngine implements Engine {
       const path = join(options.path, 'lmdb')
       await mkdir(path, { recursive: true })
       const mapBytes = options.mapBytes ?? (await defaultMapBytes(path))
-      refuseShortFile(path)
+      checkNotTruncated(path)
       const { environment, databases, trees } = openEnvironment(path, { mapBytes, families: FAMILIES })
       try {
         let engine: LmdbEngine | null = null
         const setup = {
           worker: new URL('./worker.js', import.meta.url),
-          sidePath: join(options.path, 'durable'),
+          markerPath: join(options.path, 'durable'),
           acceptLoss,
           data: { path, mapBytes },
         }
@@ -108,9 +109,9 @@ export class LmdbEngine implements Engine {
           if (engine !== null) engine.#commit.fail(error)
         })
         const readUsage = () => readPages(environment, databases)
-        const watch = new DiskMonitor(options.path, clock, readUsage, readUsage())
-        await watch.start()
-        engine = new LmdbEngine({ options, environment, trees, writer, watch, opened })
+        const monitor = new DiskMonitor(options.path, clock, readUsage, readUsage())
+        await monitor.start()
+        engine = new LmdbEngine({ options, environment, trees, writer, monitor, opened })
         return engine
       } catch (error) {
         await environment.close()
@@ -148,8 +149,8 @@ export class LmdbEngine implements Engine {
   }
 
   /**
-   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link lastWritten}.
-   * `work` must be synchronous.
+   * Runs `work` while no write is in flight, so that all its reads and cursors see the database as of the last written
+   * batch. `work` must be synchronous.
    */
   between<Result>(work: () => Result): Promise<Result> {
     return this.#commit.between(work)
@@ -165,15 +166,17 @@ export class LmdbEngine implements Engine {
   }
 
   stats(): EngineStats {
-    const { freeBytes, diskBytes, seen } = this.#watch
+    const { freeBytes, diskBytes, engineStats } = this.#monitor
     const pressure = { level0Files: 0, level0Bytes: 0, stalled: false, oldestWriteMs: this.#commit.oldestWriteMs }
-    // The file never shrinks, but its free pages are reused before it grows, so they count as free space.
-    return { freeBytes: freeBytes + seen.freeBytes, diskBytes, ...this.#commit.counts, pressure }
+    // The LMDB file never shrinks, but its free pages are reused before it grows, so they count as free space.
+    return { freeBytes: freeBytes + engineStats.freeBytes, diskBytes, ...this.#commit.counts, pressure }
   }
 
   bytes(family: Family): number {
     const counted = countFirst(this.cursor(family, {}))
-    return counted.all ? counted.bytes : Math.max(counted.bytes, this.#watch.seen.familyBytes[FAMILY_INDEXES[family]]!)
+    return counted.all
+      ? counted.bytes
+      : Math.max(counted.bytes, this.#monitor.engineStats.familyBytes[FAMILY_INDEXES[family]]!)
   }
 
   /** Returns the problems that currently block writes. */
@@ -188,7 +191,7 @@ export class LmdbEngine implements Engine {
 
   async #close(): Promise<void> {
     await this.#commit.close()
-    this.#watch.stop()
+    this.#monitor.stop()
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
@@ -211,6 +214,6 @@ interface Parts {
   environment: RootDatabase
   trees: readonly Tree[]
   writer: Writer
-  watch: DiskMonitor<Pages>
+  monitor: DiskMonitor<Pages>
   opened: Opened
 }

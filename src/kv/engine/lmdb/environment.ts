@@ -1,14 +1,14 @@
 import { type Database, open, type RootDatabase } from 'lmdb'
-import { OWN_FAMILY } from './layout.ts'
+import { INTERNAL_FAMILY } from './layout.ts'
 import { Tree } from './tree.ts'
 
-/** Maximum number of concurrent read transactions. Cursors that share one count once. */
+/** Maximum number of concurrent LMDB read transactions. Several cursors may share one transaction. */
 const READERS_MAX = 4_096
 
 export interface Environment {
   environment: RootDatabase
   /** The LMDB database that holds the engine's internal keys. */
-  own: Database<Buffer, Buffer>
+  internal: Database<Buffer, Buffer>
   /** One LMDB database per column family, in the order of FAMILIES. */
   databases: Database<Buffer, Buffer>[]
   trees: Tree[]
@@ -39,5 +39,5 @@ export function openEnvironment(
   })
   const database = (name: string) => environment.openDB<Buffer, Buffer>({ name, ...binary })
   const databases = families.map(database)
-  return { environment, own: database(OWN_FAMILY), databases, trees: databases.map((each) => new Tree(each)) }
+  return { environment, internal: database(INTERNAL_FAMILY), databases, trees: databases.map((each) => new Tree(each)) }
 }

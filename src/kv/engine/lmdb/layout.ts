@@ -21,53 +21,53 @@ import { crc32 } from 'node:zlib'
 export const CHUNK_BYTES = 1_900
 export const ROOT = 0
 
-/** The LMDB database for the engine's internal keys, which are stored as they are. */
-export const OWN_FAMILY = 'own'
-/** The key of the next free node number (u64 BE). */
+/**
+ * The name of the LMDB database for the storage engine's internal keys, which are stored without a prefix or checksum.
+ */
+export const INTERNAL_FAMILY = 'own'
+/** The internal key that stores the next free node number (u64 BE) of the tree that holds long keys. */
 export const NODE_KEY = Buffer.from('node')
 
 const CRC_BYTES = 4
 const NODE_BYTES = 6
 
 /**
- * Returns the LMDB key for a key within a node.
+ * Returns the LMDB key under which a key chunk is stored in one node of the key tree.
  * @param key at most CHUNK_BYTES long
  */
-export function placeOf(node: number, key: Uint8Array): Buffer {
+export function lmdbKeyOf(node: number, key: Uint8Array): Buffer {
   const start = prefixBytes(node)
-  const place = Buffer.allocUnsafe(start + key.length)
-  place[0] = node === ROOT ? 1 : 2
-  if (node !== ROOT) place.writeUIntBE(node, 1, NODE_BYTES)
-  place.set(key, start)
-  return place
+  const lmdbKey = Buffer.allocUnsafe(start + key.length)
+  lmdbKey[0] = node === ROOT ? 1 : 2
+  if (node !== ROOT) lmdbKey.writeUIntBE(node, 1, NODE_BYTES)
+  lmdbKey.set(key, start)
+  return lmdbKey
 }
 
-/** Returns the length of the prefix that a node's LMDB keys start with. */
+/** Returns the length of the prefix that all LMDB keys of one tree node start with. */
 export function prefixBytes(node: number): number {
   return node === ROOT ? 1 : 1 + NODE_BYTES
 }
 
-/** Returns the exclusive upper bound of a node's LMDB keys. */
+/** Returns the exclusive upper bound of the LMDB keys of one tree node. */
 export function endOf(node: number): Buffer {
-  return node === ROOT ? Buffer.from([2]) : placeOf(node + 1, NOTHING)
+  return node === ROOT ? Buffer.from([2]) : lmdbKeyOf(node + 1, NOTHING)
 }
 
-export function seal(place: Uint8Array, value: Uint8Array): Buffer {
+export function addChecksum(lmdbKey: Uint8Array, value: Uint8Array): Buffer {
   const bytes = Buffer.allocUnsafe(CRC_BYTES + value.length)
   bytes.set(value, CRC_BYTES)
-  bytes.writeUInt32LE(crc32(value, crc32(place)))
+  bytes.writeUInt32LE(crc32(value, crc32(lmdbKey)))
   return bytes
 }
 
 /**
- * Verifies and strips a value's checksum. Throws on a mismatch.
- * @param place the LMDB key
- * @returns a view of the value
+ * Verifies the checksum of a value read from LMDB, and returns a view of the value without it. Throws on a mismatch.
  */
-export function unseal(place: Uint8Array, bytes: Uint8Array): Uint8Array {
+export function stripChecksum(lmdbKey: Uint8Array, bytes: Uint8Array): Uint8Array {
   const value = bytes.subarray(CRC_BYTES)
-  const isWhole = bytes.length >= CRC_BYTES && viewOf(bytes).getUint32(0, true) === crc32(value, crc32(place))
-  if (!isWhole) throw new Error(`the record at ${Buffer.from(place).toString('hex')} is damaged: checksum mismatch`)
+  const isIntact = bytes.length >= CRC_BYTES && viewOf(bytes).getUint32(0, true) === crc32(value, crc32(lmdbKey))
+  if (!isIntact) throw new Error(`the record at ${Buffer.from(lmdbKey).toString('hex')} is damaged: checksum mismatch`)
   return value
 }
 

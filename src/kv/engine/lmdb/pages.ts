@@ -24,7 +24,7 @@ interface EnvironmentStats extends TreeStats {
 /** LMDB's two meta pages, which point to the roots of all trees. */
 const META_PAGES = 2
 
-/** @param databases of the families */
+/** Reads the page usage of the LMDB file. `databases` holds one LMDB database per column family. */
 export function readPages(environment: RootDatabase, databases: readonly Database[]): Pages {
   const { pageSize, lastPageNumber, root, free } = environment.getStats() as EnvironmentStats
   const families = databases.map((database) => used(database.getStats() as TreeStats) * pageSize)

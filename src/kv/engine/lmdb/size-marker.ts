@@ -6,25 +6,25 @@ import { join } from 'node:path'
  * reading a truncated one would crash the process. The length is written after each commit that grew the file. It is
  * not synced, so it may lag.
  */
-export class LengthFile {
+export class SizeMarker {
   readonly #data: number
   readonly #file: number
-  #noted = 0
+  #recorded = 0
 
-  /** @param path the database directory */
+  /** @param path the LMDB database directory */
   constructor(path: string) {
     this.#data = openSync(join(path, 'data.mdb'), 'r')
     const file = join(path, 'length')
     this.#file = openSync(file, existsSync(file) ? 'r+' : 'w+')
   }
 
-  note(): void {
+  record(): void {
     const { size } = fstatSync(this.#data)
-    if (size === this.#noted) return
+    if (size === this.#recorded) return
     const bytes = Buffer.alloc(8)
     bytes.writeBigUInt64LE(BigInt(size))
     writeSync(this.#file, bytes, 0, bytes.length, 0)
-    this.#noted = size
+    this.#recorded = size
   }
 
   close(): void {
@@ -37,13 +37,13 @@ export class LengthFile {
  * Throws if the database file is truncated. Call it before LMDB opens the file.
  * @param path the database directory
  */
-export function refuseShortFile(path: string): void {
+export function checkNotTruncated(path: string): void {
   const file = join(path, 'data.mdb')
   if (!existsSync(file) || !existsSync(join(path, 'length'))) return
-  const noted = readFileSync(join(path, 'length'))
-  if (noted.length < 8) return
+  const recorded = readFileSync(join(path, 'length'))
+  if (recorded.length < 8) return
   const { size } = statSync(file)
-  if (size >= Number(noted.readBigUInt64LE())) return
-  const needed = noted.readBigUInt64LE()
+  if (size >= Number(recorded.readBigUInt64LE())) return
+  const needed = recorded.readBigUInt64LE()
   throw new Error(`"${file}" is truncated: it has ${size} of ${needed} bytes, so acknowledged writes are lost`)
 }

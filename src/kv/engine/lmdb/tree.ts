@@ -1,9 +1,19 @@
 import type { Database as LmdbDatabase, RangeOptions, Transaction } from 'lmdb'
-import { CHUNK_BYTES, decodeNode, encodeNode, endOf, placeOf, prefixBytes, ROOT, seal, unseal } from './layout.ts'
+import {
+  addChecksum,
+  CHUNK_BYTES,
+  decodeNode,
+  encodeNode,
+  endOf,
+  lmdbKeyOf,
+  prefixBytes,
+  ROOT,
+  stripChecksum,
+} from './layout.ts'
 
 type Database = LmdbDatabase<Buffer, Buffer>
 /** The LMDB transaction to read in. Undefined selects the current write transaction, or else the latest state. */
-type State = Transaction | undefined
+type ReadTransaction = Transaction | undefined
 
 interface Bounds {
   start?: Uint8Array | undefined
@@ -22,7 +32,7 @@ interface NodeKey {
   child: number | null
 }
 
-/** An open LMDB iterator over one tree node, whose keys all continue `prefix`. */
+/** An open LMDB iterator over one node of the key tree. `prefix` holds the leading key bytes that led to that node. */
 interface Frame {
   rows: Iterator<Buffer | { key: Buffer; value: Buffer }>
   node: number
@@ -39,75 +49,75 @@ export class Tree {
     this.#database = database
   }
 
-  get(key: Uint8Array, state?: State): Uint8Array | undefined {
-    const path = this.#follow(key, state)
-    return path.rest.length < CHUNK_BYTES ? this.#read(placeOf(path.node, path.rest), state) : undefined
+  get(key: Uint8Array, transaction?: ReadTransaction): Uint8Array | undefined {
+    const path = this.#follow(key, transaction)
+    return path.rest.length < CHUNK_BYTES ? this.#read(lmdbKeyOf(path.node, path.rest), transaction) : undefined
   }
 
-  /** Must be called in a write transaction. */
+  /** Stores a key and its value. Must be called in an LMDB write transaction. */
   put(key: Uint8Array, value: Uint8Array, newNode: () => number): void {
     let { node, rest } = this.#follow(key, undefined)
     while (rest.length >= CHUNK_BYTES) {
       const next = newNode()
-      this.#write(placeOf(node, rest.subarray(0, CHUNK_BYTES)), encodeNode(next))
+      this.#write(lmdbKeyOf(node, rest.subarray(0, CHUNK_BYTES)), encodeNode(next))
       node = next
       rest = rest.subarray(CHUNK_BYTES)
     }
-    this.#write(placeOf(node, rest), value)
+    this.#write(lmdbKeyOf(node, rest), value)
   }
 
-  /** Must be called in a write transaction. */
+  /** Deletes a key. Must be called in an LMDB write transaction. */
   delete(key: Uint8Array): void {
     const { node, rest, steps } = this.#follow(key, undefined)
     if (rest.length >= CHUNK_BYTES) return
-    this.#database.removeSync(placeOf(node, rest))
-    // Remove the links to nodes that have become empty.
+    this.#database.removeSync(lmdbKeyOf(node, rest))
+    // Remove the links to tree nodes that the deletion has left empty.
     let empty = node
     for (const step of steps.reverse()) {
       if (this.#hasKeys(empty)) return
-      this.#database.removeSync(placeOf(step.node, step.chunk))
+      this.#database.removeSync(lmdbKeyOf(step.node, step.chunk))
       empty = step.node
     }
   }
 
   /**
-   * Returns an iterator over the keys within `bounds`. The caller must close it.
-   * @param [options] with `values: false`, all values are empty
+   * Returns an iterator over the keys within `bounds`. The caller must close it. With `values: false`, all values are
+   * empty.
    */
-  walk(bounds: Bounds, { state, values = true }: { state?: State; values?: boolean } = {}): Walk {
-    return new Walk(this, this.#database, { bounds, state, values })
+  walk(bounds: Bounds, { transaction, values = true }: { transaction?: ReadTransaction; values?: boolean } = {}): Walk {
+    return new Walk(this, this.#database, { bounds, transaction, values })
   }
 
   /** Returns the last key before `key`, or the very last key if `key` is undefined. */
-  lastBefore(key: Uint8Array | undefined, state: State): Uint8Array | null {
-    if (key === undefined) return this.#lastOf(ROOT, NOTHING, state)
-    const { node, rest, steps } = this.#follow(key, state)
+  lastBefore(key: Uint8Array | undefined, transaction: ReadTransaction): Uint8Array | null {
+    if (key === undefined) return this.#lastOf(ROOT, NOTHING, transaction)
+    const { node, rest, steps } = this.#follow(key, transaction)
     const levels = [...steps, { node, chunk: rest.subarray(0, CHUNK_BYTES) }]
     for (let depth = levels.length - 1; depth >= 0; depth--) {
       const { node: at, chunk } = levels[depth]!
-      const row = this.#backward(at, { start: placeOf(at, chunk), exclusiveStart: true }, state)
+      const row = this.#backward(at, { start: lmdbKeyOf(at, chunk), exclusiveStart: true }, transaction)
       const prefix = key.subarray(0, depth * CHUNK_BYTES)
-      if (row !== null) return this.#lastBelow(row, prefix, state)
+      if (row !== null) return this.#lastBelow(row, prefix, transaction)
     }
     return null
   }
 
   /**
-   * Returns the child node that the first chunk of `rest` links to, or null.
-   * @param rest at least CHUNK_BYTES long
+   * Returns the child tree node that holds the continuation of a long key, or null if there is none.
+   * @param rest the unconsumed part of the key, at least CHUNK_BYTES long
    */
-  child(node: number, rest: Uint8Array, state: State): number | null {
-    const bytes = this.#read(placeOf(node, rest.subarray(0, CHUNK_BYTES)), state)
+  child(node: number, rest: Uint8Array, transaction: ReadTransaction): number | null {
+    const bytes = this.#read(lmdbKeyOf(node, rest.subarray(0, CHUNK_BYTES)), transaction)
     return bytes === undefined ? null : decodeNode(bytes)
   }
 
-  /** Follows the links along `key` as far as they exist. */
-  #follow(key: Uint8Array, state: State): { node: number; rest: Uint8Array; steps: Link[] } {
+  /** Descends the key tree one chunk of `key` at a time, as far as child nodes exist. */
+  #follow(key: Uint8Array, transaction: ReadTransaction): { node: number; rest: Uint8Array; steps: Link[] } {
     let node = ROOT
     let rest = key
     const steps: Link[] = []
     while (rest.length >= CHUNK_BYTES) {
-      const child = this.child(node, rest, state)
+      const child = this.child(node, rest, transaction)
       if (child === null) break
       steps.push({ node, chunk: rest.subarray(0, CHUNK_BYTES) })
       node = child
@@ -116,40 +126,40 @@ export class Tree {
     return { node, rest, steps }
   }
 
-  #lastOf(node: number, prefix: Uint8Array, state: State): Uint8Array | null {
-    const row = this.#backward(node, { start: endOf(node), exclusiveStart: true }, state)
-    return row === null ? null : this.#lastBelow(row, prefix, state)
+  #lastOf(node: number, prefix: Uint8Array, transaction: ReadTransaction): Uint8Array | null {
+    const row = this.#backward(node, { start: endOf(node), exclusiveStart: true }, transaction)
+    return row === null ? null : this.#lastBelow(row, prefix, transaction)
   }
 
-  #lastBelow({ key, child }: NodeKey, prefix: Uint8Array, state: State): Uint8Array | null {
+  #lastBelow({ key, child }: NodeKey, prefix: Uint8Array, transaction: ReadTransaction): Uint8Array | null {
     const whole = prefix.length === 0 ? key : Buffer.concat([prefix, key])
-    return child === null ? whole : this.#lastOf(child, whole, state)
+    return child === null ? whole : this.#lastOf(child, whole, transaction)
   }
 
-  /** Returns a node's last key before the LMDB key `from.start`. */
-  #backward(node: number, from: RangeOptions, state: State): NodeKey | null {
-    const first = placeOf(node, NOTHING)
-    const options = { reverse: true, limit: 1, ...from, ...optionsOf(state) }
-    for (const place of this.#database.getKeys(options)) {
-      if (place.length < first.length || first.compare(place, 0, first.length) !== 0) return null
-      const key = place.subarray(first.length)
-      return { key, child: key.length < CHUNK_BYTES ? null : this.child(node, key, state) }
+  /** Returns the last key of one tree node that sorts before the LMDB key `from.start`. */
+  #backward(node: number, from: RangeOptions, transaction: ReadTransaction): NodeKey | null {
+    const first = lmdbKeyOf(node, NOTHING)
+    const options = { reverse: true, limit: 1, ...from, ...optionsOf(transaction) }
+    for (const lmdbKey of this.#database.getKeys(options)) {
+      if (lmdbKey.length < first.length || first.compare(lmdbKey, 0, first.length) !== 0) return null
+      const key = lmdbKey.subarray(first.length)
+      return { key, child: key.length < CHUNK_BYTES ? null : this.child(node, key, transaction) }
     }
     return null
   }
 
   #hasKeys(node: number): boolean {
-    for (const _ of this.#database.getKeys({ start: placeOf(node, NOTHING), end: endOf(node), limit: 1 })) return true
+    for (const _ of this.#database.getKeys({ start: lmdbKeyOf(node, NOTHING), end: endOf(node), limit: 1 })) return true
     return false
   }
 
-  #read(place: Buffer, state: State): Uint8Array | undefined {
-    const bytes = this.#database.get(place, optionsOf(state))
-    return bytes === undefined ? undefined : unseal(place, bytes)
+  #read(lmdbKey: Buffer, transaction: ReadTransaction): Uint8Array | undefined {
+    const bytes = this.#database.get(lmdbKey, optionsOf(transaction))
+    return bytes === undefined ? undefined : stripChecksum(lmdbKey, bytes)
   }
 
-  #write(place: Buffer, value: Uint8Array): void {
-    this.#database.putSync(place, seal(place, value))
+  #write(lmdbKey: Buffer, value: Uint8Array): void {
+    this.#database.putSync(lmdbKey, addChecksum(lmdbKey, value))
   }
 }
 
@@ -158,19 +168,19 @@ export class Walk {
   readonly #tree: Tree
   readonly #database: Database
   readonly #bounds: Bounds
-  readonly #state: State
+  readonly #transaction: ReadTransaction
   readonly #values: boolean
   readonly #frames: Frame[] = []
 
   constructor(
     tree: Tree,
     database: Database,
-    { bounds, state, values }: { bounds: Bounds; state: State; values: boolean },
+    { bounds, transaction, values }: { bounds: Bounds; transaction: ReadTransaction; values: boolean },
   ) {
     this.#tree = tree
     this.#database = database
     this.#bounds = bounds
-    this.#state = state
+    this.#transaction = transaction
     this.#values = values
     this.#begin(bounds.start ?? NOTHING)
   }
@@ -182,13 +192,13 @@ export class Walk {
         this.#frames.pop()
         continue
       }
-      const place = row instanceof Uint8Array ? row : row.key
-      const part = place.subarray(prefixBytes(frame.node))
+      const lmdbKey = row instanceof Uint8Array ? row : row.key
+      const part = lmdbKey.subarray(prefixBytes(frame.node))
       const key = frame.prefix.length === 0 ? part : Buffer.concat([frame.prefix, part])
       if (this.#bounds.end !== undefined && Buffer.compare(key, this.#bounds.end) >= 0) break
       if (part.length === CHUNK_BYTES) {
-        this.#open(this.#tree.child(frame.node, part, this.#state)!, key, NOTHING, false)
-      } else return { key, value: row instanceof Uint8Array ? NOTHING : unseal(place, row.value) }
+        this.#open(this.#tree.child(frame.node, part, this.#transaction)!, key, NOTHING, false)
+      } else return { key, value: row instanceof Uint8Array ? NOTHING : stripChecksum(lmdbKey, row.value) }
     }
     this.close()
     return null
@@ -203,7 +213,7 @@ export class Walk {
     let node = ROOT
     let rest = start
     while (rest.length >= CHUNK_BYTES) {
-      const child = this.#tree.child(node, rest, this.#state)
+      const child = this.#tree.child(node, rest, this.#transaction)
       const prefix = start.subarray(0, start.length - rest.length)
       this.#open(node, prefix, rest.subarray(0, CHUNK_BYTES), child !== null)
       if (child === null) return
@@ -213,21 +223,21 @@ export class Walk {
     this.#open(node, start.subarray(0, start.length - rest.length), rest, false)
   }
 
-  /** @param prefix of all keys in the node */
+  /** Opens an LMDB iterator over one tree node. `prefix` holds the leading bytes that all keys of that node share. */
   #open(node: number, prefix: Uint8Array, from: Uint8Array, exclusiveStart: boolean): void {
     const { end } = this.#bounds
-    const isCut = node !== ROOT || end === undefined || end.length >= CHUNK_BYTES
+    const endsWithNode = node !== ROOT || end === undefined || end.length >= CHUNK_BYTES
     const range = {
-      start: placeOf(node, from),
-      end: isCut ? endOf(node) : placeOf(ROOT, end),
+      start: lmdbKeyOf(node, from),
+      end: endsWithNode ? endOf(node) : lmdbKeyOf(ROOT, end),
       exclusiveStart,
-      ...optionsOf(this.#state),
+      ...optionsOf(this.#transaction),
     }
     const rows = this.#values ? this.#database.getRange(range) : this.#database.getKeys(range)
     this.#frames.push({ rows: rows[Symbol.iterator](), node, prefix })
   }
 }
 
-function optionsOf(state: State): { transaction?: Transaction } {
-  return state === undefined ? {} : { transaction: state }
+function optionsOf(transaction: ReadTransaction): { transaction?: Transaction } {
+  return transaction === undefined ? {} : { transaction: transaction }
 }

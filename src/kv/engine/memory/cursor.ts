@@ -11,12 +11,12 @@ export class TreeCursor implements Cursor {
   readonly #start: Uint8Array | undefined
   readonly #end: Uint8Array | undefined
   #release: (() => void) | null
-  /** The inner nodes from the root down, and the index of the child taken in each. */
+  /** The B+tree's inner nodes from the root down to the current leaf, and the index of the child taken in each. */
   readonly #path: Inner[] = []
-  readonly #turns: number[] = []
+  readonly #childIndexes: number[] = []
   #leaf: Leaf | null = null
   #index = 0
-  /** The index after the leaf's last entry that is within the bounds. */
+  /** The index after the current B+tree leaf's last entry that is within the cursor's key range. */
   #limit = 0
   #fresh = true
 
@@ -75,7 +75,7 @@ export class TreeCursor implements Cursor {
     return this.#index < this.#limit || this.#enterNext()
   }
 
-  /** Advances to the next leaf, unless the upper bound was reached in this one. */
+  /** Advances the cursor to the next B+tree leaf, unless the end of its key range is in the current leaf. */
   #enterNext(): boolean {
     if (this.#limit < this.#leaf!.count || !this.#climb(1)) return this.#invalidate()
     this.#limitLeaf()
@@ -87,13 +87,13 @@ export class TreeCursor implements Cursor {
     assert(this.#release !== null, 'A cursor was used after it was closed')
     this.#fresh = false
     this.#path.length = 0
-    this.#turns.length = 0
+    this.#childIndexes.length = 0
     let node = this.#root
     while (node instanceof Inner) {
-      const turn: number = key !== undefined ? node.childOf(key) : last ? node.children.length - 1 : 0
+      const childIndex: number = key !== undefined ? node.childOf(key) : last ? node.children.length - 1 : 0
       this.#path.push(node)
-      this.#turns.push(turn)
-      node = node.children[turn]!
+      this.#childIndexes.push(childIndex)
+      node = node.children[childIndex]!
     }
     this.#leaf = node
   }
@@ -104,20 +104,20 @@ export class TreeCursor implements Cursor {
   #climb(step: 1 | -1): boolean {
     let depth = this.#path.length - 1
     while (depth >= 0) {
-      const turn = this.#turns[depth]! + step
-      if (turn >= 0 && turn < this.#path[depth]!.children.length) break
+      const childIndex = this.#childIndexes[depth]! + step
+      if (childIndex >= 0 && childIndex < this.#path[depth]!.children.length) break
       depth--
     }
     if (depth < 0) return false
     this.#path.length = depth + 1
-    this.#turns.length = depth + 1
-    this.#turns[depth]! += step
-    let node = this.#path[depth]!.children[this.#turns[depth]!]!
+    this.#childIndexes.length = depth + 1
+    this.#childIndexes[depth]! += step
+    let node = this.#path[depth]!.children[this.#childIndexes[depth]!]!
     while (node instanceof Inner) {
-      const turn: number = step === 1 ? 0 : node.children.length - 1
+      const childIndex: number = step === 1 ? 0 : node.children.length - 1
       this.#path.push(node)
-      this.#turns.push(turn)
-      node = node.children[turn]!
+      this.#childIndexes.push(childIndex)
+      node = node.children[childIndex]!
     }
     this.#leaf = node
     this.#index = step === 1 ? 0 : node.count - 1

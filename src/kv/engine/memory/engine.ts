@@ -10,7 +10,7 @@ import {
 } from '../engine.ts'
 import { type Snapshot, Tree } from './tree.ts'
 
-/** An immutable snapshot of all families. Taking one copies nothing. */
+/** An immutable snapshot of all column families. Taking one copies no data. */
 export type Image = Record<Family, Snapshot>
 
 /**
@@ -41,7 +41,7 @@ export class MemoryEngine implements Engine {
     return RESOLVED
   }
 
-  /** Like {@link write}, but without a promise. */
+  /** Applies a write batch synchronously, without creating the promise that {@link write} returns. */
   apply(batch: Batch): void {
     for (const { family, write } of batch.writes) {
       const tree = this.#trees[family]

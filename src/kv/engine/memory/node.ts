@@ -12,12 +12,15 @@ export type Node = Leaf | Inner
 /** The maximum number of entries in a leaf, and of children in an inner node. */
 export const LEAF_ENTRIES_MAX = 64
 export const CHILDREN_MAX = 64
-/** A leaf is split beyond this many live bytes, so that compaction and copies stay short. */
+/**
+ * A B+tree leaf is split when its live data exceeds this many bytes, so that compacting or copying a leaf stays fast.
+ */
 const LEAF_BYTES_MAX = 32 * 1024
-/** Longer values are stored as separate arrays (blobs). */
+/** Values longer than this many bytes are stored as separate arrays (blobs), instead of inside the B+tree leaf. */
 const INLINE_BYTES_MAX = 1024
 /**
- * The numbers per entry in {@link Leaf.slots}: key offset, key length, value offset or blob index, and value length.
+ * Each entry of a B+tree leaf is indexed by four numbers: key offset, key length, value offset or blob index, and value
+ * length.
  */
 const SLOT = 4
 
@@ -27,9 +30,12 @@ export class Leaf {
   slots: Uint32Array
   bytes: Uint8Array
   used = 0
-  /** The bytes of live keys and inline values. The other `used - live` bytes are garbage. */
+  /**
+   * The size of the leaf's live keys and inline values. The rest of its used bytes are garbage from overwrites and
+   * deletes.
+   */
   live = 0
-  /** Bytes of blobs in use. */
+  /** The total size of the leaf's large values, which are stored in separate arrays. */
   blobBytes = 0
   blobs: (Uint8Array | undefined)[] | null = null
 
@@ -43,7 +49,10 @@ export class Leaf {
     return new Leaf(generation, new Uint32Array(LEAF_ENTRIES_MAX * SLOT), new Uint8Array(bytesCapacity))
   }
 
-  /** Returns a mutable copy. It shares the byte array, and appends beyond the part that this leaf reads. */
+  /**
+   * Returns a mutable copy of the B+tree leaf. The copy shares the byte array, and appends only beyond the part that
+   * the original reads.
+   */
   clone(generation: number): Leaf {
     const copy = new Leaf(generation, this.slots.slice(), this.bytes)
     copy.count = this.count
@@ -54,7 +63,7 @@ export class Leaf {
     return copy
   }
 
-  /** See {@link searchPacked}. */
+  /** Searches the leaf for a key. {@link searchPacked} describes the result. */
   search(key: Uint8Array): number {
     return searchPacked(this, SLOT, key)
   }
@@ -88,7 +97,7 @@ export class Leaf {
     return length > INLINE_BYTES_MAX ? this.blobs![offset]! : this.bytes.subarray(offset, offset + length)
   }
 
-  /** Bytes of keys and values. */
+  /** The total size of the leaf's keys and values, in bytes. */
   size(): number {
     return this.live + this.blobBytes
   }
@@ -109,7 +118,7 @@ export class Leaf {
     this.#setValue(index * SLOT, value)
   }
 
-  /** Removes the entries [from, to). */
+  /** Removes the leaf's entries with an index in [from, to). */
   remove(from: number, to: number): void {
     for (let i = from; i < to; i++) {
       this.#dropValue(i * SLOT)
@@ -123,7 +132,7 @@ export class Leaf {
     return this.count === LEAF_ENTRIES_MAX || (this.live > LEAF_BYTES_MAX && this.count > 1)
   }
 
-  /** Appends the entries [from, to) of `other`. */
+  /** Appends the entries of the leaf `other` with an index in [from, to) to this leaf. */
   take(other: Leaf, from: number, to: number): void {
     for (let i = from; i < to; i++) this.insert(this.count, other.keyAt(i), other.valueAt(i))
   }
@@ -137,7 +146,7 @@ export class Leaf {
     } else this.slots[at + 2] = this.#append(value)
   }
 
-  /** Marks the value as garbage, and sets its length to zero so that a compaction does not copy it. */
+  /** Marks an entry's value as garbage, and sets its length to zero so that compacting the leaf does not copy it. */
   #dropValue(at: number): void {
     const length = this.slots[at + 3]!
     if (length > INLINE_BYTES_MAX) {
@@ -156,8 +165,8 @@ export class Leaf {
   }
 
   /**
-   * Ensures capacity by compacting the live bytes into a new array. The old one is left intact, because views of it may
-   * be in use.
+   * Makes space in the leaf by compacting its live bytes into a new array. The old array is left intact, because
+   * callers may still hold views of it.
    */
   #reserve(length: number): void {
     if (this.used + length <= this.bytes.length) return
@@ -196,12 +205,12 @@ export class Inner {
   readonly generation: number
   readonly children: Node[]
   /**
-   * Separator keys, packed as in a leaf with two numbers each. Key i is the lower bound of child i + 1. Never modified
-   * in place.
+   * The separator keys of an inner B+tree node, packed into one array that is never modified in place. Key i is the
+   * lower bound of child i + 1.
    */
   bytes!: Uint8Array
   slots!: Uint32Array
-  /** The number of keys, which is one less than the number of children. */
+  /** The number of separator keys in the inner node, which is one less than its number of children. */
   count = 0
 
   constructor(generation: number, keys: readonly Uint8Array[], children: Node[]) {
@@ -218,13 +227,13 @@ export class Inner {
     return copy
   }
 
-  /** Index of the child that holds `key`. */
+  /** Returns the index of the child node whose key range contains `key`. */
   childOf(key: Uint8Array): number {
     const found = searchPacked(this, 2, key)
     return found < 0 ? ~found + 1 : found
   }
 
-  /** The keys, as views. */
+  /** Returns the inner node's separator keys, as views of its byte array. */
   keys(): Uint8Array[] {
     const keys: Uint8Array[] = []
     for (let i = 0; i < this.count; i++) {
@@ -233,7 +242,7 @@ export class Inner {
     return keys
   }
 
-  /** Splices the children and their separator keys together. This happens about once in 50 writes. */
+  /** Inserts or removes child nodes together with their separator keys. About one in 50 B+tree writes needs this. */
   splice(at: { key: number; child: number }, remove: number, key?: Uint8Array, child?: Node): void {
     const keys = this.keys()
     if (key === undefined || child === undefined) {
@@ -265,7 +274,8 @@ export class Inner {
 }
 
 function copyRange(target: Uint8Array, at: number, source: Uint8Array, from: number, length: number): void {
-  // Calling `set` with a new view costs as much as a loop over about 32 bytes.
+  // Short ranges are copied with a loop, because creating a view for `set` costs as much as looping over about 32
+  // bytes.
   if (length > 32) target.set(length === source.length ? source : source.subarray(from, from + length), at)
   else for (let i = 0; i < length; i++) target[at + i] = source[from + i]!
 }

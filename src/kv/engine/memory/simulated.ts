@@ -7,14 +7,17 @@ import { type Image, MemoryEngine } from './engine.ts'
 export interface SimulatedOptions {
   clock: Clock
   random: Random
-  /** The maximum latency of a batch in ms. Each takes a random fraction of it. Default 5. */
+  /** The maximum simulated latency of a write batch, in ms. Each batch takes a random fraction of it. Default 5. */
   writeMsMax?: number
 }
 
 export interface CrashOptions {
-  /** How many of the batches that were not yet durable reached the disk anyway. Default 0. */
+  /** How many of the unsynced write batches survive the simulated crash. Default 0. */
   survivors?: number
-  /** How many of the last durable batches are lost too, as with a damaged write-ahead log. Default 0, at most 8. */
+  /**
+   * How many of the last synced batches the simulated crash also loses, as with a damaged write-ahead log. Default 0,
+   * at most 8.
+   */
   tornDurable?: number
 }
 
@@ -38,7 +41,7 @@ export class SimulatedEngine implements Engine {
   readonly #queue: Pending[] = []
   /** Batches that are readable but not yet durable. */
   #unsynced: Batch[] = []
-  /** The most recent durable states, oldest first. */
+  /** Snapshots of the data after each of the last durable batches, oldest first. */
   readonly #images: Image[]
   #durable: number
   #syncs = 0
@@ -69,7 +72,7 @@ export class SimulatedEngine implements Engine {
     if (this.#state === 'failed')
       return Promise.reject(new BrokerError('STORAGE_FAILED', 'Cannot write: the disk failed'))
     return new Promise((resolve, reject) => {
-      // The caller belongs to a crashed process, so the promise never settles.
+      // The simulated process has crashed, so the promise of its write never settles.
       if (this.#state === 'crashed') return
       this.#queue.push({ batch, resolve, reject })
       this.#pump()
@@ -94,12 +97,12 @@ export class SimulatedEngine implements Engine {
     if (this.#state !== 'crashed') this.#state = 'closed'
   }
 
-  /** Makes the next batch fail, which fails the engine. */
+  /** Makes the next write batch fail, after which the simulated engine rejects all writes. */
   failNext(error: Error = new BrokerError('STORAGE_FAILED', 'The disk failed')): void {
     this.#failNext = error
   }
 
-  /** Blocks all batches until {@link resume}. */
+  /** Simulates a hung disk: no write batch completes until {@link resume} is called. */
   hang(): void {
     if (this.#state !== 'open') return
     this.#state = 'hung'
@@ -113,7 +116,7 @@ export class SimulatedEngine implements Engine {
     this.#pump()
   }
 
-  /** The number of batches that a crash could lose now. */
+  /** The number of unsynced write batches that a crash could lose now. */
   get undurable(): number {
     return this.#unsynced.length + this.#queue.length
   }

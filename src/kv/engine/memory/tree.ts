@@ -16,7 +16,10 @@ import { CHILDREN_MAX, Inner, LEAF_ENTRIES_MAX, Leaf, type Node } from './node.t
 export class Tree {
   #root: Node
   #generation = 1
-  /** The number of open snapshots of the current generation. */
+  /**
+   * The number of open snapshots of the tree's current state. While there are any, a write must copy the nodes that it
+   * changes.
+   */
   #pins = 0
   #count = 0
   #bytes = 0
@@ -32,7 +35,7 @@ export class Tree {
     return this.#count
   }
 
-  /** Bytes of keys and values. */
+  /** The total size of the tree's keys and values, in bytes. */
   get bytes(): number {
     return this.#bytes
   }
@@ -46,7 +49,7 @@ export class Tree {
 
   put(key: Uint8Array, value: Uint8Array): void {
     this.#beginWrite()
-    const root = this.#own(this.#root)
+    const root = this.#mutable(this.#root)
     const split = this.#putInto(root, key, value)
     this.#root = split === null ? root : new Inner(this.#generation, [split.key], [root, split.right])
   }
@@ -54,17 +57,17 @@ export class Tree {
   delete(key: Uint8Array): boolean {
     if (this.get(key) === undefined) return false
     this.#beginWrite()
-    const root = this.#own(this.#root)
+    const root = this.#mutable(this.#root)
     this.#deleteFrom(root, key)
     this.#root = collapsed(root)
     return true
   }
 
-  /** Deletes [start, end). Does nothing if `end` is not after `start`. */
+  /** Deletes all keys in [start, end). Does nothing if `end` is not after `start`. */
   deleteRange(start: Uint8Array, end: Uint8Array): void {
     if (compareBytes(start, end) >= 0) return
     this.#beginWrite()
-    const root = this.#own(this.#root)
+    const root = this.#mutable(this.#root)
     this.#deleteRangeFrom(root, start, end)
     this.#root = collapsed(root)
   }
@@ -89,14 +92,14 @@ export class Tree {
     this.#pins = 0
   }
 
-  #own<N extends Node>(node: N): N {
+  #mutable<N extends Node>(node: N): N {
     return node.generation === this.#generation ? node : (node.clone(this.#generation) as N)
   }
 
   #putInto(node: Node, key: Uint8Array, value: Uint8Array): Split | null {
     if (node instanceof Leaf) return this.#putIntoLeaf(node, key, value)
     const index = node.childOf(key)
-    const child = this.#own(node.children[index]!)
+    const child = this.#mutable(node.children[index]!)
     node.children[index] = child
     const split = this.#putInto(child, key, value)
     if (split === null) return null
@@ -137,7 +140,7 @@ export class Tree {
       return
     }
     const index = node.childOf(key)
-    const child = this.#own(node.children[index]!)
+    const child = this.#mutable(node.children[index]!)
     node.children[index] = child
     this.#deleteFrom(child, key)
     this.#join(node, index)
@@ -151,7 +154,7 @@ export class Tree {
     const first = node.childOf(start)
     const last = node.childOf(end)
     for (const index of first === last ? [first] : [last, first]) {
-      const child = this.#own(node.children[index]!)
+      const child = this.#mutable(node.children[index]!)
       node.children[index] = child
       this.#deleteRangeFrom(child, start, end)
     }
@@ -176,7 +179,7 @@ export class Tree {
     } else for (const child of node.children) this.#subtractTotals(child)
   }
 
-  /** Removes a child that is empty, or merges it with a neighbour if both are small. */
+  /** Removes a B+tree child node that is empty, or merges it with a neighbour if both are small. */
   #join(parent: Inner, index: number): void {
     const child = parent.children[index]!
     const size = sizeOf(child)
@@ -186,7 +189,7 @@ export class Tree {
     }
     if (size > LEAF_ENTRIES_MAX / 4 || parent.children.length === 1) return
     const left = index > 0 ? index - 1 : index
-    const first = this.#own(parent.children[left]!)
+    const first = this.#mutable(parent.children[left]!)
     const second = parent.children[left + 1]!
     if (sizeOf(first) + sizeOf(second) > (LEAF_ENTRIES_MAX * 3) / 4) return
     if (first instanceof Leaf && second instanceof Leaf) {
@@ -223,7 +226,7 @@ function sizeOf(node: Node): number {
       : node.children.length
 }
 
-/** Removes the top levels that have only one child, and returns the new root. */
+/** Removes the B+tree's top levels that have only one child, and returns the new root. */
 function collapsed(root: Node): Node {
   let node = root
   while (node instanceof Inner && node.children.length === 1) node = node.children[0]!

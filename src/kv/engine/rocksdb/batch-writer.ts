@@ -4,8 +4,8 @@ import {
   DELETE,
   DELETE_RANGE,
   encodeNumber,
-  NUMBER_KEY,
-  OWN_PLACE,
+  INTERNAL_FAMILY_INDEX,
+  LAST_BATCH_KEY,
   PUT,
   readWrite,
   viewOf,
@@ -33,25 +33,30 @@ const POINT_DELETES_MAX = 1_000
 export class RocksBatchWriter implements BatchWriter {
   readonly #database: Database
   readonly #families: readonly { column: Column }[]
-  readonly #own: { column: Column }
+  readonly #internal: { column: Column }
   readonly #state: Int32Array
-  /** Reused for every write, because allocating a new batch each time doubled memory use. */
+  /**
+   * One native RocksDB write batch is reused for every write, because allocating a new one each time doubled memory
+   * use.
+   */
   readonly #batch = binding.batch_init()
   syncs = 0
-  /** The macOS binary is built without F_FULLFSYNC. */
+  /** The RocksDB binary for macOS is built without F_FULLFSYNC, so its syncs do not flush the drive's cache. */
   readonly leavesDriveCache = process.platform === 'darwin'
 
-  /** @param state shared with readers */
-  constructor(database: Database, columns: { own: Column; families: readonly Column[] }, state: Int32Array) {
+  /**
+   * @param state the shared-memory counter that makes reading threads wait while a batch is written in several steps
+   */
+  constructor(database: Database, columns: { internal: Column; families: readonly Column[] }, state: Int32Array) {
     this.#database = database
-    this.#own = { column: columns.own }
+    this.#internal = { column: columns.internal }
     this.#families = columns.families.map((column) => ({ column }))
     this.#state = state
   }
 
   /**
-   * Writes a group. Blocks until it is readable and, with `sync`, durable.
-   * @param first the sequence number of its first batch
+   * Writes a group of batches to RocksDB. Blocks until they are readable and, with `sync`, durable.
+   * @param first the sequence number of the group's first batch
    */
   writeGroup(group: Uint8Array, first: number, sync: boolean): void {
     const view = viewOf(group)
@@ -69,9 +74,9 @@ export class RocksBatchWriter implements BatchWriter {
     if (unwritten < group.length) this.#write(number - 1, sync)
   }
 
-  /** Executes a batch that a crash left pending. */
+  /** Completes a multi-step write batch that a crash interrupted. */
   resume(): void {
-    const pending = this.getOwn(PENDING_KEY)
+    const pending = this.getInternal(PENDING_KEY)
     if (pending === undefined) return
     this.#execute(pending)
     this.sync()
@@ -79,16 +84,19 @@ export class RocksBatchWriter implements BatchWriter {
 
   /** Makes all earlier writes durable, by syncing a write that changes nothing. */
   sync(): void {
-    binding.batch_del(this.#batch, PENDING_KEY, this.#own)
+    binding.batch_del(this.#batch, PENDING_KEY, this.#internal)
     this.#commit(true)
   }
 
-  getOwn(key: Uint8Array): Uint8Array | undefined {
-    return binding.db_get_many_sync(this.#database, [key], { column: this.#own.column, valueEncoding: 'buffer' })[0]
+  getInternal(key: Uint8Array): Uint8Array | undefined {
+    return binding.db_get_many_sync(this.#database, [key], {
+      column: this.#internal.column,
+      valueEncoding: 'buffer',
+    })[0]
   }
 
-  putOwn(key: Uint8Array, value: Uint8Array): void {
-    binding.batch_put(this.#batch, key, value, this.#own)
+  putInternal(key: Uint8Array, value: Uint8Array): void {
+    binding.batch_put(this.#batch, key, value, this.#internal)
     this.#commit(true)
   }
 
@@ -104,7 +112,7 @@ export class RocksBatchWriter implements BatchWriter {
     return ranges
   }
 
-  /** @returns at most one more than {@link POINT_DELETES_MAX} */
+  /** Returns the stored keys that a deleteRange covers, but at most one more than {@link POINT_DELETES_MAX}. */
   #keysIn({ family, key, value }: Write): Uint8Array[] {
     if (Buffer.compare(key, value) >= 0) return []
     const iterator = binding.iterator_init(this.#database, {
@@ -123,9 +131,8 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Adds one batch of the group to the native batch.
-   * @param context `unwritten` is the offset in the group of the first
-   *   batch that is not yet in the database
+   * Adds one serialized batch of a group commit to the native RocksDB write batch. `unwritten` is the offset of the
+   * group's first batch that is not yet in the database.
    */
   #append(
     group: Uint8Array,
@@ -141,7 +148,7 @@ export class RocksBatchWriter implements BatchWriter {
       if (type === PUT) binding.batch_put(this.#batch, key, value, column)
       else if (type === DELETE) binding.batch_del(this.#batch, key, column)
       else {
-        for (const met of ranges[range++]!) binding.batch_del(this.#batch, met, column)
+        for (const covered of ranges[range++]!) binding.batch_del(this.#batch, covered, column)
         for (const put of earlierPuts(group, unwritten, at, { family, key, value })) {
           binding.batch_del(this.#batch, put, column)
         }
@@ -151,11 +158,11 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Stores a batch as pending and executes it. Earlier batches of the group are written together with the pending
-   * record.
+   * Writes a batch with a large deleteRange: stores the whole batch as a recovery record, then executes it in steps.
+   * Earlier batches of the same group commit are written together with that record.
    */
   #writePending(batch: Uint8Array, number: number, sync: boolean): void {
-    binding.batch_put(this.#batch, PENDING_KEY, batch, this.#own)
+    binding.batch_put(this.#batch, PENDING_KEY, batch, this.#internal)
     this.#write(number, sync)
     this.#execute(batch)
   }
@@ -172,7 +179,7 @@ export class RocksBatchWriter implements BatchWriter {
           binding.db_clear(this.#database, { column: column.column, gte: key, lt: value })
         }
       }
-      binding.batch_del(this.#batch, PENDING_KEY, this.#own)
+      binding.batch_del(this.#batch, PENDING_KEY, this.#internal)
       this.#commit(false)
     } finally {
       Atomics.add(this.#state, STATE_VERSION, 1)
@@ -180,13 +187,13 @@ export class RocksBatchWriter implements BatchWriter {
     }
   }
 
-  /** @param number the sequence number of the last batch in this write */
+  /** Commits the native RocksDB write batch, together with `number`, the sequence number of the last batch in it. */
   #write(number: number, sync: boolean): void {
-    binding.batch_put(this.#batch, NUMBER_KEY, encodeNumber(number), this.#own)
+    binding.batch_put(this.#batch, LAST_BATCH_KEY, encodeNumber(number), this.#internal)
     this.#commit(sync)
   }
 
-  /** Does nothing, because the thread that opened the database closes it. */
+  /** Does nothing, because RocksDB is closed by the main thread, which opened it. */
   close(): void {}
 
   #commit(sync: boolean): void {
@@ -196,7 +203,7 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   #columnOf(family: number): { column: Column } {
-    return family === OWN_PLACE ? this.#own : this.#families[family]!
+    return family === INTERNAL_FAMILY_INDEX ? this.#internal : this.#families[family]!
   }
 }
 

@@ -19,10 +19,13 @@ declare module 'rocksdb/binding.js' {
   export type Columns = Record<string, Column>
 
   export interface ColumnOptions {
-    /** This also determines the shape of the LSM tree: see `tuning.ts`. */
+    /** RocksDB's compaction style, which also determines the shape of the LSM tree: see `tuning.ts`. */
     compaction: 'level' | 'universal'
     memtableMemoryBudget: number
-    /** False uses the default: no compression in levels 0 and 1, and ZSTD below. True adds trained dictionaries. */
+    /**
+     * False selects the binding's default: no compression in levels 0 and 1, and ZSTD below. True adds trained ZSTD
+     * dictionaries.
+     */
     compression: boolean
     cacheSize: number
     cacheIndexAndFilterBlocks: boolean
@@ -31,13 +34,13 @@ declare module 'rocksdb/binding.js' {
   export interface OpenOptions extends ColumnOptions {
     createIfMissing: boolean
     walCompression: boolean
-    /** Background threads. */
+    /** The number of RocksDB's background threads for flushes and compactions. */
     parallelism: number
     columns: Record<string, ColumnOptions>
   }
   export interface IteratorOptions {
     column: Column
-    /** Both encodings are required, or the binding reads uninitialized stack memory. */
+    /** The key and value encodings must both be set, or the native RocksDB binding reads uninitialized stack memory. */
     keyEncoding: 'buffer'
     valueEncoding: 'buffer'
     gte?: Uint8Array
@@ -50,11 +53,15 @@ declare module 'rocksdb/binding.js' {
 
   const binding: {
     /**
-     * Creates a database object for a path, or attaches to another thread's by its handle. Only that thread closes it.
+     * Creates a RocksDB database object for a path, or attaches by handle to a database that another thread has opened.
+     * Only the thread that opened a database closes it.
      */
     db_init(pathOrHandle: string | bigint): Database
     db_get_handle(database: Database): bigint
-    /** Calls `done`, unless the database is already open, in which case it returns the columns directly. */
+    /**
+     * Opens the database and passes its column families to `done`. If it is already open, returns them directly
+     * instead.
+     */
     db_open(
       database: Database,
       options: OpenOptions | Record<string, never>,
@@ -69,7 +76,7 @@ declare module 'rocksdb/binding.js' {
     /** Deletes [gte, lt) with one range tombstone, as a separate unsynced write. */
     db_clear(database: Database, options: { column: Column; gte: Uint8Array; lt: Uint8Array }): void
     db_get_property(database: Database, name: string): string
-    /** The iterator starts at the first key, or at the last one with `reverse`. */
+    /** Creates a RocksDB iterator that starts at the first key, or at the last one with `reverse`. */
     iterator_init(database: Database, options: IteratorOptions): NativeIterator
     iterator_seek(iterator: NativeIterator, key: Uint8Array): void
     /** Returns up to `count` rows, as alternating keys and values. */
@@ -79,7 +86,10 @@ declare module 'rocksdb/binding.js' {
     batch_put(batch: NativeBatch, key: Uint8Array, value: Uint8Array, options: { column: Column }): void
     batch_del(batch: NativeBatch, key: Uint8Array, options: { column: Column }): void
     batch_clear(batch: NativeBatch): void
-    /** Appends to the write-ahead log, with `sync` waits for fdatasync, then makes the batch readable. */
+    /**
+     * Appends the batch to the write-ahead log, waits for fdatasync if `sync` is set, and then makes the batch
+     * readable.
+     */
     batch_write(database: Database, batch: NativeBatch, options: { sync: boolean }): void
   }
   export default binding

@@ -6,11 +6,11 @@ import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
 
 const NOTHING = new Uint8Array(0)
-/** Read-ahead in rows. It starts small, because most cursors read only a few. */
+/** The number of rows that a cursor reads ahead at first. It is small, because most cursors read only a few rows. */
 const ROWS_FIRST = 2
 const ROWS_MAX = 128
 const READ_BYTES_MAX = 64 * 1024
-/** A key that sorts after all shorter keys. */
+/** A key of 0xff bytes, which sorts after all shorter keys. Seeking to it finds the end of a column family. */
 const LATE_KEY = new Uint8Array(1024).fill(0xff)
 
 /** The parts of the engine that a cursor uses. */
@@ -34,7 +34,7 @@ export class RocksCursor implements Cursor {
   readonly #released: (cursor: RocksCursor) => void
   #iterator: NativeIterator | null
   #rows: Uint8Array[] = []
-  /** The index of the current key in `#rows`. Its value is the next element. */
+  /** The index of the cursor's current key in the read-ahead array, in which keys and values alternate. */
   #at = 0
   #finished = false
   #rowsNext = ROWS_FIRST
@@ -72,7 +72,7 @@ export class RocksCursor implements Cursor {
       return this.#invalidate()
     }
     if (before === undefined) {
-      // Seek to the very last key. Any keys at or after LATE_KEY are scanned forward.
+      // To find the very last key, seek to a key of 0xff bytes. If any keys follow that one, scan forward through them.
       return this.#seek(LATE_KEY) ? this.#walkTo(undefined) : this.#seekBefore(LATE_KEY)
     }
     return this.#seekBefore(before)
@@ -113,7 +113,8 @@ export class RocksCursor implements Cursor {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
         const hint = rows[0]
-        // The snapshot lacks keys written since, and may have keys deleted since between the hint and `key`.
+        // The reverse iterator saw a newer state than this cursor's snapshot, so its result is verified by scanning the
+        // snapshot forward.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
         if (hint === undefined || finished) return this.#invalidate()

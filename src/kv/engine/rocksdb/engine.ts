@@ -23,7 +23,7 @@ import {
 } from '../engine.ts'
 import { RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase } from './database.ts'
-import { OWN_FAMILY, STATE_VERSION } from './layout.ts'
+import { INTERNAL_FAMILY, STATE_VERSION } from './layout.ts'
 import { type FamilyFiles, Manifest } from './manifest.ts'
 import { loadBinding } from './platform.ts'
 import { Prefetcher } from './prefetcher.ts'
@@ -34,17 +34,17 @@ import { ValueGc } from './value-gc.ts'
 import { Writeback } from './writeback.ts'
 
 export interface RocksOptions {
-  /** The directory of the database and its durable marker, created if missing. Only one process can open it. */
+  /** The database directory, which is created if missing. Only one process can open it. */
   path: string
   tuning?: TuningOptions
   /** Opens the database even if it has lost durable batches: see {@link RocksEngine.lost}. Default false. */
   acceptLoss?: boolean
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: (error: Error) => void
-  /** A write that takes longer is reported by {@link RocksEngine.health}. Default 10,000 ms. */
+  /** A disk write that takes longer than this is reported as hung by {@link RocksEngine.health}. Default 10,000 ms. */
   hangMs?: number
   clock?: Clock
-  /** The bytes of possibly unused shared values that trigger a garbage collection. Default 64 MiB. */
+  /** How many bytes of possibly unreferenced deduplicated values trigger their garbage collection. Default 64 MiB. */
   sharedSlackBytes?: number
   /**
    * Scans are prefetched only if a family's files exceed this size, because smaller ones fit in the page cache. Default
@@ -53,12 +53,15 @@ export interface RocksOptions {
   prefetchFromBytes?: number
 }
 
-/** Defaults of the options. */
+/** The default values of the RocksDB engine's options. */
 const READ_CACHE_BYTES = 32 * 1024 * 1024
 const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
 /** The size of the cache of deduplicated values. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
-/** How long a reader blocks before it checks again whether a multi-step batch has finished. */
+/**
+ * How long a read blocks before it checks again whether the storage thread has finished a batch that it writes in
+ * several steps.
+ */
 const STEP_WAIT_MS = 1_000
 
 /** The RocksDB engine: one database and a writer thread. Reads run on the caller's thread. */
@@ -71,13 +74,13 @@ export class RocksEngine implements Engine {
   readonly #columns: Columns
   readonly #writer: Writer
   readonly #shared: Int32Array
-  readonly #watch: DiskMonitor<Record<string, FamilyFiles>>
+  readonly #monitor: DiskMonitor<Record<string, FamilyFiles>>
   readonly #usage: Usage
   readonly #cache: ReadCache
   readonly #commit: GroupCommit
   /** Recently read deduplicated values. They are immutable, so this cache needs no invalidation. */
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
-  readonly #sweep: ValueGc
+  readonly #valueGc: ValueGc
   readonly #writeback: Writeback
   readonly #prefetcher: Prefetcher
   readonly #prefetchFromBytes: number
@@ -92,10 +95,10 @@ export class RocksEngine implements Engine {
     this.#columns = parts.columns
     this.#writer = parts.writer
     this.#shared = parts.shared
-    this.#watch = parts.watch
-    const { binding, database, watch } = parts
+    this.#monitor = parts.monitor
+    const { binding, database, monitor } = parts
     const cursor = (family: Family) => this.cursor(family, {})
-    this.#usage = new Usage({ binding, database, watch, tuning: parts.options.tuning ?? {}, cursor })
+    this.#usage = new Usage({ binding, database, monitor, tuning: parts.options.tuning ?? {}, cursor })
     this.#cache = new ReadCache(parts.options.tuning?.readCacheBytes ?? READ_CACHE_BYTES)
     const { hangMs, fatal, path, clock = systemClock } = parts.options
     this.#writeback = new Writeback({ folder: join(path, 'rocksdb'), clock })
@@ -107,23 +110,23 @@ export class RocksEngine implements Engine {
       number: parts.opened.number,
       hangMs,
       fatal,
-      share: (place, bytes) => this.#sweep.add(place, bytes),
+      share: (familyIndex, bytes) => this.#valueGc.add(familyIndex, bytes),
       begin: (batches) => this.#cache.begin(batches),
       onWritten: (group) => {
         this.#cache.onWritten()
         this.#usage.onWritten(group)
         this.#writeback.wrote(group.familyBytes.reduce((sum, bytes) => sum + bytes, 0))
-        if (group.sharedId > 0) this.#sweep.onWritten(group.sharedId)
+        if (group.sharedId > 0) this.#valueGc.onWritten(group.sharedId)
       },
     })
-    this.#sweep = new ValueGc(
+    this.#valueGc = new ValueGc(
       {
         binding,
         database,
-        own: this.#columns[OWN_FAMILY]!,
+        internal: this.#columns[INTERNAL_FAMILY]!,
         clock: parts.options.clock ?? systemClock,
-        column: (place) => this.#column(FAMILIES[place]!),
-        remove: (keys) => this.#commit.removeOwn(keys),
+        column: (familyIndex) => this.#column(FAMILIES[familyIndex]!),
+        remove: (keys) => this.#commit.removeInternal(keys),
         openCursors: () => this.#openCursors(),
       },
       parts.options.sharedSlackBytes,
@@ -141,7 +144,7 @@ export class RocksEngine implements Engine {
       const shared = new Int32Array(new SharedArrayBuffer(4))
       const setup = {
         worker: new URL('./worker.js', import.meta.url),
-        sidePath: join(path, 'durable'),
+        markerPath: join(path, 'durable'),
         acceptLoss,
         data: { handle: binding.db_get_handle(database), state: shared },
       }
@@ -150,9 +153,9 @@ export class RocksEngine implements Engine {
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {
           if (engine !== null) engine.#commit.fail(error)
         })
-        const watch = watchFiles(path, options.clock ?? systemClock)
-        await watch.start()
-        engine = new RocksEngine({ options, binding, database, columns, writer, shared, watch, opened })
+        const monitor = watchFiles(path, options.clock ?? systemClock)
+        await monitor.start()
+        engine = new RocksEngine({ options, binding, database, columns, writer, shared, monitor, opened })
         return engine
       } catch (error) {
         await closeDatabase(binding, database)
@@ -187,7 +190,7 @@ export class RocksEngine implements Engine {
   }
 
   prefetch(family: Family, scan: Scan): Promise<void> | null {
-    const inFiles = this.#watch.seen[family]?.bytes ?? 0
+    const inFiles = this.#monitor.engineStats[family]?.bytes ?? 0
     return inFiles < this.#prefetchFromBytes ? null : this.#prefetcher.prefetch(family, scan)
   }
 
@@ -196,8 +199,8 @@ export class RocksEngine implements Engine {
   }
 
   /**
-   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link lastWritten}.
-   * `work` must be synchronous.
+   * Runs `work` while no write is in flight, so that all its reads and cursors see the database as of the last written
+   * batch. `work` must be synchronous.
    */
   between<Result>(work: () => Result): Promise<Result> {
     return this.#commit.between(work)
@@ -209,7 +212,7 @@ export class RocksEngine implements Engine {
 
   /** Returns the size of the deduplicated values, and whether a garbage collection is running. */
   shared(): { bytes: number; sweeping: boolean } {
-    return { bytes: this.#sweep.bytes, sweeping: this.#sweep.running }
+    return { bytes: this.#valueGc.bytes, sweeping: this.#valueGc.running }
   }
 
   /** The sequence number of the last readable batch. */
@@ -218,7 +221,7 @@ export class RocksEngine implements Engine {
   }
 
   stats(): EngineStats {
-    const { freeBytes, diskBytes } = this.#watch
+    const { freeBytes, diskBytes } = this.#monitor
     const pressure = this.#usage.pressure(this.#commit.oldestWriteMs)
     return { freeBytes, diskBytes, ...this.#commit.counts, pressure }
   }
@@ -238,9 +241,9 @@ export class RocksEngine implements Engine {
   }
 
   async #close(): Promise<void> {
-    this.#sweep.stop()
+    this.#valueGc.stop()
     await this.#commit.close()
-    this.#watch.stop()
+    this.#monitor.stop()
     await this.#writeback.stop()
     await this.#prefetcher.close()
     await this.#writer.close()
@@ -267,14 +270,14 @@ export class RocksEngine implements Engine {
     const key = sharedKeyOf(reference)
     const known = this.#sharedValues.find(key)?.value
     if (known !== undefined) return known
-    const options = { column: this.#columns[OWN_FAMILY]!, valueEncoding: 'buffer' } as const
+    const options = { column: this.#columns[INTERNAL_FAMILY]!, valueEncoding: 'buffer' } as const
     const value = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
     if (value === undefined) throw readFailed(new Error('a deduplicated value is missing'))
     this.#sharedValues.keep(key, value)
     return value
   }
 
-  /** Returns a function that is true once all cursors that are open now have been closed. */
+  /** Returns a predicate that becomes true once all cursors that are open now have been closed. */
   #openCursors(): () => boolean {
     const open = [...this.#cursors]
     return () => open.every((cursor) => !this.#cursors.has(cursor))
@@ -310,7 +313,7 @@ interface Parts {
   columns: Columns
   writer: Writer
   shared: Int32Array
-  watch: DiskMonitor<Record<string, FamilyFiles>>
+  monitor: DiskMonitor<Record<string, FamilyFiles>>
   opened: Opened
 }
 

@@ -12,10 +12,10 @@ export interface FamilyFiles {
 
 const BLOCK_BYTES = 32 * 1024
 const HEADER_BYTES = 7
-/** The fragment types of a log record. */
+/** The fragment types of a record in RocksDB's log format, which the MANIFEST file uses. */
 const FULL = 1
 const LAST = 4
-/** The maximum size of one read. */
+/** The maximum number of bytes read from the MANIFEST file at a time. */
 const READ_BYTES = 1024 * 1024
 /** The version edit tags that are used here or have a special encoding. Source: RocksDB 9.7, db/version_edit.h. */
 const TAG = {
@@ -29,10 +29,10 @@ const TAG = {
   familyDrop: 202,
   maxFamily: 203,
   atomicGroup: 300,
-  /** A tag with this bit has a length-prefixed value and may be skipped. */
+  /** A MANIFEST tag with this bit set has a length-prefixed value, so a reader may skip it. */
   ignorable: 8192,
 } as const
-/** Ends the custom fields of a new file. */
+/** The tag that ends the custom fields of a "new file" entry in RocksDB's MANIFEST. */
 const FIELDS_END = 1
 
 interface File {
@@ -47,24 +47,24 @@ interface File {
  * It reads incrementally and never writes. If the format is not understood, it reports nothing.
  */
 export class Manifest {
-  readonly #folder: string
+  readonly #directory: string
   #name = ''
-  /** The offset of the first unread record. */
+  /** The file offset of the first MANIFEST record that has not been read yet. */
   #offset = 0
   #names = new Map<number, string>()
   #files = new Map<number, Map<number, File>>()
   #broken = false
 
-  constructor(folder: string) {
-    this.#folder = folder
+  constructor(directory: string) {
+    this.#directory = directory
   }
 
-  /** Reads the records appended since the last call. */
+  /** Reads the records that RocksDB has appended to its MANIFEST since the last call. */
   async refresh(): Promise<void> {
-    const name = (await readFile(join(this.#folder, 'CURRENT'), 'utf8')).trim()
+    const name = (await readFile(join(this.#directory, 'CURRENT'), 'utf8')).trim()
     if (name !== this.#name) this.#restart(name)
     if (this.#broken) return
-    const file = await open(join(this.#folder, name), 'r')
+    const file = await open(join(this.#directory, name), 'r')
     try {
       const { size } = await file.stat()
       while (this.#offset < size) {
@@ -77,7 +77,7 @@ export class Manifest {
     }
   }
 
-  /** Returns the file statistics by column family, or null if the format is not understood. */
+  /** Returns the SST file statistics by column family, or null if the MANIFEST's format is not understood. */
   families(): Record<string, FamilyFiles> | null {
     if (this.#broken) return null
     const families: Record<string, FamilyFiles> = {}
@@ -103,7 +103,8 @@ export class Manifest {
   }
 
   /**
-   * Applies the complete records in `bytes`, which start at the current offset. Returns the number of bytes consumed.
+   * Applies the complete MANIFEST records in `bytes`, which start at the current file offset. Returns the number of
+   * bytes consumed.
    */
   #take(bytes: Buffer): number {
     let taken = 0
@@ -154,7 +155,7 @@ interface Edit {
   added: [number, File][]
 }
 
-/** Parses one version edit. Returns null if it has an unknown tag. */
+/** Parses one MANIFEST record, which RocksDB calls a version edit. Returns null if it has an unknown tag. */
 function readEdit(record: Buffer): Edit | null {
   const reader = new BinaryReader(record, EDIT_FORMAT)
   const edit: Edit = { family: 0, name: null, deleted: [], added: [] }
@@ -180,7 +181,7 @@ function readNewFile(reader: BinaryReader): [number, File] {
   const level = reader.varint()
   const number = reader.varint()
   const bytes = reader.varint()
-  // Smallest and largest key, smallest and largest sequence number.
+  // Skip the SST file's smallest and largest key, and its smallest and largest sequence number.
   reader.bytes()
   reader.bytes()
   reader.varint()

@@ -2,7 +2,10 @@ import { readFileSync } from 'node:fs'
 import type Binding from 'rocksdb/binding.js'
 import { BrokerError } from '../../../base/errors.ts'
 
-/** The CPU features that the binary may use, because it is built for AMD Zen and later (`-march=znver1`). */
+/**
+ * The CPU features that the prebuilt RocksDB binary may use, because it is built for AMD Zen and later
+ * (`-march=znver1`).
+ */
 const FLAGS = ['avx2', 'bmi2', 'fma', 'movbe']
 
 export interface Platform {
@@ -12,7 +15,7 @@ export interface Platform {
   flags: readonly string[] | undefined
   /** The glibc version, such as `2.36`. Null without glibc, and undefined if it was not checked, which is slow. */
   glibc?: string | null
-  /** The error of a failed attempt to load the binary. */
+  /** The error message of a failed attempt to load the RocksDB binary. */
   loadError?: string
 }
 
@@ -45,7 +48,10 @@ export async function whyUnsupported(): Promise<string | null> {
   }
 }
 
-/** Returns why the prebuilt binary cannot run on a platform, to follow "Cannot use RocksDB: ", or null if it can. */
+/**
+ * Returns why the prebuilt RocksDB binary cannot run on a platform, or null if it can. The text completes the message
+ * "Cannot use RocksDB: ".
+ */
 export function missingRequirement({ name, arch, glibc, flags, loadError = '' }: Platform): string | null {
   const target = `${name}-${arch}`
   if (target === 'darwin-arm64') return null

@@ -4,14 +4,17 @@ import type { Scan } from '../engine.ts'
 
 type Request = Scan & { family: string }
 
-/** The largest read-ahead of `cursor.ts`. A cursor may read this much beyond the requested keys. */
+/**
+ * The largest read-ahead of a RocksDB cursor. Prefetching loads this much beyond the requested keys, because a cursor
+ * may read that far.
+ */
 const STEP_ROWS = 128
 const STEP_BYTES = 64 * 1024
 
 const database = binding.db_init(workerData.handle)
 const columns = binding.db_open(database, {}, () => {}) as Columns
 
-/** Iterates over the keys, which loads their blocks into the cache. */
+/** Iterates over a key range, which loads its blocks into RocksDB's block cache. */
 function walk({ family, start, end, keysMax, bytesMax }: Request): void {
   const iterator = binding.iterator_init(database, {
     column: columns[family]!,
@@ -34,13 +37,13 @@ function walk({ family, start, end, keysMax, bytesMax }: Request): void {
   }
 }
 
-// Each request gets one reply, in order. A null request ends the thread.
+// The prefetch thread replies once to each request, in order. A null request ends the thread.
 parentPort?.on('message', (request: Request | null) => {
   if (request === null) return parentPort?.close()
   try {
     walk(request)
   } catch {
-    // The real read that follows hits the same error and reports it.
+    // A failed prefetch is ignored, because the real read that follows hits the same error and reports it.
   }
   parentPort?.postMessage(null)
 })

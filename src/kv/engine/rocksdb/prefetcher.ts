@@ -3,7 +3,7 @@ import { Fifo } from '../../../base/fifo.ts'
 import { startWorker } from '../disk/start-worker.ts'
 import type { Family, Scan } from '../engine.ts'
 
-/** Maximum number of queued scans. Further ones are not prefetched. */
+/** Maximum number of scans that wait for the prefetch thread. Further scans are not prefetched. */
 const WAITING_MAX = 4_096
 
 /**
@@ -20,12 +20,12 @@ export class Prefetcher {
   #exited: Promise<void> = Promise.resolve()
   #ended = false
 
-  /** @param handle the handle of the open database */
+  /** @param handle the native handle through which the prefetch thread attaches to the open RocksDB database */
   constructor(handle: bigint) {
     this.#handle = handle
   }
 
-  /** Prefetches a scan. Never rejects. Returns null if the scan is skipped. */
+  /** Loads the keys of a scan into RocksDB's block cache. Never rejects. Returns null if the scan is not prefetched. */
   prefetch(family: Family, scan: Scan): Promise<void> | null {
     if (this.#ended || this.#waiting.length >= WAITING_MAX) return null
     this.#worker ??= this.#start()
@@ -34,7 +34,7 @@ export class Prefetcher {
     return new Promise((resolve) => this.#waiting.push(resolve))
   }
 
-  /** Resolves when the thread no longer uses the database. */
+  /** Stops the prefetch thread. Resolves when the thread no longer uses the database. */
   close(): Promise<void> {
     this.#ended = true
     this.#worker?.postMessage(null)

@@ -5,32 +5,35 @@ import type { Batch, Family, Write } from '../engine.ts'
 // Hot path: a RocksDB get takes 7 to 12 us and a cache hit 0.3 us. The cache adds 0.3 us to each write of a cached
 // family (bench/micro/rocksdb.ts).
 
-/** Each family's share of the cache. The Raft log has none, because it is read only after a restart. */
+/** Each column family's share of the read cache. The Raft log has none, because it is read only after a restart. */
 const SHARES: [Family, number][] = [
   ['inbox', 0.5],
   ['retain', 0.25],
   ['dist', 0.15],
   ['meta', 0.1],
 ]
-/** The approximate overhead of an entry, in addition to its key and value. */
+/** The approximate memory overhead of a read cache entry in bytes, in addition to its key and value. */
 const ENTRY_BYTES = 320
 /** The size of the hash table that marks keys with a write in flight. */
 const TOUCHED = 16_384
-/** The number of recent deleteRanges that are remembered. An entry older than those is treated as a miss. */
+/**
+ * The number of recent deleteRanges that the read cache remembers. A cache entry older than all of them is treated as a
+ * miss.
+ */
 const RANGES_MAX = 64
 /**
- * A large value is copied if its underlying buffer has more unused bytes than this, so that it does not pin that
- * buffer.
+ * A large value is copied before it is cached if its underlying buffer has more unused bytes than this, so that the
+ * cache does not keep that buffer alive.
  */
 const SPARE_BYTES_MAX = 1024
 
 interface Entry {
   key: Uint8Array
-  /** Undefined if the key does not exist. */
+  /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
-  /** The sequence number of the last deleteRange that this entry is known to have survived. */
+  /** The sequence number of the last deleteRange that was checked and found not to cover this cache entry's key. */
   range: number
-  /** True while a batch that changes this key is in flight. `next` is then its new value. */
+  /** True while a write to this cached key is in flight. `next` then holds the value being written. */
   changing: boolean
   next: Uint8Array | undefined
 }
@@ -48,14 +51,14 @@ export class ReadCache {
     return this.#families.get(family)
   }
 
-  /** Call this before batches are written. Until the write completes, their keys bypass the cache. */
+  /** Must be called before batches are written. Until the write completes, reads of their keys bypass the cache. */
   begin(batches: readonly Batch[]): void {
     for (const { writes } of batches) {
       for (const { family, write } of writes) this.#families.get(family)?.begin(write)
     }
   }
 
-  /** Call this when the batches passed to {@link begin} have been written. */
+  /** Updates the read cache after the batches passed to {@link begin} have been written. */
   onWritten(): void {
     for (const family of this.#families.values()) family.onWritten()
   }
@@ -73,24 +76,30 @@ export class FamilyCache {
   readonly #bytesMax: number
   #young = new Map<number, Entry>()
   #old = new Map<number, Entry>()
-  /** Bytes added since the young generation began. Replaced values still count, because they stay in the slab. */
+  /**
+   * The bytes added to the cache's young generation. Replaced values still count, because their memory is freed only
+   * with the whole generation.
+   */
   #youngBytes = 0
   readonly #slab = new Slab()
   /** The most recent deleteRanges, oldest first. The last one has the sequence number {@link #range}. */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
-  /** The entries that the batches in flight will change. */
+  /** The cache entries whose keys are being changed by the writes in flight. */
   #changing: Entry[] = []
   /**
-   * The deleteRanges in flight. If there are any, write order matters, so changed entries are dropped instead of
-   * updated.
+   * The deleteRanges in flight. While there are any, the order of writes matters, so cache entries for written keys are
+   * dropped instead of updated.
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
-  /** Indexed by key hash. A slot equals {@link #turn} if a write in flight may affect a key with that hash. */
+  /**
+   * A hash table that marks the keys with a write in flight. A slot equals the current write's number if that write may
+   * affect a key with that hash.
+   */
   readonly #touched = new Uint32Array(TOUCHED)
-  #turn = 1
+  #writeNumber = 1
 
-  /** @param bytesMax the limit for both generations together */
+  /** @param bytesMax the size limit of the whole cache, for its young and old generations together */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax
   }
@@ -117,7 +126,7 @@ export class FamilyCache {
   /** Caches the result of a read, unless a write in flight may change that key. */
   keep(key: Uint8Array, value: Uint8Array | undefined): void {
     const hash = hashOfKey(key)
-    if (this.#touched[hash % TOUCHED] === this.#turn) return
+    if (this.#touched[hash % TOUCHED] === this.#writeNumber) return
     if (!this.#changingRanges.some((range) => within(key, range))) this.#add(hash, key, value)
   }
 
@@ -131,7 +140,7 @@ export class FamilyCache {
     }
     const { key } = write
     const hash = hashOfKey(key)
-    this.#touched[hash % TOUCHED] = this.#turn
+    this.#touched[hash % TOUCHED] = this.#writeNumber
     const entry = this.#get(hash, key)
     if (entry === undefined) return
     if (!entry.changing) this.#changing.push(entry)
@@ -140,10 +149,10 @@ export class FamilyCache {
   }
 
   onWritten(): void {
-    const certain = this.#changingRanges.length === 0
+    const canUpdate = this.#changingRanges.length === 0
     for (const entry of this.#changing) {
-      if (certain) {
-        entry.value = entry.next && this.#own(entry.next)
+      if (canUpdate) {
+        entry.value = entry.next && this.#retain(entry.next)
         entry.range = this.#range
         entry.changing = false
       } else this.#evict(hashOfKey(entry.key), entry)
@@ -152,7 +161,7 @@ export class FamilyCache {
     this.#rotate()
     this.#changing.length = 0
     this.#changingRanges.length = 0
-    this.#turn = this.#turn === 0xffff_ffff ? 1 : this.#turn + 1
+    this.#writeNumber = this.#writeNumber === 0xffff_ffff ? 1 : this.#writeNumber + 1
   }
 
   #get(hash: number, key: Uint8Array): Entry | undefined {
@@ -170,23 +179,26 @@ export class FamilyCache {
     this.#enter(hash, { key, value, range: this.#range, changing: false, next: undefined })
   }
 
-  /** Moves an entry to the young generation. Its bytes are copied, or they would pin an older generation's slab. */
+  /**
+   * Moves a cache entry to the young generation. Its bytes are copied, or they would keep an older generation's buffer
+   * alive.
+   */
   #enter(hash: number, entry: Entry): void {
-    entry.key = this.#own(entry.key)
-    entry.value &&= this.#own(entry.value)
+    entry.key = this.#retain(entry.key)
+    entry.value &&= this.#retain(entry.value)
     this.#youngBytes += ENTRY_BYTES
     this.#young.set(hash, entry)
     this.#rotate()
   }
 
-  /** Accounts for `bytes`, and copies them if they would pin a larger buffer. */
-  #own(bytes: Uint8Array): Uint8Array {
+  /** Adds the bytes to the cache's size, and copies them if they would otherwise keep a larger buffer alive. */
+  #retain(bytes: Uint8Array): Uint8Array {
     this.#youngBytes += bytes.length
     const isWhole = bytes.length > SLAB_PART_BYTES_MAX && bytes.buffer.byteLength - bytes.length <= SPARE_BYTES_MAX
     return isWhole ? bytes : this.#slab.copy(bytes)
   }
 
-  /** Rotates the generations if the young one is full. */
+  /** If the cache's young generation is full, drops the old generation and makes the young one old. */
   #rotate(): void {
     if (this.#youngBytes < this.#bytesMax / 2) return
     this.#old = this.#young

@@ -1,7 +1,7 @@
 import type { ColumnOptions, OpenOptions } from 'rocksdb/binding.js'
 import { assert } from '../../../base/assert.ts'
 import type { Family } from '../engine.ts'
-import { OWN_FAMILY } from './layout.ts'
+import { INTERNAL_FAMILY } from './layout.ts'
 
 export interface TuningOptions {
   /**
@@ -12,11 +12,11 @@ export interface TuningOptions {
   memtableBytes?: number
   /** The block cache of all families, including indexes and filters. Default 64 MiB. */
   cacheBytes?: number
-  /** The cache of recently read values. Default 32 MiB. */
+  /** The size of the engine's own cache of recently read values, in front of RocksDB. Default 32 MiB. */
   readCacheBytes?: number
   /**
-   * Background threads. One flushes and the others compact, so that long compactions do not delay short ones. Default
-   * 7.
+   * The number of RocksDB background threads. One flushes and the others compact, so that long compactions do not delay
+   * short ones. Default 7.
    */
   threads?: number
 }
@@ -28,7 +28,7 @@ const BLOCK_BYTES = 8 * 1024
 const MEMTABLES = 6
 /** The number of full memtables that are flushed together. */
 const MEMTABLES_FLUSHED = 2
-/** The binding sizes each memtable at a quarter of the family's budget. */
+/** The RocksDB binding sizes each memtable at a quarter of its column family's memory budget. */
 const MEMTABLES_PER_BUDGET = 4
 
 /**
@@ -37,14 +37,14 @@ const MEMTABLES_PER_BUDGET = 4
  * entries be truncated before they are flushed. The engine's internal family gets one small key per write and is
  * flushed once in a few thousand writes.
  */
-const SHARES: Record<Family | typeof OWN_FAMILY, { memtable: number; cache: number }> = {
+const SHARES: Record<Family | typeof INTERNAL_FAMILY, { memtable: number; cache: number }> = {
   raft: { memtable: 0.22, cache: 0.12 },
   inbox: { memtable: 0.52, cache: 0.4 },
   retain: { memtable: 0.1, cache: 0.25 },
   dist: { memtable: 0.07, cache: 0.15 },
   meta: { memtable: 0.05, cache: 0.06 },
   cluster: { memtable: 0.01, cache: 0.01 },
-  [OWN_FAMILY]: { memtable: 0.03, cache: 0.01 },
+  [INTERNAL_FAMILY]: { memtable: 0.03, cache: 0.01 },
 }
 
 /**
@@ -81,10 +81,13 @@ export function openOptions(options: TuningOptions): OpenOptions {
       blockSize: BLOCK_BYTES,
     }
   }
-  return { ...columns[OWN_FAMILY]!, createIfMissing: true, walCompression: false, parallelism: threads, columns }
+  return { ...columns[INTERNAL_FAMILY]!, createIfMissing: true, walCompression: false, parallelism: threads, columns }
 }
 
-/** Returns the size of a family's flush, which is roughly how much of its data is not yet in SST files. */
+/**
+ * Returns how many bytes RocksDB flushes at a time for a column family, which is roughly how much of its data is not
+ * yet in SST files.
+ */
 export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: Family): number {
   return Math.floor((partOf(memtableBytes, family) * MEMTABLES_FLUSHED) / MEMTABLES)
 }

@@ -10,7 +10,7 @@ import { flushedBytes, type TuningOptions } from './tuning.ts'
 export interface UsageSource {
   binding: typeof Binding
   database: Database
-  watch: DiskMonitor<Record<string, FamilyFiles>>
+  monitor: DiskMonitor<Record<string, FamilyFiles>>
   tuning: TuningOptions
   cursor(family: Family): Cursor
 }
@@ -18,7 +18,7 @@ export interface UsageSource {
 /** Estimates the size of each family, and reports the compaction backlog. */
 export class Usage {
   readonly #source: UsageSource
-  /** Bytes written since startup, by index in FAMILIES. */
+  /** The bytes written to each column family since startup, in the order of FAMILIES. */
   readonly #written = new Float64Array(FAMILIES.length)
 
   constructor(source: UsageSource) {
@@ -26,8 +26,8 @@ export class Usage {
   }
 
   onWritten(group: WriteGroup): void {
-    group.familyBytes.forEach((bytes, place) => {
-      this.#written[place]! += bytes
+    group.familyBytes.forEach((bytes, familyIndex) => {
+      this.#written[familyIndex]! += bytes
     })
   }
 
@@ -38,14 +38,14 @@ export class Usage {
   bytes(family: Family): number {
     const counted = countFirst(this.#source.cursor(family))
     if (counted.all) return counted.bytes
-    const inFiles = this.#source.watch.seen[family]?.bytes ?? 0
+    const inFiles = this.#source.monitor.engineStats[family]?.bytes ?? 0
     const inMemory = Math.min(this.#written[FAMILIES.indexOf(family)]!, flushedBytes(this.#source.tuning, family))
     return Math.max(counted.bytes, inFiles + inMemory)
   }
 
   pressure(oldestWriteMs: number): EnginePressure {
     const pressure = { level0Files: 0, level0Bytes: 0, stalled: this.#isStalled(), oldestWriteMs }
-    for (const { level0Files, level0Bytes } of Object.values(this.#source.watch.seen)) {
+    for (const { level0Files, level0Bytes } of Object.values(this.#source.monitor.engineStats)) {
       pressure.level0Files = Math.max(pressure.level0Files, level0Files)
       pressure.level0Bytes += level0Bytes
     }

@@ -7,34 +7,37 @@ import {
   prefixEnd,
   SHARED_PREFIX,
   sharedBytesOf,
+  sharedFamilyIndexOf,
   sharedIdOf,
-  sharedPlaceOf,
 } from '../disk/value-dedup.ts'
 
 export interface ValueGcSource {
   binding: typeof Binding
   database: Database
-  own: Column
-  /** Returns the column of the family with this index in FAMILIES. */
-  column(place: number): Column
-  /** Deletes internal keys. Resolves when the deletion is written. */
+  internal: Column
+  /** Returns the RocksDB handle of the column family with this index in FAMILIES. */
+  column(familyIndex: number): Column
+  /** Deletes some of the storage engine's internal keys. Resolves when the deletion is written. */
   remove(keys: readonly Uint8Array[]): Promise<void>
-  /** Returns a function that is true once all cursors that are open now have been closed. */
+  /** Returns a predicate that becomes true once all cursors that are open now have been closed. */
   openCursors(): () => boolean
   clock: Clock
 }
 
-/** A collection starts when shared values exceed twice the size that was last in use, plus this many bytes. */
+/**
+ * Garbage collection of deduplicated values starts when their total size exceeds twice the size that was live after the
+ * last collection, plus this many bytes.
+ */
 const SLACK_BYTES = 64 * 1024 * 1024
 /**
- * The pause between slices and the maximum length of a slice, in ms. A collection uses a tenth of a core and may take
- * minutes.
+ * Garbage collection runs in time slices: these are the pause between two slices and the maximum length of one, in ms.
+ * It uses a tenth of a core and may take minutes.
  */
 const REST_MS = 20
 const SLICE_MS = 2
 const ROWS = 256
 const READ_BYTES_MAX = 256 * 1024
-/** The number of ids in one page of the mark bitmap. */
+/** The number of value ids in one page of the garbage collector's mark bitmap. */
 const PAGE_IDS = 65_536
 
 type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
@@ -50,14 +53,17 @@ type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
 export class ValueGc {
   readonly #source: ValueGcSource
   readonly #slackBytes: number
-  readonly #places = new Set<number>()
+  readonly #familyIndexes = new Set<number>()
   #phase: Phase = 'count'
-  /** The size of all shared values, once counted, and of those that were in use after the last collection. */
+  /**
+   * The total size of all deduplicated values, once they have been counted, and of those that were live after the last
+   * garbage collection.
+   */
   #bytes = 0
   #usedBytes = 0
   #writtenId: number
   #lastId: number
-  /** The key at which the next slice continues. */
+  /** The key at which the garbage collector continues its scan in the next time slice. */
   #from: Uint8Array = SHARED_PREFIX
   #countTo: number
   #candidateIdMax = 0
@@ -77,7 +83,7 @@ export class ValueGc {
     else this.#scheduleSlice()
   }
 
-  /** The size of all shared values, including unreferenced ones. */
+  /** The total size of all deduplicated values, including those that no key refers to any more. */
   get bytes(): number {
     return this.#bytes
   }
@@ -86,14 +92,14 @@ export class ValueGc {
     return this.#phase !== 'idle'
   }
 
-  /** Registers a new shared value and returns its id. */
-  add(place: number, bytes: number): number {
-    this.#places.add(place)
+  /** Registers a new deduplicated value with the garbage collector and returns its id. */
+  add(familyIndex: number, bytes: number): number {
+    this.#familyIndexes.add(familyIndex)
     this.#bytes += bytes
     return ++this.#lastId
   }
 
-  /** Records that all values up to `id` are written, and starts a collection if one is due. */
+  /** Records that all deduplicated values up to `id` are written, and starts a garbage collection if one is due. */
   onWritten(id: number): void {
     this.#writtenId = Math.max(this.#writtenId, id)
     if (this.#phase === 'idle' && this.#bytes > this.#slackBytes + 2 * this.#usedBytes) this.#begin()
@@ -107,7 +113,7 @@ export class ValueGc {
   #begin(): void {
     this.#phase = 'mark'
     this.#candidateIdMax = this.#writtenId
-    this.#left = [...this.#places]
+    this.#left = [...this.#familyIndexes]
     this.#marks = new Map()
     this.#from = NOTHING
     this.#scheduleSlice()
@@ -128,10 +134,10 @@ export class ValueGc {
   }
 
   #count(): void {
-    const done = this.#walk(this.#source.own, { end: prefixEnd(), values: false }, (key) => {
+    const done = this.#walk(this.#source.internal, { end: prefixEnd(), values: false }, (key) => {
       if (sharedIdOf(key) > this.#countTo) return false
       this.#bytes += sharedBytesOf(key)
-      this.#places.add(sharedPlaceOf(key))
+      this.#familyIndexes.add(sharedFamilyIndexOf(key))
       return true
     })
     if (!done) return
@@ -140,15 +146,15 @@ export class ValueGc {
   }
 
   #mark(): void {
-    const place = this.#left[0]
-    if (place === undefined) {
+    const familyIndex = this.#left[0]
+    if (familyIndex === undefined) {
       this.#cursorsClosed = this.#source.openCursors()
       this.#phase = 'wait'
       this.#from = SHARED_PREFIX
       this.#usedBytes = 0
       return
     }
-    const done = this.#walk(this.#source.column(place), { values: true }, (_key, value) => {
+    const done = this.#walk(this.#source.column(familyIndex), { values: true }, (_key, value) => {
       if (isReference(value)) this.#markId(idOfReference(value))
       return true
     })
@@ -160,7 +166,7 @@ export class ValueGc {
   #remove(): void {
     const keys: Uint8Array[] = []
     let bytes = 0
-    const done = this.#walk(this.#source.own, { end: prefixEnd(), values: false }, (key) => {
+    const done = this.#walk(this.#source.internal, { end: prefixEnd(), values: false }, (key) => {
       const id = sharedIdOf(key)
       if (id > this.#candidateIdMax) return false
       if (this.#isMarked(id)) this.#usedBytes += sharedBytesOf(key)
@@ -179,7 +185,10 @@ export class ValueGc {
     else this.#source.remove(keys).then(next, () => this.stop())
   }
 
-  /** Visits keys for one slice, continuing from the last. Returns true at the end, or if `visit` returns false. */
+  /**
+   * Scans keys for one time slice, continuing where the previous slice stopped. Returns true if the scan has reached
+   * the end or `visit` returned false.
+   */
   #walk(
     column: Column,
     { end, values }: { end?: Uint8Array; values: boolean },
@@ -225,9 +234,9 @@ export class ValueGc {
   }
 
   #findLastId(): number {
-    const { binding, database, own } = this.#source
+    const { binding, database, internal } = this.#source
     const iterator = binding.iterator_init(database, {
-      column: own,
+      column: internal,
       keyEncoding: 'buffer',
       valueEncoding: 'buffer',
       values: false,

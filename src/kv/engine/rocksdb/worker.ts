@@ -2,7 +2,7 @@ import { parentPort, workerData } from 'node:worker_threads'
 import binding, { type Columns } from 'rocksdb/binding.js'
 import { type BatchWriter, StorageWorker, type StorageWorkerData } from '../disk/storage-worker.ts'
 import { RocksBatchWriter } from './batch-writer.ts'
-import { OWN_FAMILY } from './layout.ts'
+import { INTERNAL_FAMILY } from './layout.ts'
 
 interface RocksWorkerData extends StorageWorkerData {
   handle: bigint
@@ -14,7 +14,7 @@ function createBatchWriter({ handle, state, families }: RocksWorkerData): BatchW
   const database = binding.db_init(handle)
   const columns = binding.db_open(database, {}, () => {}) as Columns
   const column = (name: string) => columns[name]!
-  return new RocksBatchWriter(database, { own: column(OWN_FAMILY), families: families.map(column) }, state)
+  return new RocksBatchWriter(database, { internal: column(INTERNAL_FAMILY), families: families.map(column) }, state)
 }
 
 if (parentPort !== null) new StorageWorker(parentPort, createBatchWriter(workerData), workerData)

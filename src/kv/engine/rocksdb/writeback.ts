@@ -10,17 +10,17 @@ export interface GrowingFile {
 }
 
 export interface WritebackOptions {
-  /** The database directory. */
+  /** The RocksDB database directory. */
   folder: string
   clock: Clock
-  /** For tests. */
+  /** Lists the files of a directory. Tests can replace this function. */
   list?: (folder: string) => Promise<string[]>
   openFile?: (path: string) => Promise<GrowingFile>
 }
 
-/** The interval between two syncs of a file, in ms. */
+/** The interval between two syncs of an SST file that RocksDB is still writing, in ms. */
 const ROUND_MS = 50
-/** A file that has not grown for this many rounds is considered complete. */
+/** An SST file that has not grown for this many sync intervals is considered complete. */
 const IDLE_ROUNDS = 20
 /** RocksDB starts to write SST files after about this many bytes of write-ahead log. */
 const BEGIN_BYTES = 4 * 1024 * 1024
@@ -40,7 +40,10 @@ interface Growing {
  */
 export class Writeback {
   readonly #options: Required<WritebackOptions>
-  /** SST files by name. Null for one that is complete or existed before the first scan. */
+  /**
+   * The SST files being synced incrementally, by name. The value is null for a file that is complete or existed before
+   * the first directory scan.
+   */
   #files: Map<string, Growing | null> | null = null
   #bytes = 0
   #stopTimer: (() => void) | null = null
@@ -52,7 +55,10 @@ export class Writeback {
     this.#options = { list: readdir, openFile: (path) => open(path, 'r'), ...options }
   }
 
-  /** Records bytes added to the write-ahead log, and starts syncing once there are enough. */
+  /**
+   * Records bytes added to the write-ahead log. Once there are enough for RocksDB to flush, starts syncing new SST
+   * files.
+   */
   wrote(bytes: number): void {
     this.#bytes += bytes
     if (this.#bytes < BEGIN_BYTES || this.#running || this.#stopped) return
@@ -77,7 +83,7 @@ export class Writeback {
     })
   }
 
-  /** Syncs the files that have grown. Returns false if nothing is being written any more. */
+  /** Syncs the SST files that have grown. Returns false if RocksDB is no longer writing any. */
   async #syncGrowing(): Promise<boolean> {
     const { folder, list } = this.#options
     const names = await list(folder).catch((): string[] => [])
