@@ -39,8 +39,9 @@ import type { FeedUpdate } from './feed/remote/codec.ts'
 import { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
 import { FeedWatchClient } from './feed/remote/watch-client.ts'
 import { FeedWatchServer } from './feed/remote/watch-server.ts'
-import { FeedScheduler, type InboxRanges, type RunningFeed } from './feed/scheduler.ts'
+import { FeedScheduler } from './feed/scheduler.ts'
 import { SessionFeed } from './feed/session-feed.ts'
+import type { InboxRanges, RunningFeed } from './feed/types.ts'
 import { GroupMemberGc } from './group-member-gc.ts'
 import { type InsertDone, insertAll } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
@@ -235,7 +236,7 @@ export class InboxClient implements Inbox {
       previous,
       ...(response.willPending && { willPending: true }),
       groups: groupsOf(request, subscriptions),
-      ended: ended === null ? null : { ...ended, groups: groupsOf(request, ended.subscriptions) },
+      ended: ended === null ? null : { groups: groupsOf(request, ended.subscriptions), ...ended },
     }
   }
 

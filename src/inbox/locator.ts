@@ -1,4 +1,4 @@
-import type { InboxRanges } from './feed/scheduler.ts'
+import type { InboxRanges } from './feed/types.ts'
 import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 
 /** An inbox to look up. */

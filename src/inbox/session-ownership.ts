@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { AttachRequest, InboxHead } from './contract.ts'
-import type { InboxRanges } from './feed/scheduler.ts'
+import type { InboxRanges } from './feed/types.ts'
 import type { InboxLeaseHolder } from './leases/lease-holder.ts'
 import type { AttachCommand, AttachResponse, DetachCommand, Response } from './store/command.ts'
 import { nameOf } from './store/schema.ts'
@@ -39,7 +39,7 @@ export class SessionOwnership {
 
   async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachResponse> {
     const { leases } = this.#options
-    if (leases === null) return await this.#whenFree({ ...command, nodeIncarnation: 1 }, connecting)
+    if (leases === null) return await this.#whenFree({ nodeIncarnation: 1, ...command }, connecting)
     leases.owners.changing++
     try {
       return await this.#attachHere(leases, command, connecting)
@@ -84,8 +84,8 @@ export class SessionOwnership {
     const { incarnation: nodeIncarnation, discontinuities } = leases
     leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
     const answer = await this.#whenFree(
-      { ...command, nodeIncarnation },
-      { ...connecting, waitedMs: clock.monotonic() - startMs },
+      { nodeIncarnation, ...command },
+      { lost, suspend, ...(connecting.left && { left: connecting.left }), waitedMs: clock.monotonic() - startMs },
     )
     leases.check(clock.monotonic())
     if (leases.incarnation === nodeIncarnation && leases.discontinuities === discontinuities && leases.holds(key)) {

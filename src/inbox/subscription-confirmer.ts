@@ -1,6 +1,6 @@
 import type { SessionHandle } from './contract.ts'
-import type { DelayedWriter } from './feed/scheduler.ts'
 import type { SessionFeed } from './feed/session-feed.ts'
+import type { DelayedWriter } from './feed/types.ts'
 
 interface Options {
   feedOf(owner: SessionHandle): SessionFeed | undefined

@@ -1,7 +1,7 @@
 import { silentLogger } from '../../src/base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/base/message.ts'
 import { InboxClient, type OtherInboxes } from '../../src/inbox/client.ts'
-import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
+import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import type {
   Dedup,
   Feed,

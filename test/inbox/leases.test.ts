@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
-import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
+import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
 import { coveringRanges, rangeOf } from '../../src/inbox/leases/range-cover.ts'
 import type { Command, Response } from '../../src/inbox/store/command.ts'

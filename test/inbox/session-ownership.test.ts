@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
+import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { AttachedSessions } from '../../src/inbox/leases/attached-sessions.ts'
 import type { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
 import { SessionOwnership } from '../../src/inbox/session-ownership.ts'

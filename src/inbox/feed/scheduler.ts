@@ -1,26 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { RangeClient } from '../../kv/client/client.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
-import type { Command, InboxQueryResult, Query, Response } from '../store/command.ts'
 import { QueueReadScheduler } from './read-scheduler.ts'
 import type { FeedWatchClient, WatchingFeed } from './remote/watch-client.ts'
-
-export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult>
-
-/** A component that delays writes in order to batch them. */
-export interface DelayedWriter {
-  /** Proposes the delayed writes. */
-  tick(): void
-}
-
-/** The part of a session feed or group feed that the scheduler drives. */
-export interface RunningFeed extends DelayedWriter {
-  readonly name: string
-  /** Pushes the entries that are ready and within the client's credit. */
-  run(): void
-}
+import type { DelayedWriter, InboxRanges, RunningFeed } from './types.ts'
 
 export interface FeedSchedulerOptions {
   ranges: InboxRanges

@@ -1,5 +1,5 @@
 import type { Done } from '../../kv/client/client.ts'
-import type { InboxRanges } from '../feed/scheduler.ts'
+import type { InboxRanges } from '../feed/types.ts'
 import type { DetachCommand, Response } from '../store/command.ts'
 import { nameOf } from '../store/schema.ts'
 

@@ -4,7 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import { type LeaseRequest, type LeaseResponse, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { WatchedReplica, WatchReplicas } from '../../kv/store/replica-observer.ts'
-import type { InboxRanges } from '../feed/scheduler.ts'
+import type { InboxRanges } from '../feed/types.ts'
 import type { Command, ContendedEffect, NodeEffect } from '../store/command.ts'
 import { readNodes } from '../store/fencing.ts'
 

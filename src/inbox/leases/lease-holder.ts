@@ -4,7 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import { type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
-import type { InboxRanges } from '../feed/scheduler.ts'
+import type { InboxRanges } from '../feed/types.ts'
 import { type AttachedSession, AttachedSessions } from './attached-sessions.ts'
 import type { Incarnations, LeasePorts, LeaseWatch } from './contract.ts'
 import { coveringRanges, rangeOf } from './range-cover.ts'
@@ -114,7 +114,7 @@ export class InboxLeaseHolder implements LeaseWatch {
   /** Registers a connection that has just attached its session, and suspends it if its lease is overdue. */
   addOwner(connection: string, owner: Omit<AttachedSession, 'isSuspended'>): void {
     const isSuspended = this.#isSuspended(owner.key)
-    this.owners.add(connection, { ...owner, isSuspended })
+    this.owners.add(connection, { isSuspended, ...owner })
     if (isSuspended) owner.suspend(true)
   }
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { InboxRanges } from '../feed/scheduler.ts'
+import type { InboxRanges } from '../feed/types.ts'
 import type { Incarnations, LeasePorts } from './contract.ts'
 import { InboxLeaseGrantor } from './lease-grantor.ts'
 import { InboxLeaseHolder } from './lease-holder.ts'

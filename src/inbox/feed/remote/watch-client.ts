@@ -1,7 +1,7 @@
 import type { Clock } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { Peers, StreamCall } from '../../../rpc/index.ts'
-import type { InboxRanges, RunningFeed } from '../scheduler.ts'
+import type { InboxRanges, RunningFeed } from '../types.ts'
 import { FEED, WATCH } from './channels.ts'
 import { FEED_UPDATE_FORMAT, type FeedUpdate, readFeedUpdates, type WatchRequest, WatchRequestWriter } from './codec.ts'
 
