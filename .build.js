@@ -6,7 +6,6 @@ import { createHash } from 'node:crypto'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { build } from 'rolldown'
-import { Visitor } from 'rolldown/utils'
 
 const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
 const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
@@ -32,7 +31,6 @@ const { output } = await build({
   input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])) },
   platform: 'node',
   external: [...WITH_BINARIES, ...UNUSED],
-  plugins: [{ name: 'shared-shapes', transform: { filter: { id: /\.ts$/ }, handler: shareShapes } }],
   output: {
     dir: 'build',
     postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),
@@ -46,21 +44,6 @@ const { output } = await build({
 })
 chmodSync('build/main.js', 0o755)
 writeFileSync('build/build-id', `${idOf(output)}\n`)
-
-/**
- * Node 20 creates a new hidden class for each `{ ...old, added }`, which costs 1.7 µs instead of 0.1 and slows every later read.
- * Any property before the spread avoids that, so this inserts the default prototype there. Line numbers do not change.
- * Node 22 does not need it.
- */
-function shareShapes(code) {
-  const starts = []
-  const ObjectExpression = ({ properties: [first, second] }) => {
-    if (first?.type === 'SpreadElement' && second !== undefined) starts.push(first.start)
-  }
-  new Visitor({ ObjectExpression }).visit(this.parse(code, { lang: 'ts' }))
-  const pieces = [0, ...starts.sort((a, b) => a - b)].map((start, i, all) => code.slice(start, all[i + 1]))
-  return { code: pieces.join('__proto__: Object.prototype, '), map: null }
-}
 
 /** A hash of the output, so identical builds have the same id on every machine. */
 function idOf(files) {

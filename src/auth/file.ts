@@ -127,10 +127,10 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const claim = readClaim(request, mapping)
     if (!claim.ok) return refused(0x86, claim.reason)
     const subject = { tenant: claim.tenant, user: claim.user ?? '', clientId: request.clientId }
-    if (claim.proven) return this.#accept({ ...subject, by: 'certificate' })
-    if (claim.user === null) return this.#acceptAnonymous({ ...subject, by: 'anonymous' }, request)
+    if (claim.proven) return this.#accept({ by: 'certificate', ...subject })
+    if (claim.user === null) return this.#acceptAnonymous({ by: 'anonymous', ...subject }, request)
     if (request.password === null) return BAD_CREDENTIALS
-    return this.#checkPassword({ ...subject, by: 'password' }, request.password)
+    return this.#checkPassword({ by: 'password', ...subject }, request.password)
   }
 
   /**

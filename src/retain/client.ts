@@ -54,7 +54,11 @@ export class RetainClient implements Retain {
     }
     let result: RetainResult
     try {
-      result = await this.#set(tenant, key, message, received === undefined ? options : { ...options, received })
+      result = await this.#set(tenant, key, message, {
+        topicsMax: options.topicsMax,
+        bytesMax: options.bytesMax,
+        received,
+      })
     } catch (error) {
       hasFailed = true
       throw error

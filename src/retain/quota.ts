@@ -66,7 +66,8 @@ export class RetainQuota {
     for (let i = 0; i < RANGES_MAX && from !== undefined && compareBytes(from, tenantEnd) < 0; i++) {
       const { id, end, epoch } = this.#ranges.locate(from)
       const answer = await this.#ranges.query(from, { type: 'usage', tenant })
-      if (answer.type === 'usage') usages.set(id, { ...answer.usage, version: epoch.version })
+      if (answer.type === 'usage')
+        usages.set(id, { topics: answer.usage.topics, bytes: answer.usage.bytes, version: epoch.version })
       from = end
     }
     return usages
@@ -77,7 +78,7 @@ export class RetainQuota {
     const known = this.#known.get(tenant)
     if (known === undefined) return
     const { id } = this.#ranges.locate(key)
-    known.usages.set(id, { ...usage, version: known.usages.get(id)?.version ?? 0 })
+    known.usages.set(id, { topics: usage.topics, bytes: usage.bytes, version: known.usages.get(id)?.version ?? 0 })
   }
 
   /** Forces a refresh if the range of `key` has split or merged, because usage has then moved between ranges. */

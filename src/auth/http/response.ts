@@ -63,11 +63,11 @@ export function readConnectResponse(
       throw new InvalidPluginResponse(
         'the response must have "permissions" (rules or "all"), because no checkUrl is set',
       )
-    return { result: 'accepted', identity: { ...who, permissions: checks(who) } }
+    return { result: 'accepted', identity: { permissions: checks(who), ...who } }
   }
   const permissions = readGrant(answer.permissions, { tenant, user, clientId: request.clientId })
   if (typeof permissions === 'string') throw new InvalidPluginResponse(`the permissions in the response ${permissions}`)
-  return { result: 'accepted', identity: { ...who, permissions } }
+  return { result: 'accepted', identity: { permissions, ...who } }
 }
 
 /**

@@ -177,7 +177,7 @@ class RouteMerger {
       return
     }
     const group = { group: this.#routes.owner(id), filter, ordered: this.#routes.ordered(id) }
-    const added = { ...group, members: [this.#routes.member(id)] }
+    const added = { group: group.group, filter, ordered: group.ordered, members: [this.#routes.member(id)] }
     byGroup.set(key, added)
     this.groups.push(added)
     this.bytes += GROUP_BYTES

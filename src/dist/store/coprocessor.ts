@@ -67,7 +67,8 @@ function mutate(commands: readonly RouteCommand[], reader: Reader): Mutation<Rou
     const { key, value, route } = command
     writes.push(command.op === 'add' ? { type: 'put', key, value } : { type: 'delete', key })
     written.set(name, command.op === 'add' ? value : null)
-    effects.push({ ...route, op: command.op })
+    const { tenant, filter, receiver, incarnation } = route
+    effects.push({ tenant, filter, receiver, incarnation, op: command.op })
   }
   return { writes, responses, effects }
 }

@@ -253,7 +253,7 @@ function mergeMarks(a: Mark, b: Mark): Mark {
   const number = Math.max(a.number, b.number)
   const open = intersect(notApplied(a, number), notApplied(b, number))
   const mark = { number, nowMs: Math.max(a.nowMs, b.nowMs) }
-  return open.length === 0 ? mark : { ...mark, open }
+  return open.length === 0 ? mark : { number, nowMs: mark.nowMs, open }
 }
 
 /** Returns the sequence numbers up to `to` that have not been applied. */

@@ -134,7 +134,7 @@ export function decodeMark(bytes: Uint8Array): Mark {
   if (reader.done) return mark
   const open: Interval[] = []
   while (!reader.done) open.push([reader.varint(), reader.varint()])
-  return { ...mark, open }
+  return { number: mark.number, nowMs: mark.nowMs, open }
 }
 
 export function encodeDescriptor(descriptor: RangeDescriptor): Uint8Array {

@@ -82,7 +82,7 @@ export function decodeBatch<Command>(
   if (cursor.done) return batch
   const apart: Interval[] = []
   while (!cursor.done) apart.push([cursor.varint(), cursor.varint()])
-  return { ...batch, run: { ...run, apart } }
+  return { ...batch, run: { apart, ...run } }
 }
 
 export function encodeRequest<Query>(

@@ -136,17 +136,24 @@ export function decodeLeaseMessages(bytes: Buffer): LeaseEnvelope[] | null {
 
 function readMessage(reader: BinaryReader): MatchMessage {
   const type = readEnum(reader, TYPES)
-  const who = { holder: reader.text32(), incarnation: readInteger(reader) }
+  const holder = reader.text32()
+  const incarnation = readInteger(reader)
   switch (type) {
     case 'ask':
       return {
         type,
-        ask: { ...who, ask: readInteger(reader), applied: readInteger(reader), version: readInteger(reader) },
+        ask: {
+          holder,
+          incarnation,
+          ask: readInteger(reader),
+          applied: readInteger(reader),
+          version: readInteger(reader),
+        },
       }
     case 'applied':
-      return { type, report: { ...who, applied: readInteger(reader) } }
+      return { type, report: { holder, incarnation, applied: readInteger(reader) } }
     default:
-      return { type: 'answer', answer: readAnswer(reader, type, who) }
+      return { type: 'answer', answer: readAnswer(reader, type, { holder, incarnation }) }
   }
 }
 

@@ -266,7 +266,7 @@ export class OpenListener implements Listener {
 
   #begin(origin: Origin, socket: Socket, transport: SocketTransport | null): void {
     this.counters.handshaking++
-    this.#stages!.begin({ ...origin, socket, transport }, this.#outcome)
+    this.#stages!.begin({ socket, transport, ...origin }, this.#outcome)
   }
 
   #opened(transport: Transport, origin: Origin): void {

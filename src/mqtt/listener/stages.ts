@@ -45,8 +45,8 @@ export class Stages {
       )
     })
     const handshake: Handshake = {
-      ...accepted,
       outcome,
+      ...accepted,
       failure: null,
       reason: null,
       stage: 'PROXY',

@@ -137,7 +137,8 @@ export class LwwMap {
     const head = hashText(`${hint.key} ${hint.timestamp} ${hint.by} ${hint.ttlMs} ${hint.value === null}`)
     const tail = hint.value === null ? head : hashBytes(hint.value)
     const sum = [head[0] ^ tail[1], head[1] ^ Math.imul(tail[0], 31)] as const
-    const kept: StoredHint = { ...hint, bucket: bucketOf(hint.key), sum }
+    const { key, value, timestamp, by, ttlMs } = hint
+    const kept: StoredHint = { key, value, timestamp, by, ttlMs, bucket: bucketOf(key), sum }
     this.#hints.set(hint.key, kept)
     this.#toggle(kept)
     const [newestCandidate] = this.#evictionCandidates
