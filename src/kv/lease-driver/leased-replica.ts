@@ -176,7 +176,7 @@ export class LeasedReplica implements ReplicaWatcher {
    * first.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
-    if (nowMs - this.#confirmedMs < this.#context.lease.askMs) {
+    if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {
       this.#machine.committed(this.#replica.group.status().commit)
       grant(nowMs)
     } else if (this.#pendingRequests.length < PENDING_REQUESTS_MAX) this.#pendingRequests.push(grant)
@@ -187,7 +187,7 @@ export class LeasedReplica implements ReplicaWatcher {
    * Confirms the leadership with a quorum, at twice the lease renewal rate. This also serves as the group's heartbeat.
    */
   #confirm(askedMs: number): void {
-    if (this.#confirming || askedMs - this.#confirmedMs < this.#context.lease.askMs / 2) return
+    if (this.#confirming || askedMs - this.#confirmedMs < this.#context.lease.renewMs / 2) return
     this.#confirming = true
     const term = this.#ledTerm
     this.#replica.confirm((leads) => {
@@ -207,7 +207,7 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   #perform(nowMs: number): void {
-    const { messages, released, givenUp } = this.#machine.ready()
+    const { messages, released, abandoned } = this.#machine.ready()
     for (const { to, message } of messages) this.#context.send(to, this.id, message)
     const holds = this.#machine.holds(nowMs)
     const gained = holds && !this.#holds
@@ -216,11 +216,11 @@ export class LeasedReplica implements ReplicaWatcher {
       this.#context.released(this, nowMs - sinceMs)
       answer.release()
     }
-    if (givenUp.length > 0) {
+    if (abandoned.length > 0) {
       const hint = { range: this.id, leader: this.#replica.group.leaderStore }
       const message = `Cannot confirm that all nodes have the route change: this node no longer leads range "${this.id}"`
       const error = new BrokerError('UNAVAILABLE', message, { hint })
-      for (const { answer } of givenUp) answer.giveUp(error)
+      for (const { answer } of abandoned) answer.giveUp(error)
     }
     if (gained) this.#context.changed()
     if (!this.#closed) this.#context.stepped(this, nowMs)

@@ -20,7 +20,7 @@ export interface MatchReplicaOptions {
   applied: number
   /**
    * Maximum number of route changes whose acknowledgement the leader withholds. Further changes are returned in
-   * `givenUp`, and their clients must retry.
+   * `abandoned`, and their clients must retry.
    */
   heldMax: number
   lease?: LeaseOptions
@@ -35,7 +35,7 @@ export interface MatchReady<Held> {
    * Committed mutations that this replica cannot acknowledge, because it lost leadership or withholds too many. The
    * client must retry them, and the leader at that time acknowledges them once it is safe.
    */
-  givenUp: Held[]
+  abandoned: Held[]
 }
 
 /**
@@ -53,7 +53,7 @@ export class MatchReplica<Held> {
   #leader: MatchLeader | null = null
   /** The acknowledgements of route changes that the leader is withholding, in log index order. */
   readonly #held = new Fifo<{ index: number; held: Held }>()
-  #ready: MatchReady<Held> = { messages: [], released: [], givenUp: [] }
+  #ready: MatchReady<Held> = { messages: [], released: [], abandoned: [] }
   /** The current leader, if known. */
   #leaderName: string | null = null
   #lastHeld = 0
@@ -162,7 +162,7 @@ export class MatchReplica<Held> {
   /** Withholds the acknowledgement of a mutation that committed at `index` in this term, until it is safe to send. */
   hold(index: number, held: Held, nowMs: number): void {
     if (this.#leader === null || this.#held.length >= this.#options.heldMax) {
-      this.#ready.givenUp.push(held)
+      this.#ready.abandoned.push(held)
       return
     }
     assert(this.#held.length === 0 || index >= this.#lastHeld, 'Mutations are committed in order')
@@ -203,7 +203,7 @@ export class MatchReplica<Held> {
 
   ready(): MatchReady<Held> {
     const ready = this.#ready
-    this.#ready = { messages: [], released: [], givenUp: [] }
+    this.#ready = { messages: [], released: [], abandoned: [] }
     return ready
   }
 
@@ -236,7 +236,7 @@ export class MatchReplica<Held> {
 
   #abandonHeld(): void {
     for (let first = this.#held.shift(); first !== undefined; first = this.#held.shift()) {
-      this.#ready.givenUp.push(first.held)
+      this.#ready.abandoned.push(first.held)
     }
   }
 }

@@ -8,7 +8,7 @@ export interface LeaseOptions {
   /** How long a new leader waits before it assumes that all leases of earlier leaders have expired. */
   leaseMs: number
   /** The interval at which a holder renews its lease. */
-  askMs: number
+  renewMs: number
   /**
    * A holder stops using its lease this long before it expires, to have time to close the connections that depend on
    * it.
@@ -24,7 +24,7 @@ export interface LeaseOptions {
  * The timing of the match lease, which lets a node match QoS 1 and 2 messages against its local copy of the
  * subscription routes.
  */
-export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, askMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
+export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, renewMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**
  * The lease that lets a node serve the persistent sessions of an `inbox` range. A leader that crashes is replaced
@@ -32,7 +32,7 @@ export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, askMs: 300, closeMs: 
  */
 export const NODE_LEASE: LeaseOptions = {
   leaseMs: 10_000,
-  askMs: 500,
+  renewMs: 500,
   closeMs: 1_000,
   driftPercent: 1,
   holdersMax: 1_024,
@@ -54,9 +54,9 @@ export function onLeadersClock(ms: number, { driftPercent }: LeaseOptions): numb
 }
 
 export function checkOptions(options: LeaseOptions): LeaseOptions {
-  const { leaseMs, askMs, closeMs, driftPercent } = options
+  const { leaseMs, renewMs, closeMs, driftPercent } = options
   assert(driftPercent >= 0 && driftPercent < 10, `A clock drift of ${driftPercent} % is implausible`)
-  assert(askMs > 0 && closeMs >= 0, 'askMs must be positive, and closeMs must not be negative')
-  assert(2 * askMs + closeMs < grantMaxMs(options), `A lease of ${leaseMs} ms is too short to renew twice and close`)
+  assert(renewMs > 0 && closeMs >= 0, 'renewMs must be positive, and closeMs must not be negative')
+  assert(2 * renewMs + closeMs < grantMaxMs(options), `A lease of ${leaseMs} ms is too short to renew twice and close`)
   return options
 }

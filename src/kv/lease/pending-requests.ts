@@ -26,7 +26,7 @@ export class PendingLeaseRequests {
 
   tick(nowMs: number, applied: number, version = 0): LeaseRequest | null {
     if (nowMs < this.#nextMs) return null
-    this.#nextMs = nowMs + this.#options.askMs
+    this.#nextMs = nowMs + this.#options.renewMs
     for (const [ask, sentMs] of this.#sentMs) {
       if (sentMs + this.#options.leaseMs > nowMs) break
       this.#sentMs.delete(ask)

@@ -337,7 +337,7 @@ export interface PeerStatus {
   /**
    * Whether the peer is receiving a snapshot, or has installed one and still needs the log entries appended after it.
    */
-  catchesUp: boolean
+  catchingUp: boolean
   active: boolean
   /**
    * Whether the peer rejects entries that it had acknowledged, which means that its disk lost writes. If this persists,

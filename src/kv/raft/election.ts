@@ -47,7 +47,7 @@ export function requestVotes(replica: RaftState, { pre, term, transfer }: Campai
     const fields = { pre, lastIndex, lastTerm, transfer }
     const request: VoteRequest = { type: 'vote-request', from, to, term, ...fields, ...committed(replica) }
     if (pre) out.send(request)
-    else out.promise(request)
+    else out.sendAfterPersist(request)
   }
 }
 
@@ -104,7 +104,7 @@ function answer(replica: RaftState, { from: to, term, pre }: VoteRequest, grante
   const what = { term: granted ? term : own, pre, granted }
   const answer: VoteAnswer = { type: 'vote-answer', from, to, ...what, ...committed(replica) }
   if (pre) out.send(answer)
-  else out.promise(answer)
+  else out.sendAfterPersist(answer)
 }
 
 /** Adopts another replica's commit index if the logs match at that index. Returns true if the commit index advanced. */

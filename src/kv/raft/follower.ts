@@ -54,12 +54,12 @@ export function handleSnapshot(replica: RaftState, message: SnapshotMessage): vo
 export function rejectStaleTerm(replica: RaftState, to: number): void {
   const { id, term } = replica
   const nothing = { accepted: false, index: 0, hintIndex: 0, hintTerm: 0 }
-  replica.out.promise({ type: 'append-answer', from: id, to, term, ...nothing })
+  replica.out.sendAfterPersist({ type: 'append-answer', from: id, to, term, ...nothing })
 }
 
 function accept(replica: RaftState, to: number, index: number): void {
   const { id, term } = replica
-  replica.out.promise({
+  replica.out.sendAfterPersist({
     type: 'append-answer',
     from: id,
     to,
@@ -79,7 +79,7 @@ function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatM
   const { id: from, term, log } = replica
   if (log.lastIndex > 0) return
   const hint = { hintIndex: 0, hintTerm: 0 }
-  replica.out.promise({ type: 'append-answer', from, to, term, accepted: false, index, ...hint })
+  replica.out.sendAfterPersist({ type: 'append-answer', from, to, term, accepted: false, index, ...hint })
 }
 
 /**
@@ -90,7 +90,7 @@ function refuse(replica: RaftState, message: AppendMessage): void {
   const { id, term, log, floor } = replica
   if (floor.index > Math.max(message.commit, log.commit)) reportFloor(replica, message.from)
   const hint = log.lastNotAbove(message.previousIndex, message.previousTerm)
-  replica.out.promise({
+  replica.out.sendAfterPersist({
     type: 'append-answer',
     from: id,
     to: message.from,

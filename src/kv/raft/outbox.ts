@@ -17,7 +17,7 @@ export class Outbox {
   }
 
   /** Queues a message that must wait for pending disk writes: a vote, a vote request or an append response. */
-  promise(message: Message): void {
+  sendAfterPersist(message: Message): void {
     this.#afterPersist.push(message)
   }
 

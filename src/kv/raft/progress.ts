@@ -68,7 +68,7 @@ export class Progress {
   /**
    * Whether the follower is catching up: it is receiving a snapshot, or the log entries appended after that snapshot.
    */
-  catchesUp = false
+  catchingUp = false
   /** The commit index last sent to the follower, capped at the entries sent to it. */
   sentCommit = 0
   /**
@@ -162,7 +162,7 @@ export class Progress {
   startSnapshot(index: number): void {
     this.state = 'snapshot'
     this.snapshotIndex = index
-    this.catchesUp = true
+    this.catchingUp = true
     this.inflights.clear()
   }
 

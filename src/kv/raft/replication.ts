@@ -178,8 +178,8 @@ export class Replication {
 
   status(): PeerStatus[] {
     return [...this.peers].map(([id, peer]) => {
-      const { state, match, next, snapshotIndex, catchesUp, lost } = peer
-      return { id, state, match, next, snapshotIndex, catchesUp, active: this.#isActive(peer), lost }
+      const { state, match, next, snapshotIndex, catchingUp, lost } = peer
+      return { id, state, match, next, snapshotIndex, catchingUp, active: this.#isActive(peer), lost }
     })
   }
 
@@ -196,7 +196,7 @@ export class Replication {
     const { log } = this.#replica
     if (peer.state === 'snapshot') return
     while (peer.canSend() && peer.next <= log.lastIndex) if (!this.#append(id, peer)) return
-    if (peer.next > log.lastIndex) peer.catchesUp = false
+    if (peer.next > log.lastIndex) peer.catchingUp = false
     if (!peer.canSend() && peer.state !== 'replicate') return
     const probes = peer.state === 'probe'
     const sendsCommit = !deferCommitBroadcast && this.#needsCommitUpdate(peer)

@@ -66,7 +66,7 @@ export class UsageIndex {
   /**
    * True if the range has data but no index for its current boundaries. The first rebuild step clears any old index.
    */
-  #foreign: boolean
+  #isOutdated: boolean
   /**
    * True if this log entry has deleted the usage index. The storage reader still shows the old index until the entry is
    * written.
@@ -84,8 +84,8 @@ export class UsageIndex {
     this.start = usageIndexStart(boundary)
     const stored = readHead(reader, boundary)
     this.#isNew = stored === null
-    this.#foreign = stored === null && !isEmpty(reader)
-    this.#changed = stored === null && !this.#foreign
+    this.#isOutdated = stored === null && !isEmpty(reader)
+    this.#changed = stored === null && !this.#isOutdated
     this.#head = stored ?? { end: boundary.end ?? null, position: null, total: { topics: 0, bytes: 0 } }
   }
 
@@ -94,7 +94,7 @@ export class UsageIndex {
    * may not.
    */
   knows(key: Uint8Array): boolean {
-    if (this.start === null || this.#foreign) return false
+    if (this.start === null || this.#isOutdated) return false
     const { position } = this.#head
     return position === null || compareBytes(key, position) < 0
   }
@@ -130,7 +130,7 @@ export class UsageIndex {
    */
   rebuild(reader: Reader, writes: Write[]): void {
     if (this.start === null) return
-    if (this.#foreign) this.#clear(writes)
+    if (this.#isOutdated) this.#clear(writes)
     const { position } = this.#head
     if (position === null) return
     this.#changed = true
@@ -180,7 +180,7 @@ export class UsageIndex {
     const end = Buffer.from(start)
     end[end.length - 1] = 1
     writes.push({ type: 'deleteRange', start, end })
-    this.#foreign = false
+    this.#isOutdated = false
     this.#cleared = true
     this.#usages.clear()
     this.#last = null
@@ -216,7 +216,7 @@ export class UsageIndex {
     const name = Buffer.from(tenant).toString('latin1')
     let usage = this.#usages.get(name)
     if (usage === undefined) {
-      const known = this.start !== null && !this.#foreign && !this.#cleared
+      const known = this.start !== null && !this.#isOutdated && !this.#cleared
       const stored = known ? this.#reader.get(usageKey(this.start!, tenant)) : undefined
       usage = { tenant, changed: false, ...(stored === undefined ? { topics: 0, bytes: 0 } : decodeUsage(stored)) }
       this.#usages.set(name, usage)

@@ -15,7 +15,7 @@ import {
 } from '../../../src/kv/lease/index.ts'
 
 const EXACT: LeaseOptions = { ...MATCH_LEASE, driftPercent: 0 }
-const NODE: LeaseOptions = { ...NODE_LEASE, askMs: 2_000, closeMs: 2_000, driftPercent: 0 }
+const NODE: LeaseOptions = { ...NODE_LEASE, renewMs: 2_000, closeMs: 2_000, driftPercent: 0 }
 
 describe('clocks that drift by up to 1 %', () => {
   const rates = [0.99, 1, 1.01]
@@ -47,9 +47,9 @@ describe('clocks that drift by up to 1 %', () => {
   })
 
   test('options with too short a lease are refused', () => {
-    expect(() => new MatchLeader(0, { ...EXACT, askMs: 800 })).toThrow('too short to renew twice')
+    expect(() => new MatchLeader(0, { ...EXACT, renewMs: 800 })).toThrow('too short to renew twice')
     expect(() => new MatchHolder('n1', 1, 0, { ...EXACT, driftPercent: 10 })).toThrow('is implausible')
-    expect(() => new NodeHolder('n1', 1, { ...NODE, askMs: 0 }).enter('r', 1)).toThrow('askMs')
+    expect(() => new NodeHolder('n1', 1, { ...NODE, renewMs: 0 }).enter('r', 1)).toThrow('renewMs')
   })
 })
 

@@ -40,7 +40,7 @@ test('a single replica acknowledges and matches immediately', () => {
   only.hold(1, 'one', 10)
   expect(only.ready().released).toEqual([])
   only.applied(1, 10)
-  expect(only.ready()).toEqual({ messages: [], released: ['one'], givenUp: [] })
+  expect(only.ready()).toEqual({ messages: [], released: ['one'], abandoned: [] })
 })
 
 test('an acknowledgement waits until every holder has applied the mutation', () => {
@@ -98,16 +98,16 @@ test('a new leader acknowledges nothing until the leases of the previous one hav
 test('abandons withheld acknowledgements after losing leadership, or when there are too many', () => {
   const a = leaderOf('a', 0, 2)
   for (const [index, word] of ['one', 'two', 'three'].entries()) a.hold(index + 1, word, 0)
-  expect(a.ready().givenUp).toEqual(['three'])
+  expect(a.ready().abandoned).toEqual(['three'])
   a.deposed()
-  expect(a.ready()).toEqual({ messages: [], released: [], givenUp: ['one', 'two'] })
+  expect(a.ready()).toEqual({ messages: [], released: [], abandoned: ['one', 'two'] })
   a.hold(4, 'four', 0)
-  expect(a.ready().givenUp).toEqual(['four'])
+  expect(a.ready().abandoned).toEqual(['four'])
   expect([a.leasesOut(0), a.nextMs(0)]).toEqual([false, Number.POSITIVE_INFINITY])
   const again = leaderOf('a', 0)
   again.hold(7, 'seven', 0)
   again.led(5_000)
-  expect(again.ready().givenUp).toEqual(['seven'])
+  expect(again.ready().abandoned).toEqual(['seven'])
 })
 
 test('requests a lease immediately from a new leader, and after a suspend', () => {

@@ -34,6 +34,6 @@ test('a new leader, or one that was paused, counts the silence from its own star
 test('a leader that was cut off itself waits for the next lease request before it fences', () => {
   const takeovers = new Takeovers(0)
   takeovers.wanted('n1', 7, 6_000)
-  expect(takeovers.takeDue(6_000 + NODE_LEASE.askMs)).toEqual([])
+  expect(takeovers.takeDue(6_000 + NODE_LEASE.renewMs)).toEqual([])
   expect(takeovers.takeDue(7_000)).toEqual([NODE])
 })

@@ -24,11 +24,11 @@ function plant<Class extends object>(
 
 /** Plants a bug that sends messages of this type without waiting for the disk. */
 function sendWithoutWaiting(type: string): () => void {
-  const { promise } = Outbox.prototype
-  return plant(Outbox.prototype, 'promise', {
-    value(this: Outbox, message: Parameters<typeof promise>[0]) {
+  const { sendAfterPersist } = Outbox.prototype
+  return plant(Outbox.prototype, 'sendAfterPersist', {
+    value(this: Outbox, message: Parameters<typeof sendAfterPersist>[0]) {
       if (message.type === type) this.send(message)
-      else promise.call(this, message)
+      else sendAfterPersist.call(this, message)
     },
   })
 }
@@ -106,7 +106,7 @@ const BUGS: Record<string, () => () => void> = {
   },
   'appends in flight are not bounded': () => plant(Inflights.prototype, 'isFull', { value: () => false }),
   'vote messages omit the commit index': () => {
-    const undo = (['send', 'promise'] as const).map((name) => {
+    const undo = (['send', 'sendAfterPersist'] as const).map((name) => {
       const original = Outbox.prototype[name]
       return plant(Outbox.prototype, name, {
         value(this: Outbox, message: Message) {

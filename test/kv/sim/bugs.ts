@@ -33,11 +33,15 @@ function replace<Class extends object>(prototype: Class, name: keyof Class & str
 
 /** Plants a bug that sends messages of this type without waiting for the disk. */
 function sendWithoutWaiting(type: string): () => void {
-  const { promise } = Outbox.prototype
-  return replace(Outbox.prototype, 'promise', function (this: Outbox, message: Parameters<typeof promise>[0]) {
-    if (message.type === type) this.send(message)
-    else promise.call(this, message)
-  })
+  const { sendAfterPersist } = Outbox.prototype
+  return replace(
+    Outbox.prototype,
+    'sendAfterPersist',
+    function (this: Outbox, message: Parameters<typeof sendAfterPersist>[0]) {
+      if (message.type === type) this.send(message)
+      else sendAfterPersist.call(this, message)
+    },
+  )
 }
 
 const MANY_SPLITS: RunOptions = {

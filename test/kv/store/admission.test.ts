@@ -40,21 +40,21 @@ test.each([
 
 test('a slow disk is logged once a minute, separately from a full disk', async () => {
   const world = new World({ seed: 1 })
-  const told: string[] = []
-  const tell = (_: object, message: string) => void told.push(message)
+  const logged: string[] = []
+  const record = (_: object, message: string) => void logged.push(message)
   let oldestWriteMs = 1_500
   const engine = { stats: () => stats(50 * GIB, 100 * GIB, { oldestWriteMs }) } as StoreOptions['engine']
-  const log = { ...silentLogger, warn: tell, info: tell }
+  const log = { ...silentLogger, warn: record, info: record }
   const watch = new FreeSpaceMonitor({ engine, log, clock: world.clock })
   await world.run(50_000)
-  expect(told).toEqual([expect.stringContaining('Slow disk')])
+  expect(logged).toEqual([expect.stringContaining('Slow disk')])
   await world.run(20_000)
-  expect(told).toHaveLength(2)
+  expect(logged).toHaveLength(2)
   oldestWriteMs = 6_000
   await world.run(2_000)
   oldestWriteMs = 0
   await world.run(2_000)
-  expect(told.slice(2)).toEqual([
+  expect(logged.slice(2)).toEqual([
     'Disk almost full or stalled: rejecting writes',
     'Disk recovered: accepting writes again',
   ])

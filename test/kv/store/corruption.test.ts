@@ -6,9 +6,9 @@ import { LoadStats } from '../../../src/kv/store/replica/load-stats.ts'
 import { Queries } from '../../../src/kv/store/replica/queries.ts'
 
 function replica(singleVoter: boolean) {
-  const said: string[] = []
+  const reported: string[] = []
   const halted: string[] = []
-  const log = { ...silentLogger, error: (_fields: object, text: string) => void said.push(text) } as Logger
+  const log = { ...silentLogger, error: (_fields: object, text: string) => void reported.push(text) } as Logger
   const range = {
     latest: { id: 'r' },
     halt: (reason: string) => void halted.push(reason),
@@ -23,23 +23,23 @@ function replica(singleVoter: boolean) {
     queries.execute({ query: cause } as never, 0, (error) => (failure = error))
     return failure
   }
-  return { said, halted, fail }
+  return { reported, halted, fail }
 }
 
 test('a replica with corrupt data is halted, unless it is the only voter', () => {
   const damaged = readFailed(new Error('Corruption: block checksum mismatch'))
   for (const sole of [true, false]) {
-    const { said, halted, fail } = replica(sole)
+    const { reported, halted, fail } = replica(sole)
     for (let i = 0; i < 3; i++) expect(fail(damaged)).toBe(damaged)
-    expect(said).toEqual([expect.stringMatching(/^Cannot read stored data of range "r": .*Corruption/)])
+    expect(reported).toEqual([expect.stringMatching(/^Cannot read stored data of range "r": .*Corruption/)])
     expect(new Set(halted).size).toBe(sole ? 0 : 1)
   }
 })
 
 test('any other query error affects only its caller', () => {
-  const { said, halted, fail } = replica(false)
+  const { reported, halted, fail } = replica(false)
   const refused = new BrokerError('STORAGE_FAILED', 'Cannot read a record')
   expect(fail(refused)).toBe(refused)
   expect(fail(new Error('no such key'))).toMatchObject({ code: 'INVALID_ARGUMENT' })
-  expect([said, halted]).toEqual([[], []])
+  expect([reported, halted]).toEqual([[], []])
 })

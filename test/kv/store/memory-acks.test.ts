@@ -23,11 +23,17 @@ async function setup(stores = STORES) {
   })
   const client = cluster.client()
   const append = (word: string, waitsForLess = true) => {
-    const heard: string[] = []
+    const notifications: string[] = []
     const command: ToyCommand = { type: 'append', key: 'a', word }
-    const options = waitsForLess ? { received: (tag: number) => void heard.push(`received ${tag}`) } : {}
-    client.mutateWith(bytes('ka'), command, (error) => heard.push(error === null ? 'done' : error.message), options, 7)
-    return heard
+    const options = waitsForLess ? { received: (tag: number) => void notifications.push(`received ${tag}`) } : {}
+    client.mutateWith(
+      bytes('ka'),
+      command,
+      (error) => notifications.push(error === null ? 'done' : error.message),
+      options,
+      7,
+    )
+    return notifications
   }
   const first = append('x', false)
   await world.runUntil(() => first.length > 0)
@@ -65,8 +71,8 @@ test('a command that a quorum has received survives the loss of the leader and t
   const [second, third] = others
   world.network.partition([third!], [leader])
   for (const name of others) cluster.engine(name).hang()
-  const heard = append('y')
-  await world.runUntil(() => heard.length > 0, 100)
+  const notifications = append('y')
+  await world.runUntil(() => notifications.length > 0, 100)
   cluster.crash(leader)
   world.network.detach('client-1')
   for (const name of [second!, third!]) cluster.engine(name).resume()
@@ -76,30 +82,30 @@ test('a command that a quorum has received survives the loss of the leader and t
 test('there is no early acknowledgement while the followers are unreachable', async () => {
   const { world, append, leader, others } = await setup()
   world.network.partition([leader], others)
-  const heard = append('y')
+  const notifications = append('y')
   await world.run(300)
-  expect(heard).toEqual([])
+  expect(notifications).toEqual([])
   world.network.heal()
-  await world.runUntil(() => heard.length > 1)
-  expect(heard).toEqual(['received 7', 'done'])
+  await world.runUntil(() => notifications.length > 1)
+  expect(notifications).toEqual(['received 7', 'done'])
 })
 
 test('after a leader change, the response also serves as the early acknowledgement', async () => {
   const { world, cluster, append, leader, others } = await setup()
   world.network.partition([leader], others)
-  const heard = append('y')
+  const notifications = append('y')
   await world.run(100)
   cluster.crash(leader)
-  await world.runUntil(() => heard.length > 1)
-  expect(heard).toEqual(['received 7', 'done'])
+  await world.runUntil(() => notifications.length > 1)
+  expect(notifications).toEqual(['received 7', 'done'])
 })
 
 test('a single replica acknowledges early once the entry is in memory', async () => {
   const { world, cluster, append } = await setup(['s1'])
   cluster.engine('s1').hang()
-  const heard = append('y')
+  const notifications = append('y')
   await world.run(50)
-  expect(heard).toEqual(['received 7'])
+  expect(notifications).toEqual(['received 7'])
 })
 
 test('followers send no extra messages unless an early acknowledgement is requested', async () => {
@@ -121,13 +127,13 @@ function acknowledged(
   applied: number,
   epochVersion = 1,
 ): number[] {
-  const heard: number[] = []
+  const notifications: number[] = []
   const underWay = new Map()
   const proposalOf = (each: (typeof entries)[number]) => {
     if (each === 'split') return { type: 'admin' }
     const [previous, first] = each
     const batch = { epochVersion: 1, run: { stream: 'c', previous, first, count: 1 } }
-    const taken = [{ batch, early: true, answer: () => heard.push(first) }]
+    const taken = [{ batch, early: true, answer: () => notifications.push(first) }]
     return { type: 'commands', taken }
   }
   for (const each of entries) underWay.set(underWay.size + 1, { proposal: proposalOf(each) })
@@ -137,7 +143,7 @@ function acknowledged(
   const host = { range, group: { established: true } } as never
   for (const index of [entries.length - 1, entries.length]) sendEarlyAcks(host, underWay, index, shows)
   for (const show of shows) show.answer()
-  return heard
+  return notifications
 }
 
 test.each([
@@ -165,6 +171,9 @@ test.each([
   ],
   ['follow a split', acknowledged([[4, 5], 'split', [5, 6]], 4), [5]],
   ['have a stale epoch', acknowledged([[4, 5]], 4, 2), []],
-])('of commands that %s, only those that will be applied are acknowledged early, once', (_, heard, expected) => {
-  expect(heard).toEqual(expected)
-})
+])(
+  'of commands that %s, only those that will be applied are acknowledged early, once',
+  (_, notifications, expected) => {
+    expect(notifications).toEqual(expected)
+  },
+)

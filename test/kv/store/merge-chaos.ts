@@ -23,7 +23,7 @@ class Workload {
     this.#clients = [held.cluster.client(20_000), held.cluster.client(20_000)]
   }
 
-  say(): void {
+  send(): void {
     const { random } = this.#held.world
     const which = random.below(2)
     const key = KEYS[random.below(KEYS.length)]!
@@ -100,7 +100,7 @@ export async function mergeChaos(seed: number, forMs = 40_000): Promise<ChaosCou
   const counts = { merges: 0, splits: 0, acked: 0 }
   world.network.options.lossPercent = 2
   world.network.options.duplicatePercent = 3
-  const talk = new Workload(held)
+  const traffic = new Workload(held)
   let calm = false
   const every = (meanMs: number, work: () => void) => {
     world.clock.after(world.random.float() * meanMs * 2, () => {
@@ -110,7 +110,7 @@ export async function mergeChaos(seed: number, forMs = 40_000): Promise<ChaosCou
     })
   }
   const pick = <T>(from: readonly T[]): T | undefined => from[world.random.below(Math.max(1, from.length))]
-  every(20, () => talk.say())
+  every(20, () => traffic.send())
   every(6_000, () => {
     const store = pick(stores)!
     cluster.crash(store)
@@ -175,11 +175,11 @@ export async function mergeChaos(seed: number, forMs = 40_000): Promise<ChaosCou
     cluster.engine(store).resume()
   }
   await settled(held)
-  assert.deepEqual(talk.problems, [])
+  assert.deepEqual(traffic.problems, [])
   assert.deepEqual(cluster.health(), [])
-  if (!moves) talk.check(stores)
-  else await checkByReads(held, talk)
-  counts.acked = [...talk.acked.values()].flat().length
+  if (!moves) traffic.check(stores)
+  else await checkByReads(held, traffic)
+  counts.acked = [...traffic.acked.values()].flat().length
   assert(counts.acked > 100, `only ${counts.acked} words were answered`)
   return counts
 }
@@ -249,11 +249,11 @@ async function settled(held: Held): Promise<void> {
   }
 }
 
-async function checkByReads(held: Held, talk: Workload): Promise<void> {
+async function checkByReads(held: Held, traffic: Workload): Promise<void> {
   for (const key of KEYS) {
     const words = ((await held.world.resolve(held.read(key), 60_000)) ?? '').split(' ')
     assert.equal(new Set(words).size, words.length, `a word of ${key} is there twice`)
-    const lost = talk.acked.get(key)!.filter((word) => !words.includes(word))
+    const lost = traffic.acked.get(key)!.filter((word) => !words.includes(word))
     assert.deepEqual(lost, [], `words of ${key} are lost: ${lost}`)
   }
 }

@@ -28,23 +28,23 @@ function setup(holds = false) {
       log: silentLogger,
       send: (to, packets) => world.network.send(name, to, packets),
     })
-    const hear = (line: string) => log.get(name)!.push(line)
+    const record = (line: string) => log.get(name)!.push(line)
     const transport = store.open(new Toy(), new ToyObserver(), {
       splits: [],
       stores: names,
       watch: (replica) => {
         replicas.set(`${name} ${replica.id}`, replica)
-        hear(`${replica.id} opened at ${replica.range.applied.index}`)
+        record(`${replica.id} opened at ${replica.range.applied.index}`)
         return {
           ledBy: () => {
             const { leads, established, leaderStore } = replica.group
-            hear(`${replica.id} ${leads ? `leads${established ? ', established' : ''}` : `follows ${leaderStore}`}`)
+            record(`${replica.id} ${leads ? `leads${established ? ', established' : ''}` : `follows ${leaderStore}`}`)
           },
-          split: (child) => hear(`${replica.id} split off ${child.id.startsWith('inbox-') ? 'a child' : child.id}`),
-          merged: (right) => hear(`${replica.id} took ${right.id.startsWith('inbox-') ? 'its child' : right.id}`),
-          applied: (index) => hear(`${replica.id} applied ${index}`),
+          split: (child) => record(`${replica.id} split off ${child.id.startsWith('inbox-') ? 'a child' : child.id}`),
+          merged: (right) => record(`${replica.id} took ${right.id.startsWith('inbox-') ? 'its child' : right.id}`),
+          applied: (index) => record(`${replica.id} applied ${index}`),
           ...(holds ? { answers: (index: number, answer: HeldResponse) => held.push({ index, answer }) } : {}),
-          closed: () => hear(`${replica.id} closed`),
+          closed: () => record(`${replica.id} closed`),
         }
       },
     })
@@ -132,10 +132,10 @@ test('a leader can confirm its leadership with a quorum, but not while partition
   const { world, leader, replicas, names } = setup()
   await world.runUntil(() => leader() !== undefined, 30_000)
   const name = leader()!
-  const said: [string, boolean][] = []
-  for (const each of names) replicas.get(`${each} inbox-1`)!.confirm((leads) => said.push([each, leads]))
-  await world.runUntil(() => said.length === 3)
-  expect(said.filter(([, leads]) => leads)).toEqual([[name, true]])
+  const reported: [string, boolean][] = []
+  for (const each of names) replicas.get(`${each} inbox-1`)!.confirm((leads) => reported.push([each, leads]))
+  await world.runUntil(() => reported.length === 3)
+  expect(reported.filter(([, leads]) => leads)).toEqual([[name, true]])
   world.network.partition(
     [name],
     names.filter((each) => each !== name),

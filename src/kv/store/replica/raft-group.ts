@@ -302,7 +302,7 @@ export class RaftGroup {
    * snapshot.
    */
   get #isSendingSnapshot(): boolean {
-    return this.#raft.peers().some(({ state, catchesUp, active }) => state === 'snapshot' || (catchesUp && active))
+    return this.#raft.peers().some(({ state, catchingUp, active }) => state === 'snapshot' || (catchingUp && active))
   }
 
   persisted(report: Persisted): void {
