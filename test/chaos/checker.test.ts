@@ -5,7 +5,7 @@ import type { StaleDelivery } from './clients.ts'
 import { FaultLog } from './fault-log.ts'
 import { type FaultAction, planRound } from './plan.ts'
 
-const NOBODY = () => false
+const NONE_GONE = () => false
 
 function publish(id: string, more: Partial<Publish> = {}): Publish {
   return {
@@ -30,9 +30,9 @@ function history(): History {
   return { ...newHistory(), sessions: [{ name: 's', filter: '#', sinceMs: 0 }] }
 }
 
-function judged(given: History, overheard: StaleDelivery[] = [], without: CheckName[] = []): string[] {
+function findingsOf(given: History, staleDeliveries: StaleDelivery[] = [], without: CheckName[] = []): string[] {
   return new ChaosChecker(given, without)
-    .round(overheard, NOBODY)
+    .round(staleDeliveries, NONE_GONE)
     .map(({ kind, detail }) => `${kind} ${detail.split(/[, ]/, 1)}`)
 }
 
@@ -40,17 +40,17 @@ test('an acknowledged message that never arrives is reported as lost, unless tha
   const given = history()
   given.publishes.push(publish('p-1'), publish('p-2'))
   given.deliveries.push(delivery('p-2'))
-  expect(judged({ ...given })).toEqual(['lost p-1'])
-  expect(judged({ ...given }, [], ['lost'])).toEqual([])
+  expect(findingsOf({ ...given })).toEqual(['lost p-1'])
+  expect(findingsOf({ ...given }, [], ['lost'])).toEqual([])
 })
 
 test('a will is reported if it is missing, duplicated, or published after a DISCONNECT', () => {
   const given = history()
   given.publishes.push(publish('mortal1-1'), publish('mortal1-2'), publish('mortal1-3', { outcome: 'unknown' }))
   given.deliveries.push(delivery('mortal1-2'), delivery('mortal1-2', { packetId: 2 }), delivery('mortal1-3'))
-  const judge = new ChaosChecker(given, [])
-  judge.cancel(['mortal1-3'])
-  const found = judge.round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
+  const checker = new ChaosChecker(given, [])
+  checker.cancel(['mortal1-3'])
+  const found = checker.round([], NONE_GONE).map(({ kind, detail }) => `${kind} ${detail}`)
   expect(found.map((text) => text.split(',')[0])).toEqual([
     'wills mortal1-1',
     'wills mortal1-2',
@@ -67,19 +67,19 @@ test.each([
   const given = history()
   given.publishes.push(publish('mortal1-1', { outcome: 'unknown' }))
   given.deliveries.push(delivery('mortal1-1'))
-  const logbook = new FaultLog()
-  logbook.begin({ kind: 'kill', nodes: [1] }, 1_010)
-  const judge = new ChaosChecker(given, [], logbook)
-  judge.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs, endedByBroker })
-  expect(judge.round([], NOBODY)).toHaveLength(findings)
+  const faultLog = new FaultLog()
+  faultLog.begin({ kind: 'kill', nodes: [1] }, 1_010)
+  const checker = new ChaosChecker(given, [], faultLog)
+  checker.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs, endedByBroker })
+  expect(checker.round([], NONE_GONE)).toHaveLength(findings)
 })
 
 test('an older connection must receive nothing that was sent after the CONNACK of a newer one', () => {
   const given = history()
   given.publishes.push(publish('p-1', { sentMs: 90 }), publish('p-2', { sentMs: 110 }))
   given.deliveries.push(delivery('p-1'), delivery('p-2', { packetId: 2 }))
-  const overheard = ['p-1', 'p-2'].map((id) => ({ session: 's', id, sinceMs: 100, atMs: 120 }))
-  const found = new ChaosChecker(given, []).round(overheard, NOBODY)
+  const staleDeliveries = ['p-1', 'p-2'].map((id) => ({ session: 's', id, sinceMs: 100, atMs: 120 }))
+  const found = new ChaosChecker(given, []).round(staleDeliveries, NONE_GONE)
   expect(found).toMatchObject([{ kind: 'owners', session: 's', detail: expect.stringContaining('got p-2 at 120 ms') }])
 })
 
@@ -93,11 +93,11 @@ describe('an overtaken message is out of order', () => {
     if (dueMs !== undefined) given.sessions[0]!.dueMs = dueMs
     given.publishes.push(publish('p-1', { ways, outcome }), publish('p-2', { ways: [way] }))
     given.deliveries.push(delivery('p-2'), delivery('p-1', { packetId: 2, atMs: 12_000, node: 'n3' }))
-    const logbook = new FaultLog()
+    const faultLog = new FaultLog()
     const cut: FaultAction = { kind: 'cut', ways: [{ from: 0, to: 2 }] }
-    logbook.begin(cut, 100)
-    logbook.end(cut, 200)
-    return new ChaosChecker(given, [], logbook).round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
+    faultLog.begin(cut, 100)
+    faultLog.end(cut, 200)
+    return new ChaosChecker(given, [], faultLog).round([], NONE_GONE).map(({ kind, detail }) => `${kind} ${detail}`)
   }
 
   test('on one node, and if its publisher moved while there was no fault', () => {
@@ -125,16 +125,16 @@ describe('an overtaken message is out of order', () => {
 
 test('a round is checked together with the previous one, and each finding is reported once', () => {
   const given = history()
-  const judge = new ChaosChecker(given, [])
+  const checker = new ChaosChecker(given, [])
   given.publishes.push(publish('p-1'), publish('p-2'))
   given.deliveries.push(delivery('p-1'))
-  expect(judge.round([], NOBODY)).toHaveLength(1)
+  expect(checker.round([], NONE_GONE)).toHaveLength(1)
   given.deliveries.push(delivery('p-1', { packetId: 2 }))
-  expect(judge.round([], NOBODY)).toMatchObject([{ kind: 'doubled', detail: expect.stringMatching(/^p-1/) }])
-  expect(judge.round([], NOBODY)).toEqual([])
+  expect(checker.round([], NONE_GONE)).toMatchObject([{ kind: 'doubled', detail: expect.stringMatching(/^p-1/) }])
+  expect(checker.round([], NONE_GONE)).toEqual([])
   expect(given.publishes).toEqual([])
-  expect(judge.findings).toHaveLength(2)
-  expect(judge.counts).toMatchObject({ publishes: 2, acknowledged: 2, deliveries: 2 })
+  expect(checker.findings).toHaveLength(2)
+  expect(checker.counts).toMatchObject({ publishes: 2, acknowledged: 2, deliveries: 2 })
 })
 
 test('the records of closed connections are dropped with their last delivery', () => {
@@ -142,10 +142,10 @@ test('the records of closed connections are dropped with their last delivery', (
   given.sessions.push({ name: 's/1', filter: '#', sinceMs: 0, dueMs: Number.POSITIVE_INFINITY })
   given.publishes.push(publish('p-1'))
   given.deliveries.push(delivery('p-1'), delivery('p-1', { session: 's/1' }))
-  const judge = new ChaosChecker(given, [])
+  const checker = new ChaosChecker(given, [])
   const isGone = (session: string) => session === 's/1'
   for (const left of [2, 1, 1]) {
-    expect(judge.round([], isGone)).toEqual([])
+    expect(checker.round([], isGone)).toEqual([])
     expect(given.sessions).toHaveLength(left)
   }
 })

@@ -55,8 +55,8 @@ export interface Finding {
 export class ChaosChecker {
   readonly #history: History
   readonly #without: ReadonlySet<CheckName>
-  readonly #logbook: FaultLog
-  readonly #told = new Set<string>()
+  readonly #faultLog: FaultLog
+  readonly #reported = new Set<string>()
   readonly #cancelled = new Set<string>()
   /** Excused reorderings: messages that arrived late after their publisher moved to another node. */
   readonly #late = { lateAfterMove: new Set<string>(), lateAfterRefusal: new Set<string>() }
@@ -79,17 +79,17 @@ export class ChaosChecker {
     uncertainWithdrawals: 0,
   }
 
-  constructor(history: History, without: readonly CheckName[], logbook = new FaultLog()) {
+  constructor(history: History, without: readonly CheckName[], faultLog = new FaultLog()) {
     this.#history = history
-    this.#logbook = logbook
+    this.#faultLog = faultLog
     this.#without = new Set(without)
   }
 
   report(kind: CheckName, session: string, detail: string): void {
     if (this.#without.has(kind)) return
     const key = `${kind} ${session} ${detail}`
-    if (this.#told.has(key)) return
-    this.#told.add(key)
+    if (this.#reported.has(key)) return
+    this.#reported.add(key)
     this.findings.push({ kind, session, detail })
   }
 
@@ -103,23 +103,23 @@ export class ChaosChecker {
    * broker ended the connection itself, as it does when its lease ends. For MQTT 3.1.1 any active fault may have caused that.
    */
   withdrawn({ id, node, sentMs, closedMs, endedByBroker }: Withdrawal): void {
-    const faults = this.#logbook.between(sentMs, closedMs)
+    const faults = this.#faultLog.between(sentMs, closedMs)
     const nodeFailed = faults.some(
       ({ deed }) => 'nodes' in deed && deed.nodes.some((index) => nodeName(index) === node),
     )
-    const interrupted = endedByBroker ?? this.#logbook.between(sentMs - WITHDRAWAL_MS_MAX, closedMs).length > 0
+    const interrupted = endedByBroker ?? this.#faultLog.between(sentMs - WITHDRAWAL_MS_MAX, closedMs).length > 0
     const certain = !nodeFailed && !interrupted && closedMs - sentMs < WITHDRAWAL_MS_MAX
     this.counts[certain ? 'withdrawnWills' : 'uncertainWithdrawals']++
     if (certain) this.#cancelled.add(id)
   }
 
   /** Checks the history and drops everything older than this round. Returns the new findings. */
-  round(overheard: StaleDelivery[], isGone: (session: string) => boolean): Finding[] {
+  round(staleDeliveries: StaleDelivery[], isGone: (session: string) => boolean): Finding[] {
     const already = this.findings.length
     const history = this.#history
-    for (const violation of check(history)) this.#tellViolation(violation)
+    for (const violation of check(history)) this.#reportViolation(violation)
     const published = new Map(history.publishes.map((publish) => [publish.id, publish]))
-    for (const each of overheard.splice(0)) this.#overheard(each, published)
+    for (const each of staleDeliveries.splice(0)) this.#staleDeliveries(each, published)
     for (const { id, session } of history.deliveries) {
       if (this.#cancelled.has(id)) this.report('wills', session, `${id} fired after its client had sent DISCONNECT`)
     }
@@ -128,19 +128,19 @@ export class ChaosChecker {
     return this.findings.slice(already)
   }
 
-  #tellViolation(violation: Violation): void {
+  #reportViolation(violation: Violation): void {
     const { session, detail, overtaken } = violation
     if (overtaken === undefined) return this.report(kindOf(violation), session, detail)
     const isTransient = this.#history.sessions.some(({ name, dueMs }) => name === session && dueMs !== undefined)
-    if ((isTransient || overtaken.late.outcome === 'failed') && mayOvertake(overtaken, this.#logbook)) {
+    if ((isTransient || overtaken.late.outcome === 'failed') && mayOvertake(overtaken, this.#faultLog)) {
       const kind = isTransient ? 'lateAfterMove' : 'lateAfterRefusal'
       this.counts[kind] = this.#late[kind].add(`${session} ${overtaken.late.id}`).size
       return
     }
-    this.report('order', session, `${detail}; ${describeOvertaken(overtaken, this.#logbook)}`)
+    this.report('order', session, `${detail}; ${describeOvertaken(overtaken, this.#faultLog)}`)
   }
 
-  #overheard({ session, id, sinceMs, atMs }: StaleDelivery, published: ReadonlyMap<string, Publish>): void {
+  #staleDeliveries({ session, id, sinceMs, atMs }: StaleDelivery, published: ReadonlyMap<string, Publish>): void {
     const publish = published.get(id)
     if (publish === undefined || publish.sentMs <= sinceMs) return
     const times = [sinceMs, publish.sentMs, atMs].map((ms) => ms.toFixed(0))

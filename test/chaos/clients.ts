@@ -13,17 +13,17 @@ export interface StaleDelivery {
 }
 
 export interface ListenerOptions extends SubscriberOptions {
-  overheard: StaleDelivery[]
+  staleDeliveries: StaleDelivery[]
 }
 
 /** A persistent subscriber that moves between nodes and sometimes leaves its old connection open. */
 export class RoamingSubscriber extends Subscriber {
-  readonly #overheard: StaleDelivery[]
+  readonly #staleDeliveries: StaleDelivery[]
   #sinceMs = Number.POSITIVE_INFINITY
 
   constructor(options: ListenerOptions) {
     super(options)
-    this.#overheard = options.overheard
+    this.#staleDeliveries = options.staleDeliveries
   }
 
   protected override connected(): void {
@@ -35,10 +35,10 @@ export class RoamingSubscriber extends Subscriber {
     this.#sinceMs = Number.POSITIVE_INFINITY
   }
 
-  protected override overheard(packet: Packet): void {
+  protected override onStalePacket(packet: Packet): void {
     if (packet.cmd !== 'publish') return
     const { clientId: session } = this
-    this.#overheard.push({ session, id: idOf(packet), sinceMs: this.#sinceMs, atMs: this.around.now() })
+    this.#staleDeliveries.push({ session, id: idOf(packet), sinceMs: this.#sinceMs, atMs: this.around.now() })
   }
 }
 

@@ -48,7 +48,7 @@ export class Cluster {
   readonly #downs: number[]
   readonly #stills: number[]
   readonly #faults = new Set<Fault>()
-  readonly logbook = new FaultLog()
+  readonly faultLog = new FaultLog()
   /** Serializes the operations on each node. */
   readonly #chains: Promise<void>[]
   readonly counts = new Map<string, number>()
@@ -104,19 +104,19 @@ export class Cluster {
   }
 
   /** Injects the faults of a round, and resolves when all have been repaired. */
-  async perform(round: Round, say: (line: string) => void): Promise<void> {
+  async perform(round: Round, log: (line: string) => void): Promise<void> {
     await Promise.all(
       round.map(async (fault) => {
         await delay(fault.atMs)
-        say(describeFault(fault))
+        log(describeFault(fault))
         this.counts.set(fault.deed.kind, (this.counts.get(fault.deed.kind) ?? 0) + 1)
         this.#faults.add(fault)
-        this.logbook.begin(fault.deed, performance.now())
+        this.faultLog.begin(fault.deed, performance.now())
         this.#begins(fault)
         await delay(fault.forMs)
         this.#faults.delete(fault)
         await this.#ends(fault)
-        this.logbook.end(fault.deed, performance.now())
+        this.faultLog.end(fault.deed, performance.now())
       }),
     )
   }

@@ -50,7 +50,7 @@ const given = new Command('chaos')
   .parse()
   .opts<Given>()
 
-const say = (line: string) => process.stderr.write(`${(performance.now() / 1_000).toFixed(1).padStart(7)}  ${line}\n`)
+const log = (line: string) => process.stderr.write(`${(performance.now() / 1_000).toFixed(1).padStart(7)}  ${line}\n`)
 
 if (given.plan) {
   for (let round = 1; round <= Math.max(3, given.minutes); round++) {
@@ -61,10 +61,10 @@ if (given.plan) {
 } else {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
   const { minutes, round, plan: _plan, ...rest } = given
-  const report = await chaos({ ...rest, ms: minutes * 60_000, roundMs: round * 1_000 }, say)
+  const report = await chaos({ ...rest, ms: minutes * 60_000, roundMs: round * 1_000 }, log)
   const text = given.report?.endsWith('.json') ? `${JSON.stringify(report, null, 2)}\n` : `${markdown(report)}\n`
   if (given.report === undefined) process.stdout.write(text)
   else writeFileSync(given.report, text)
-  say(verdict(report))
+  log(verdict(report))
   process.exitCode = report.findings.length > 0 ? 1 : 0
 }

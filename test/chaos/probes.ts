@@ -20,7 +20,7 @@ const FILTERS_MAX = 60
  */
 export class Probes {
   readonly #cluster: Cluster
-  readonly #judge: ChaosChecker
+  readonly #checker: ChaosChecker
   readonly #random: Random
   #running = false
   #done: Promise<void> = Promise.resolve()
@@ -30,9 +30,9 @@ export class Probes {
   /** Number of SUBACKs after which a publish on another node was accepted and delivered. */
   passed = 0
 
-  constructor(cluster: Cluster, judge: ChaosChecker, seed: number) {
+  constructor(cluster: Cluster, checker: ChaosChecker, seed: number) {
     this.#cluster = cluster
-    this.#judge = judge
+    this.#checker = checker
     this.#random = seededRandom(seed ^ 0x9e37)
   }
 
@@ -53,7 +53,7 @@ export class Probes {
       this.#cluster.nodes.map(async ({ name }, node) => {
         const found = await this.#ghostsOn(node, filters).catch((error: unknown) => [String(error)])
         for (const filter of found)
-          this.#judge.report('routes', filter, `${name} still has a route for a subscriber that has disconnected`)
+          this.#checker.report('routes', filter, `${name} still has a route for a subscriber that has disconnected`)
       }),
     )
   }
@@ -107,7 +107,7 @@ export class Probes {
       if (got || excused) return
       const how = reasonCode === NO_MATCHING_SUBSCRIBERS ? 'found no subscriber' : 'was accepted but never delivered'
       const [there, here] = [this.#cluster.nodes[at]!.name, this.#cluster.nodes[from]!.name]
-      this.#judge.report(
+      this.#checker.report(
         'suback',
         topic,
         `SUBACK on ${there}, then a publish on ${here} ${how} (${beganMs.toFixed(0)} ms)`,

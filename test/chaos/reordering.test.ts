@@ -21,9 +21,9 @@ test.each([
   ],
   ['by another node that did not wait, without any fault', ['n2'], ['n2', 'n3'], false, false],
 ])('overtaken %s', (_, late, later, isCut, isAllowed) => {
-  const logbook = new FaultLog()
-  if (isCut) logbook.begin({ kind: 'cut', ways: [{ from: 1, to: 2 }] }, 0)
-  expect(mayOvertake({ late: sentTo(...late), later: sentTo(...later), delivery: {} } as Overtaken, logbook)).toBe(
+  const faultLog = new FaultLog()
+  if (isCut) faultLog.begin({ kind: 'cut', ways: [{ from: 1, to: 2 }] }, 0)
+  expect(mayOvertake({ late: sentTo(...late), later: sentTo(...later), delivery: {} } as Overtaken, faultLog)).toBe(
     isAllowed,
   )
 })
@@ -37,8 +37,8 @@ test.each<[string, FaultAction, boolean]>([
   ['a link between other nodes is cut', { kind: 'cut', ways: [{ from: 1, to: 3 }] }, false],
   ["the old node's link is slow", { kind: 'slow', ways: [{ from: 0, to: 2 }], delayMs: 99, lossPercent: 0 }, false],
 ])('a publisher moves from n1 to n2 with its subscriber on n3, while %s', (_, deed, isAllowed) => {
-  const logbook = new FaultLog()
-  logbook.begin(deed, 0)
+  const faultLog = new FaultLog()
+  faultLog.begin(deed, 0)
   const overtaken = { late: sentTo('n1'), later: sentTo('n2'), delivery: { node: 'n3' } } as Overtaken
-  expect(mayOvertake(overtaken, logbook)).toBe(isAllowed)
+  expect(mayOvertake(overtaken, faultLog)).toBe(isAllowed)
 })

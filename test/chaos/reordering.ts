@@ -15,13 +15,13 @@ const BLIND_MS = 5_000
  * - its CONNECT waited the full 1.5 s for the old node's messages; or
  * - a fault around the time of the CONNECT cut the old node off from another node, or stopped the subscriber's node.
  */
-export function mayOvertake({ late, later, delivery }: Overtaken, logbook: FaultLog): boolean {
+export function mayOvertake({ late, later, delivery }: Overtaken, faultLog: FaultLog): boolean {
   // A message that was sent twice may have arrived through either node.
   return (later.ways ?? []).some((to) => {
     const oldNodes = (late.ways ?? []).map(({ node }) => node).filter((node) => node !== to.node)
     if (oldNodes.length === 0) return false
     if (to.acceptedMs - to.dialledMs >= WAIT_MS) return true
-    return logbook
+    return faultLog
       .between(to.dialledMs - BLIND_MS, to.acceptedMs)
       .some(({ deed }) => oldNodes.some((node) => delays(deed, node, delivery.node)))
   })
@@ -37,9 +37,9 @@ function delays(deed: FaultAction, oldNode: string, subscriberNode: string | und
 }
 
 /** Describes the paths of the late message and of the one that overtook it, and the faults that were active. */
-export function describeOvertaken({ late, delivery, later }: Overtaken, logbook: FaultLog): string {
+export function describeOvertaken({ late, delivery, later }: Overtaken, faultLog: FaultLog): string {
   const came = `came to ${delivery.node ?? '-'} at ${ms(delivery.atMs)}`
-  const faults = logbook.between(late.sentMs, delivery.atMs).map(({ deed, fromMs, toMs }) => {
+  const faults = faultLog.between(late.sentMs, delivery.atMs).map(({ deed, fromMs, toMs }) => {
     return `${describeFaultAction(deed)} from ${ms(fromMs)} to ${ms(toMs)}`
   })
   const wrong = faults.length === 0 ? 'no fault was active' : `meanwhile: ${faults.join(', ')}`

@@ -59,12 +59,12 @@ const FINDINGS_MAX = 500
 /**
  * Runs rounds of faults under load. After each round the cluster must recover and deliver every acknowledged message.
  */
-export async function chaos(options: ChaosOptions, say: (line: string) => void): Promise<ChaosReport> {
+export async function chaos(options: ChaosOptions, log: (line: string) => void): Promise<ChaosReport> {
   const { seed, without, rate, silenceMs = SILENCE_MS } = options
   const cluster = await Cluster.start(options)
-  const judge = (history: History) => new ChaosChecker(history, without, cluster.logbook)
-  const crowd = new ChaosWorkload({ cluster, seed, rate, silenceMs, judge, say })
-  const probes = new Probes(cluster, crowd.judge, seed)
+  const createChecker = (history: History) => new ChaosChecker(history, without, cluster.faultLog)
+  const crowd = new ChaosWorkload({ cluster, seed, rate, silenceMs, createChecker, log })
+  const probes = new Probes(cluster, crowd.checker, seed)
   const rssMibMax = cluster.nodes.map(() => 0)
   const sampler = setInterval(() => {
     cluster.rssMib().forEach((mib, i) => {
@@ -73,25 +73,25 @@ export async function chaos(options: ChaosOptions, say: (line: string) => void):
   }, SAMPLE_MS)
   const rounds: RoundReport[] = []
   try {
-    if (cluster.noNetwork !== null) say(`network faults are disabled: ${cluster.noNetwork}`)
+    if (cluster.noNetwork !== null) log(`network faults are disabled: ${cluster.noNetwork}`)
     await crowd.start()
     const beganMs = performance.now()
     const roundsMax = options.plan?.length ?? Number.POSITIVE_INFINITY
     for (let round = 1; round <= roundsMax && performance.now() - beganMs < options.ms; round++) {
       const at = { round, atMs: performance.now() - beganMs }
-      rounds.push({ ...at, ...(await playRound(round, { options, cluster, crowd, probes }, say)) })
-      if (crowd.judge.findings.length > FINDINGS_MAX) break
+      rounds.push({ ...at, ...(await playRound(round, { options, cluster, crowd, probes }, log)) })
+      if (crowd.checker.findings.length > FINDINGS_MAX) break
     }
     crowd.end()
-    for (const line of await cluster.check()) crowd.judge.report('damage', '-', line)
+    for (const line of await cluster.check()) crowd.checker.report('damage', '-', line)
     return {
       options,
       rounds,
       rssMibMax,
       noNetwork: cluster.noNetwork,
       faults: Object.fromEntries(cluster.counts),
-      counts: { ...crowd.judge.counts, subacksProbed: probes.passed },
-      findings: crowd.judge.findings,
+      counts: { ...crowd.checker.counts, subacksProbed: probes.passed },
+      findings: crowd.checker.findings,
       errors: cluster.errors,
     }
   } finally {
@@ -111,33 +111,33 @@ interface Stage {
 async function playRound(
   round: number,
   { options, cluster, crowd, probes }: Stage,
-  say: (line: string) => void,
+  log: (line: string) => void,
 ): Promise<Omit<RoundReport, 'round' | 'atMs'>> {
-  const { judge } = crowd
+  const { checker } = crowd
   const { seed, roundMs: ms } = options
   const plan = options.plan?.[round - 1] ?? planRound(seed, round, { nodes: cluster.size, ms, powers: cluster.powers })
-  say(`round ${round}: ${plan.length} faults`)
+  log(`round ${round}: ${plan.length} faults`)
   const before = crowd.acknowledged
   crowd.begin()
   probes.begin()
-  await cluster.perform(plan, say)
+  await cluster.perform(plan, log)
   crowd.calm()
   const endedMs = performance.now()
   const healMs = await cluster.whole().catch((error: unknown) => {
-    judge.report('unhealed', '-', `round ${round}: ${(error as Error).message}`)
+    checker.report('unhealed', '-', `round ${round}: ${(error as Error).message}`)
     return null
   })
   await probes.end()
   await crowd.drain()
   const drainMs = performance.now() - endedMs
   await probes.ghosts()
-  for (const crash of cluster.crashes.splice(0)) judge.report('crash', '-', crash)
+  for (const crash of cluster.crashes.splice(0)) checker.report('crash', '-', crash)
   const findings = crowd.verdict()
   const acknowledged = crowd.acknowledged - before
   const healed = healMs === null ? 'did not recover' : `recovered after ${Math.round(healMs)} ms`
-  say(
+  log(
     `round ${round}: ${acknowledged} acknowledged, ${healed}, drained after ${Math.round(drainMs)} ms, ${findings.length} findings`,
   )
-  for (const { kind, session, detail } of findings.slice(0, 20)) say(`  ${kind} ${session}: ${detail}`)
+  for (const { kind, session, detail } of findings.slice(0, 20)) log(`  ${kind} ${session}: ${detail}`)
   return { faults: plan.map(describeFault), acknowledged, healMs, drainMs, rssMib: cluster.rssMib(), findings }
 }

@@ -31,13 +31,13 @@ const STRAYS_MS_MAX = 20_000
 
 export interface CrowdOptions {
   cluster: Cluster
-  judge: (history: ClientEnvironment['history']) => ChaosChecker
+  createChecker: (history: ClientEnvironment['history']) => ChaosChecker
   seed: number
   /** Total publishes per second. */
   rate: number
   /** Missing messages count as lost after this long without progress, in ms. */
   silenceMs: number
-  say: (line: string) => void
+  log: (line: string) => void
 }
 
 /**
@@ -46,14 +46,14 @@ export interface CrowdOptions {
  * connection goes to a random node.
  */
 export class ChaosWorkload {
-  readonly judge: ChaosChecker
+  readonly checker: ChaosChecker
   readonly history = newHistory()
   readonly #cluster: Cluster
   readonly #random: Random
   readonly #rate: number
   readonly #silenceMs: number
-  readonly #say: (line: string) => void
-  readonly #overheard: StaleDelivery[] = []
+  readonly #log: (line: string) => void
+  readonly #staleDeliveries: StaleDelivery[] = []
   readonly #publishers: Publisher[]
   readonly #stayers: Subscriber[]
   readonly #flappers: Subscriber[]
@@ -66,13 +66,13 @@ export class ChaosWorkload {
   /** Number of publishes in finished rounds. */
   #old = 0
 
-  constructor({ cluster, judge, seed, rate, silenceMs, say }: CrowdOptions) {
+  constructor({ cluster, createChecker, seed, rate, silenceMs, log }: CrowdOptions) {
     this.#cluster = cluster
     this.#random = seededRandom(seed ^ 0x5eed)
     this.#rate = rate
     this.#silenceMs = silenceMs
-    this.#say = say
-    this.judge = judge(this.history)
+    this.#log = log
+    this.checker = createChecker(this.history)
     const common = (clientId: string, i: number): PeerOptions => ({
       clientId,
       version: i % 2 === 0 ? 5 : 4,
@@ -91,7 +91,7 @@ export class ChaosWorkload {
       receiveMaximum: i % 3 === 2 ? 20 : 65_535,
     })
     const listener = (options: PeerOptions, i: number) =>
-      new RoamingSubscriber({ ...subscriber(options, i), overheard: this.#overheard })
+      new RoamingSubscriber({ ...subscriber(options, i), staleDeliveries: this.#staleDeliveries })
     this.#publishers = many(9, 'publisher', (options, i) => {
       // Acknowledgements are sent in order, so a publisher that uses only QoS 1 gets them soonest.
       return new Publisher({ ...options, topics: TOPICS, window: WINDOW, ...(i % 3 === 0 ? { qos: 1 } : {}) })
@@ -170,28 +170,28 @@ export class ChaosWorkload {
     await this.#must(everybody, ({ online }) => online, 'it cannot connect')
     await this.#must(this.#passers, ({ subscribed }) => subscribed, 'it has no SUBACK')
     for (const passer of this.#passers) passer.expect()
-    this.#say('all clients are connected and all publishes are acknowledged')
+    this.#log('all clients are connected and all publishes are acknowledged')
     // Publish a final message to every queue. A client that receives it has received everything before it that was not
     // lost.
     const before = this.history.publishes.length
     for (const publisher of this.#publishers) publisher.produceLast()
     await this.#must(this.#publishers, ({ idle }) => idle, 'its last publishes are not acknowledged')
-    this.#say('the last publishes are acknowledged')
+    this.#log('the last publishes are acknowledged')
     await this.#delivered(before)
-    this.#say('finished waiting for deliveries')
+    this.#log('finished waiting for deliveries')
     await this.#alone()
-    this.#say('older connections are closed')
+    this.#log('older connections are closed')
     for (const mortal of this.#mortals) {
       mortal.part()
-      this.judge.cancel(mortal.cancelled)
-      for (const withdrawal of mortal.withdrawals.splice(0)) this.judge.withdrawn(withdrawal)
+      this.checker.cancel(mortal.cancelled)
+      for (const withdrawal of mortal.withdrawals.splice(0)) this.checker.withdrawn(withdrawal)
     }
   }
 
   /** Checks the round and returns its findings. */
   verdict(): Finding[] {
     const current = new Set<string>(this.#subscribers.map(({ clientId }) => clientId))
-    const found = this.judge.round(this.#overheard, (session) => session !== 'group' && !current.has(session))
+    const found = this.checker.round(this.#staleDeliveries, (session) => session !== 'group' && !current.has(session))
     for (const subscriber of [...this.#subscribers, ...this.#passers]) subscriber.got.clear()
     for (const passer of this.#passers) passer.part()
     return found
@@ -225,7 +225,7 @@ export class ChaosWorkload {
     }
     for (const { getters, due } of dues) {
       const who = getters.map(({ clientId }) => clientId).join(', ')
-      if (due.length > 0) this.#say(`${due.length} messages are missing, the last is ${due.at(-1)!.id}: ${who}`)
+      if (due.length > 0) this.#log(`${due.length} messages are missing, the last is ${due.at(-1)!.id}: ${who}`)
     }
   }
 
@@ -234,7 +234,7 @@ export class ChaosWorkload {
     await untilReal(() => this.#all.every(({ strays }) => strays === 0), STRAYS_MS_MAX)
     for (const peer of this.#all) {
       if (peer.strays === 0) continue
-      this.judge.report(
+      this.checker.report(
         'owners',
         peer.clientId,
         `${peer.strays} older connections are still open ${STRAYS_MS_MAX} ms after the last fault`,
@@ -247,7 +247,7 @@ export class ChaosWorkload {
     if (await untilReal(() => peers.every(condition), ANSWER_MS_MAX)) return
     for (const peer of peers) {
       if (condition(peer)) continue
-      this.judge.report(
+      this.checker.report(
         'stuck',
         peer.clientId,
         `${what} ${ANSWER_MS_MAX} ms after the last fault, at ${performance.now().toFixed(0)} ms${waitsFor(peer)}`,

@@ -148,7 +148,7 @@ export abstract class Peer {
   }
 
   /** Called for a packet on an abandoned connection. */
-  protected overheard(_packet: Packet): void {}
+  protected onStalePacket(_packet: Packet): void {}
 
   /** Additional fields of the CONNECT packet. */
   protected get introduction(): Partial<IConnectPacket> {
@@ -182,7 +182,7 @@ export abstract class Peer {
     this.#dialledMs = heardMs
     packets.on('packet', (packet) => {
       if (isCurrent()) this.#receive(packet)
-      else if (this.#strays.has(link)) this.overheard(packet)
+      else if (this.#strays.has(link)) this.onStalePacket(packet)
     })
     packets.on('error', (error) => this.notice('protocol', `unreadable bytes: ${error.message}`))
     const link = this.around.dial({

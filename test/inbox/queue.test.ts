@@ -119,7 +119,7 @@ describe('insert', () => {
     expect(world.keys).toBe(keys)
   })
 
-  test('keeps deduplication marks for a bounded number of publishers and publish numbers', async () => {
+  test('keeps deduplication state for a bounded number of publishers and publish numbers', async () => {
     const world = new World()
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10 } })
     const put = (publisher: string, number: number) =>

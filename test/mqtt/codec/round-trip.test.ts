@@ -22,7 +22,7 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
     )
   })
 
-  test('a stream gives the same packets in whatever chunks it comes', () => {
+  test('a stream gives the same packets however it is split into chunks', () => {
     const streams = fc.array(packets(version, direction), { minLength: 1, maxLength: 6 })
     const steps = fc.array(fc.oneof(fc.integer({ min: 1, max: 9 }), fc.integer({ min: 10, max: 30_000 })), {
       minLength: 1,

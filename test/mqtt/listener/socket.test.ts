@@ -64,7 +64,7 @@ describe.each([
     expect(new Set(got.flatMap((bytes) => [...bytes])).size).toBe(20)
   })
 
-  test('pause stops reading, from the first byte on, and resume goes on', async () => {
+  test('pause stops reading, from the first byte on, and resume continues it', async () => {
     const { listener, seen } = await open({}, { bareHandles }, ({ transport }) => transport.pause())
     const client = dial(listener)
     const total = 12 * 1024 * 1024
@@ -434,7 +434,7 @@ describe('unix', () => {
     expect(listener.port).toBe(0)
   })
 
-  test('a socket in use, a file, a missing folder and a long path are refused in one sentence', async () => {
+  test('a socket in use, a file, a missing directory and a long path are refused in one sentence', async () => {
     const directory = temporaryDirectory()
     const used = join(directory, 'used.sock')
     await open({ type: 'unix', path: used })

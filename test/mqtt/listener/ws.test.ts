@@ -141,7 +141,7 @@ describe('ws', () => {
     await until(() => listener.counters.open === 0)
   })
 
-  test('a message of any size is handed on as it comes [MQTT-6.0.0-2]', async () => {
+  test('a message of any size is delivered as it arrives [MQTT-6.0.0-2]', async () => {
     const { listener, seen } = await open({ type: 'ws' })
     const client = connect(listener.port)
     await until(() => seen.length === 1 && client.ws.readyState === WebSocket.OPEN)
@@ -173,7 +173,7 @@ describe('ws', () => {
     expect(seen[0]!.closed).toBeInstanceOf(Error)
   })
 
-  test('pause stops reading, resume goes on; a client that does not read is seen and drained', async () => {
+  test('pause stops reading, resume continues it; a client that does not read is seen and drained', async () => {
     const { listener, seen } = await open({ type: 'ws' }, {}, ({ transport }) => transport.pause())
     const client = connect(listener.port)
     await until(() => seen.length === 1 && client.ws.readyState === WebSocket.OPEN)
@@ -242,7 +242,7 @@ describe('ws', () => {
     expect(seen[0]!.transport.writableBytes).toBeLessThanOrEqual(waiting)
   })
 
-  test('a client that goes away without a close is closed; end is bounded in time', async () => {
+  test('a client that disconnects without a Close frame is closed; end is bounded in time', async () => {
     const { listener, seen } = await open({ type: 'ws' })
     const client = connect(listener.port)
     await until(() => seen.length === 1 && client.ws.readyState === WebSocket.OPEN)

@@ -23,7 +23,7 @@ function find(cache: TopicCache, tenant: TenantId, topic: string): TopicEntry | 
   return cache.find(tenant, buffer, 4, buffer.length - 1)?.entry ?? null
 }
 
-test('finds what was kept, by tenant and bytes', () => {
+test('finds a cached topic by tenant and bytes', () => {
   const cache = new TopicCache(new ReservedTopics())
   const entry = keep(cache, A!, 'some/topic')
   expect(find(cache, A!, 'some/topic')).toBe(entry)
@@ -57,7 +57,7 @@ test('topics of more than 256 bytes are not cached', () => {
   expect(find(cache, A!, 'x'.repeat(256))).toBe(entry)
 })
 
-test('a working set far below its size is kept', () => {
+test('a working set far below its size stays cached', () => {
   const cache = new TopicCache(new ReservedTopics())
   for (let i = 0; i < 5_000; i++) keep(cache, A!, `topic/${i}`)
   let found = 0

@@ -228,7 +228,7 @@ describe('a TLS process serves a client like the node does', () => {
 })
 
 describe('the processes', () => {
-  test('a later burst goes to the emptiest process, and clients between bursts stay in the node', async () => {
+  test('a later burst goes to the least loaded process, and clients between bursts stay in the node', async () => {
     const { fillUp, join, pass, offload } = await start()
     const rush = async (count: number) => {
       await fillUp()
