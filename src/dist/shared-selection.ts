@@ -1,4 +1,5 @@
 import type { Random } from '../base/clock.ts'
+import { FNV_OFFSET, fnvStep, hashText, murmurFinish, pickByRendezvous, weightedScore } from '../base/hash.ts'
 import type { GroupMember } from './contract.ts'
 
 export interface PickOptions {
@@ -29,7 +30,8 @@ const INBOX_WEIGHT = 1
  * publishers that it gains or loses.
  */
 export function pickMember(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
-  return options.ordered ? pickByRendezvous(members, options.publisherKey) : pickByCredit(members, options)
+  if (!options.ordered) return pickByCredit(members, options)
+  return pickByRendezvous(members, hashName(options.publisherKey, FNV_OFFSET), scoreOf)
 }
 
 function pickByCredit(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
@@ -49,20 +51,9 @@ function pickByCredit(members: readonly GroupMember[], options: PickOptions): Gr
   return picked
 }
 
-/** Source: Mosko and Perkins, "Rendezvous hashing with weights"; score = -weight / ln(uniform hash). */
-function pickByRendezvous(members: readonly GroupMember[], publisherKey: string): GroupMember | null {
-  let best: GroupMember | null = null
-  let bestScore = Number.NEGATIVE_INFINITY
-  const seed = hashText(0x811c9dc5, publisherKey)
-  for (const member of members) {
-    const name = member.kind === 'node' ? `n${member.node}` : `i${member.inbox}`
-    const score = -weightOf(member) / Math.log((finish(hashText(seed, name)) + 0.5) / 0x1_0000_0000)
-    if (score > bestScore) {
-      best = member
-      bestScore = score
-    }
-  }
-  return best
+function scoreOf(member: GroupMember, publisherHash: number): number {
+  const name = member.kind === 'node' ? `n${member.node}` : `i${member.inbox}`
+  return weightedScore(weightOf(member), murmurFinish(hashName(name, publisherHash)))
 }
 
 function weightOf(member: GroupMember): number {
@@ -70,15 +61,6 @@ function weightOf(member: GroupMember): number {
 }
 
 /** FNV-1a (Fowler, Noll, Vo) over UTF-16 code units, with one extra unit that marks the end of the string. */
-function hashText(seed: number, text: string): number {
-  let hash = seed
-  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
-  return Math.imul(hash ^ 0x1_0000, 0x01000193)
-}
-
-/** Mixes a hash into an unsigned 32-bit integer. Source: Appleby, MurmurHash3 finalizer, public domain. */
-function finish(hash: number): number {
-  let h = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
-  h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35)
-  return (h ^ (h >>> 16)) >>> 0
+function hashName(name: string, seed: number): number {
+  return fnvStep(hashText(name, seed), 0x1_0000)
 }

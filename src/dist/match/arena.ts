@@ -1,3 +1,5 @@
+import { murmurFinish } from '../../base/hash.ts'
+
 /**
  * Storage for the tries: fixed-size records of 32-bit integers in chunked typed arrays, and an intrusive hash index
  * over them.
@@ -192,9 +194,6 @@ export class HashIndex {
 
 /** Hashes two integers to 32 bits. Source: Appleby, MurmurHash3 (32-bit mix and finalizer), public domain. */
 export function mix(a: number, b: number): number {
-  let h = Math.imul(a, 0xcc9e2d51)
-  h = Math.imul((h << 15) | (h >>> 17), 0x1b873593) ^ b
-  h = Math.imul(h ^ (h >>> 16), 0x85ebca6b)
-  h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35)
-  return h ^ (h >>> 16)
+  const k = Math.imul(a, 0xcc9e2d51)
+  return murmurFinish(Math.imul((k << 15) | (k >>> 17), 0x1b873593) ^ b) | 0
 }

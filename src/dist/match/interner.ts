@@ -1,3 +1,4 @@
+import { fnvStep, hashText } from '../../base/hash.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 
 const HASH = 0
@@ -40,16 +41,12 @@ export class Interner {
 
   /** Returns the id of `source[from, to)`, or 0 if it is not interned. */
   find(source: string, from = 0, to = source.length): number {
-    let hash = this.#seed
-    for (let i = from; i < to; i++) hash = Math.imul(hash ^ source.charCodeAt(i), 0x01000193)
-    return this.#find(mix(hash, to - from), source, from, to)
+    return this.#find(mix(hashText(source, this.#seed, from, to), to - from), source, from, to)
   }
 
   /** Interns `source[from, to)` and returns its id. The caller must release the reference. */
   acquire(source: string, from = 0, to = source.length): number {
-    let hash = this.#seed
-    for (let i = from; i < to; i++) hash = Math.imul(hash ^ source.charCodeAt(i), 0x01000193)
-    hash = mix(hash, to - from)
+    const hash = mix(hashText(source, this.#seed, from, to), to - from)
     const known = this.#find(hash, source, from, to)
     if (known !== 0) {
       this.retain(known)
@@ -97,7 +94,7 @@ export class Interner {
     for (let i = 0; i <= length; i++) {
       const code = i === length ? SLASH : topic.charCodeAt(i)
       if (code !== SLASH) {
-        hash = Math.imul(hash ^ code, 0x01000193)
+        hash = fnvStep(hash, code)
         continue
       }
       ids[count] = this.#find(mix(hash, i - from), topic, from, i)

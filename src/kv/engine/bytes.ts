@@ -1,3 +1,4 @@
+import { fnvStep } from '../../base/hash.ts'
 import type { Bounds } from './engine.ts'
 
 /** Keys are ordered like RocksDB's default comparator: by unsigned bytes, with a prefix before its extensions. */
@@ -78,7 +79,7 @@ export function hashOfKey(key: Uint8Array): number {
     hash = Math.imul(hash ^ Math.imul(word, 0x1b873593), 0x85ebca6b)
     hash ^= hash >>> 13
   }
-  for (let i = words; i < key.length; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193)
+  for (let i = words; i < key.length; i++) hash = fnvStep(hash, key[i]!)
   hash = Math.imul(hash ^ (hash >>> 16), 0xc2b2ae35)
   return (hash ^ (hash >>> 15)) & 0x3fff_ffff
 }

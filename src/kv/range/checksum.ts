@@ -1,3 +1,4 @@
+import { murmurStep } from '../../base/hash.ts'
 import type { Write } from '../engine/engine.ts'
 
 const KINDS = { put: 1, delete: 2, deleteRange: 3 }
@@ -22,7 +23,7 @@ export function hashWrites(hash: number, writes: readonly Write[]): number {
   let value: Uint8Array | null = null
   let valueHash = 0
   for (const write of writes) {
-    h = mix(h, KINDS[write.type])
+    h = murmurStep(h, KINDS[write.type])
     if (write.type === 'deleteRange') h = hashBytes(hashBytes(h, write.start), write.end)
     else {
       h = hashBytes(h, write.key)
@@ -31,7 +32,7 @@ export function hashWrites(hash: number, writes: readonly Write[]): number {
         value = write.value
         valueHash = hashBytes(0, value)
       }
-      h = mix(h, valueHash)
+      h = murmurStep(h, valueHash)
     }
   }
   return h >>> 0
@@ -39,21 +40,21 @@ export function hashWrites(hash: number, writes: readonly Write[]): number {
 
 /** Returns the hash of a merged range, given the hashes of its two halves. */
 export function joinHashes(left: number, right: number): number {
-  return mix(left, right) >>> 0
+  return murmurStep(left, right) >>> 0
 }
 
 function hashBytes(hash: number, bytes: Uint8Array): number {
-  let h = mix(hash, bytes.length)
+  let h = murmurStep(hash, bytes.length)
   const words = bytes.length & ~3
   if (words >= COPIED_BYTES_MIN) {
     const view = viewOf(bytes)
-    for (let i = 0; i < words; i += 4) h = mix(h, view.getInt32(i, true))
+    for (let i = 0; i < words; i += 4) h = murmurStep(h, view.getInt32(i, true))
   } else {
     for (let i = 0; i < words; i += 4) {
-      h = mix(h, bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24))
+      h = murmurStep(h, bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24))
     }
   }
-  for (let i = words; i < bytes.length; i++) h = mix(h, bytes[i]!)
+  for (let i = words; i < bytes.length; i++) h = murmurStep(h, bytes[i]!)
   return h
 }
 
@@ -62,11 +63,4 @@ function viewOf(bytes: Uint8Array): DataView {
   if (bytes.length > copy.length) return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   copy.set(bytes)
   return copyView
-}
-
-function mix(hash: number, word: number): number {
-  let k = Math.imul(word, 0xcc9e2d51)
-  k = Math.imul((k << 15) | (k >>> 17), 0x1b873593)
-  const h = hash ^ k
-  return (Math.imul((h << 13) | (h >>> 19), 5) + 0xe6546b64) | 0
 }

@@ -1,8 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
-import { hashBytes } from '../../base/fnv.ts'
+import { hashBytes, hashText } from '../../base/hash.ts'
 import type { Message } from '../../base/message.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
-import { hashKey } from '../client-registry/hash.ts'
 import { PACKET } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Published } from '../routing/publish-completion.ts'
@@ -154,5 +153,5 @@ export class Qos2Inbound {
  * id.
  */
 export function digestOf({ topic, payload }: Message): number {
-  return (hashKey(topic) ^ hashBytes(payload, 0, payload.length)) >>> 0
+  return (hashText(topic) ^ hashBytes(payload, 0, payload.length)) >>> 0
 }

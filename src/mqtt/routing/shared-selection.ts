@@ -1,3 +1,4 @@
+import { FNV_OFFSET, hashText, pickByRendezvous } from '../../base/hash.ts'
 import type { LocalGroup } from './local-table.ts'
 import type { LocalTarget } from './subscriber.ts'
 
@@ -12,43 +13,30 @@ import type { LocalTarget } from './subscriber.ts'
 export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapacity: boolean): LocalTarget | null {
   const members = group.members
   if (members.length === 0) return null
+  if (group.ordered) return pickByRendezvous(activeMembers(group), hashName(publisher, FNV_OFFSET), scoreOf)
   let chosen = -1
-  if (group.ordered) chosen = rendezvous(group, publisher)
-  else {
-    for (let i = 0; i < members.length && chosen < 0; i++) {
-      const candidate = (group.next + i) % members.length
-      if (members[candidate]!.subscriber.credit() > 0) chosen = candidate
-    }
-    if (chosen < 0 && ignoreCapacity) chosen = group.next % members.length
-    group.next = (chosen + 1) % members.length
+  for (let i = 0; i < members.length && chosen < 0; i++) {
+    const candidate = (group.next + i) % members.length
+    if (members[candidate]!.subscriber.credit() > 0) chosen = candidate
   }
+  if (chosen < 0 && ignoreCapacity) chosen = group.next % members.length
+  group.next = (chosen + 1) % members.length
   if (chosen < 0) return null
   return members[chosen]!
 }
 
-/**
- * Picks the group member for a publisher by rendezvous (highest random weight) hashing. Source: Thaler and Ravishankar,
- * "A Name-Based Mapping Scheme for Rendezvous", 1996.
- */
-function rendezvous(group: LocalGroup, publisher: string): number {
-  let best = -1
-  let bestWeight = -1
-  const { members, suspended } = group
-  const skipsSuspended = suspended.size > 0 && suspended.size < members.length
-  for (let i = 0; i < members.length; i++) {
-    if (skipsSuspended && suspended.has(members[i]!.subscriber)) continue
-    const weight = hashText(members[i]!.subscriber.clientId, hashText(publisher, 0x811c9dc5))
-    if (weight > bestWeight) {
-      bestWeight = weight
-      best = i
-    }
-  }
-  return best
+/** Returns the members of a shared group that are not suspended, or all members if every one of them is suspended. */
+function activeMembers({ members, suspended }: LocalGroup): readonly LocalTarget[] {
+  if (suspended.size === 0 || suspended.size >= members.length) return members
+  return members.filter(({ subscriber }) => !suspended.has(subscriber))
 }
 
-function hashText(text: string, seed: number): number {
-  let hash = seed
-  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
+function scoreOf(member: LocalTarget, publisherHash: number): number {
+  return hashName(member.subscriber.clientId, publisherHash)
+}
+
+function hashName(name: string, seed: number): number {
+  let hash = hashText(name, seed)
   hash ^= hash >>> 16
   hash = Math.imul(hash, 0x7feb352d)
   return (hash ^ (hash >>> 15)) >>> 0

@@ -5,7 +5,7 @@
  * (bench/micro/codec.ts). The cache is four-way set-associative, and a miss takes the slow path. It holds only topics
  * that passed {@link checkTopicName}, so a hit needs no validation.
  */
-import { hashBytes } from '../../base/fnv.ts'
+import { hashBytes } from '../../base/hash.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { ReservedTopics } from '../../events/index.ts'

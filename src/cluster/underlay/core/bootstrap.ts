@@ -1,4 +1,5 @@
 import { assert, unreachable } from '../../../base/assert.ts'
+import { FNV_OFFSET, fnvStep, hashText } from '../../../base/hash.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
@@ -413,14 +414,9 @@ export class ClusterBootstrap {
 
 /** Returns an order-independent digest of node ids: 32-bit FNV-1a over the sorted ids. */
 export function digestOf(ids: readonly HostId[]): number {
-  let hash = 0x811c9dc5
-  for (const id of [...ids].sort()) {
-    for (let at = 0; at <= id.length; at++) {
-      hash ^= at < id.length ? id.charCodeAt(at) : 0
-      hash = Math.imul(hash, 0x01000193) >>> 0
-    }
-  }
-  return hash
+  let hash = FNV_OFFSET
+  for (const id of [...ids].sort()) hash = fnvStep(hashText(id, hash), 0)
+  return hash >>> 0
 }
 
 function remember<K>(map: Map<K, number>, key: K, value: number): void {
