@@ -130,8 +130,8 @@ export class InboxClient implements Inbox {
     this.#log = log
     this.#clock = clock
     const done = () => this.#scheduler.runWoken()
-    const happened = (update: FeedUpdate) => observer.onRemoteUpdate(update)
-    const watches = others === undefined ? null : new FeedWatchClient({ ...others, ranges, clock, happened, done })
+    const onUpdate = (update: FeedUpdate) => observer.onRemoteUpdate(update)
+    const watches = others === undefined ? null : new FeedWatchClient({ ...others, ranges, clock, onUpdate, done })
     this.#scheduler = new FeedScheduler({
       ranges,
       clock,
@@ -146,7 +146,7 @@ export class InboxClient implements Inbox {
       undelivered: (key, count) => this.#countDropped(key, 'offline', count),
       closed: (feed) => this.#forget(feed),
       isMember: (group, connection) => observer.memberFeed(group, connection) !== undefined,
-      givingUp: (count) => {
+      countClosing: (count) => {
         if (leases !== undefined) leases.front.owners.changing += count
       },
     })
@@ -161,15 +161,15 @@ export class InboxClient implements Inbox {
     this.#qos0 = new Qos0Router({
       ranges,
       observer,
-      host: this.#scheduler,
+      scheduler: this.#scheduler,
       defer,
-      passing: others === undefined ? null : new Qos0Forwarder(others.peers, refused),
+      forwarder: others === undefined ? null : new Qos0Forwarder(others.peers, refused),
       feedOf: (tenant, inbox) => this.#feeds.get(tenant)?.get(inbox),
       isOpen,
       dropped: (key) => this.#countDropped(key, 'offline'),
     })
     if (others !== undefined) {
-      this.#watchServer = new FeedWatchServer({ ...others, clock, passed: (letter) => this.#qos0.received(letter) })
+      this.#watchServer = new FeedWatchServer({ ...others, clock, onQos0: (request) => this.#qos0.received(request) })
     }
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
@@ -193,8 +193,8 @@ export class InboxClient implements Inbox {
     const start = startOf(key)
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
     if (willPending !== undefined) {
-      const answer = await this.#ranges.query(start, { type: 'head', key: start, wills: true }, options)
-      if (answer !== 'will-pending') return answer as InboxHead | null
+      const response = await this.#ranges.query(start, { type: 'head', key: start, wills: true }, options)
+      if (response !== 'will-pending') return response as InboxHead | null
       willPending()
     }
     return (await this.#ranges.query(start, { type: 'head', key: start }, options)) as InboxHead | null
@@ -285,7 +285,13 @@ export class InboxClient implements Inbox {
   }
 
   insert(tenant: TenantId, insert: Insert, done: InsertDone): void {
-    insertAll(this.#qos0, tenant, insert, (target, later) => this.#qos0.pass(tenant, insert, target, later), done)
+    insertAll(
+      this.#qos0,
+      tenant,
+      insert,
+      (target, later) => this.#qos0.deliverQos0(tenant, insert, target, later),
+      done,
+    )
   }
 
   whenSent(done: () => void): void {
@@ -325,14 +331,21 @@ export class InboxClient implements Inbox {
 
   async joinGroup(
     group: GroupKey,
-    who: SessionHandle,
+    member: SessionHandle,
     options: SubscriptionOptions,
     own: InboxLimits,
   ): Promise<GroupJoined> {
     const inbox = groupInbox(group)
     const key = inboxStart(group.tenant, inbox)
     const limits = { ...own, filtersMax: own.groupMembersMax ?? 0 }
-    const command = { type: 'join', key, member: who.inbox, incarnation: who.incarnation, options, limits } as const
+    const command = {
+      type: 'join',
+      key,
+      member: member.inbox,
+      incarnation: member.incarnation,
+      options,
+      limits,
+    } as const
     const response = await this.#ranges.mutate(key, command)
     if (response === 'quota') {
       const text = `Cannot join shared group "${group.group}": it has reached its limit of ${own.groupMembersMax} sessions (groupMembersMax)`
@@ -393,34 +406,34 @@ export class InboxClient implements Inbox {
     let queries = 0
     while (from !== null && heads.length < limit && queries < LIST_QUERIES_MAX) {
       const query = { type: 'list', from, to: bounds.end, limit: limit - heads.length, detached } as const
-      const answer = (await this.#ranges.query(from, query)) as Extract<InboxQueryResult, { type: 'list' }>
-      heads.push(...answer.heads)
-      if (answer.last !== null) {
-        last = answer.last
+      const response = (await this.#ranges.query(from, query)) as Extract<InboxQueryResult, { type: 'list' }>
+      heads.push(...response.heads)
+      if (response.last !== null) {
+        last = response.last
         queries++
       }
-      from = answer.next
+      from = response.next
     }
     return { heads, next: from === null ? null : last }
   }
 
   async subscriptions(key: InboxKey): Promise<InboxSubscription[]> {
     const start = startOf(key)
-    const answer = await this.#ranges.query(start, { type: 'filters', key: start })
-    return (answer as Extract<InboxQueryResult, { type: 'filters' }>).subscriptions
+    const response = await this.#ranges.query(start, { type: 'filters', key: start })
+    return (response as Extract<InboxQueryResult, { type: 'filters' }>).subscriptions
   }
 
   async isOnline(key: InboxKey, incarnation: number): Promise<boolean> {
     const start = startOf(key)
-    const answer = await this.#ranges.query(start, { type: 'qos0', key: start, incarnation })
-    return answer !== null && typeof answer === 'object' && 'nodes' in answer
+    const response = await this.#ranges.query(start, { type: 'qos0', key: start, incarnation })
+    return response !== null && typeof response === 'object' && 'nodes' in response
   }
 
   async queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null> {
     const start = startOf(key)
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
-    const answer = await this.#ranges.query(start, { type: 'queue', key: start }, options)
-    return answer as Extract<InboxQueryResult, { type: 'queue' }> | null
+    const response = await this.#ranges.query(start, { type: 'queue', key: start }, options)
+    return response as Extract<InboxQueryResult, { type: 'queue' }> | null
   }
 
   /** Removes the routes of a fenced node, for all of its incarnations up to the given one. */

@@ -29,18 +29,18 @@ export function insertAll(
   ranges: InsertLog,
   tenant: TenantId,
   insert: Insert,
-  passOn: DeliverQos0,
+  deliverQos0: DeliverQos0,
   done: InsertDone,
 ): void {
   const { targets, received } = insert
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
-    const answered = (error: Error | null, response: Response | null) => {
+    const onResponse = (error: Error | null, response: Response | null) => {
       if (error === null) return done(null, [response as InsertResult])
       done(error, null)
       ranges.failed?.(tenant, insert.message, error)
     }
-    ranges.mutateWith(command.key, command, answered, received && { received })
+    ranges.mutateWith(command.key, command, onResponse, received && { received })
     return
   }
   const options = received && whenAllReceived(targets, received)
@@ -52,9 +52,9 @@ export function insertAll(
     const target = targets[i]!
     if (target.qos > 0) {
       const command = toCommand(tenant, insert, target)
-      ranges.mutateWith(command.key, command, open.answered, options, i)
+      ranges.mutateWith(command.key, command, open.onResponse, options, i)
     } else {
-      const result = passOn(target, (error, later) => open.settle(i, error, later))
+      const result = deliverQos0(target, (error, later) => open.settle(i, error, later))
       if (result !== null) open.settle(i, null, result)
     }
   }
@@ -127,7 +127,7 @@ class PendingInsert {
     this.#done = done
   }
 
-  readonly answered = (error: Error | null, response: Response | null, at: number): void => {
+  readonly onResponse = (error: Error | null, response: Response | null, at: number): void => {
     this.settle(at, error, response as InsertResult | null)
   }
 

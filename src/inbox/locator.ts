@@ -29,14 +29,14 @@ const DEADLINE_MS = 1_000
 export class Locator {
   readonly #ranges: InboxRanges
   readonly #defer: (callback: () => void) => void
-  readonly #answered: () => void
+  readonly #onResponse: () => void
   #requested: Lookup[] = []
 
-  /** @param answered called after each query, once all of its lookups have received their results */
-  constructor(ranges: InboxRanges, defer: (callback: () => void) => void, answered: () => void) {
+  /** @param onResponse called after each query, once all of its lookups have received their results */
+  constructor(ranges: InboxRanges, defer: (callback: () => void) => void, onResponse: () => void) {
     this.#ranges = ranges
     this.#defer = defer
-    this.#answered = answered
+    this.#onResponse = onResponse
   }
 
   locate(lookup: Lookup): void {
@@ -70,8 +70,8 @@ export class Locator {
     const { key, incarnation } = first!
     const options = { deadlineMs: DEADLINE_MS, linearizable, here: !linearizable }
     this.#ranges.query(key, { type: 'qos0', key, incarnation, others }, options).then(
-      (answer) => {
-        const locations = locationsIn(answer)
+      (response) => {
+        const locations = locationsIn(response)
         for (const [i, lookup] of lookups.entries()) {
           const location = locations[i] ?? null
           // The response has no result for this inbox, so query it separately. Either a split moved it to another
@@ -81,24 +81,24 @@ export class Locator {
           // would remove the session's routes.
           else lookup.located(location === 'absent' && !linearizable ? null : location)
         }
-        this.#answered()
+        this.#onResponse()
       },
       () => {
         if (linearizable) return this.#query(lookups, false)
         for (const lookup of lookups) lookup.located(null)
-        this.#answered()
+        this.#onResponse()
       },
     )
   }
 }
 
-function locationsIn(answer: InboxQueryResult): (Location | null)[] {
-  if (answer === 'absent') return [answer]
-  if (answer !== null && typeof answer === 'object' && 'type' in answer) {
-    if (answer.type === 'locations') return answer.locations
-    if (answer.type === 'online') {
-      return [{ queue: answer.queue, receivers: answer.nodes.map((node) => ({ inbox: node, node, after: 0 })) }]
+function locationsIn(response: InboxQueryResult): (Location | null)[] {
+  if (response === 'absent') return [response]
+  if (response !== null && typeof response === 'object' && 'type' in response) {
+    if (response.type === 'locations') return response.locations
+    if (response.type === 'online') {
+      return [{ queue: response.queue, receivers: response.nodes.map((node) => ({ inbox: node, node, after: 0 })) }]
     }
   }
-  return [{ queue: answer === 'queue', receivers: [] }]
+  return [{ queue: response === 'queue', receivers: [] }]
 }

@@ -87,8 +87,8 @@ export class InboxObserver implements RangeObserver<Effect> {
    * Wires the observer to the feed scheduler. `confirm` is called for each will that has been published, and `source`
    * forwards queue updates to other nodes.
    */
-  connect(host: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
-    this.#scheduler = host
+  connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
+    this.#scheduler = scheduler
     this.#confirm = confirm
     this.#watchServer = source
   }
@@ -106,10 +106,10 @@ export class InboxObserver implements RangeObserver<Effect> {
    */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
-    this.#noteReplicas(range)
+    this.#recordReplicas(range)
     this.#readers.set(range.id, reader)
     this.#countStored(range, reader)
-    this.#listenAgain(range)
+    this.#resubscribe(range)
   }
 
   /**
@@ -119,7 +119,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
     this.#open.set(child.id, child)
-    this.#noteReplicas(child)
+    this.#recordReplicas(child)
     this.#readers.set(child.id, reader)
     this.#countStored(child, reader, parent.id)
     this.#watchServer?.split(parent, child)
@@ -141,13 +141,13 @@ export class InboxObserver implements RangeObserver<Effect> {
   closed(range: RangeDescriptor): void {
     this.#forget(range)
     this.#watchServer?.follows(range)
-    this.#listenAgain(range)
+    this.#resubscribe(range)
   }
 
   applied(range: RangeDescriptor, { effects, leader }: Applied<Effect>): void {
     const source = this.#watchServer !== null && this.#watchServer.watched > 0 ? this.#watchServer : null
     if (!leader) source?.follows(range)
-    this.#noteReplicas(range)
+    this.#recordReplicas(range)
     for (const effect of effects) {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'node') this.nodeChanged(range.id, effect)
@@ -212,7 +212,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     }
   }
 
-  #noteReplicas({ id, replicas }: RangeDescriptor): void {
+  #recordReplicas({ id, replicas }: RangeDescriptor): void {
     if (replicas.length > 1) this.#replicated.add(id)
     else this.#replicated.delete(id)
   }
@@ -226,7 +226,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /** Reconnects the feeds of a range to their source of updates, which is now a local replica or the remote leader. */
-  #listenAgain(range: RangeDescriptor): void {
+  #resubscribe(range: RangeDescriptor): void {
     for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
     for (const feeds of [...this.groups.values()]) {
       for (const feed of [...feeds]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
@@ -239,7 +239,7 @@ export class InboxObserver implements RangeObserver<Effect> {
    */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)
-    const count = new InboxUsageScan(reader, { book: this.stored, range, from }, this.#defer)
+    const count = new InboxUsageScan(reader, { tracker: this.stored, range, from }, this.#defer)
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }
 

@@ -30,10 +30,10 @@ import { GROUP_MARK, isOrderedGroup, nameOf, parseStart } from './store/schema.t
 export interface Qos0RouterOptions {
   ranges: InboxRanges
   observer: InboxObserver
-  host: FeedScheduler
+  scheduler: FeedScheduler
   defer: (callback: () => void) => void
   /** Forwards QoS 0 messages to other nodes. Null if there are no other nodes. */
-  passing: Qos0Forwarder | null
+  forwarder: Qos0Forwarder | null
   feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
   isOpen: (gate: string) => boolean
   /** Counts a message from another node that could not be delivered. */
@@ -110,11 +110,11 @@ export class Qos0Router implements InsertLog {
   }
 
   /** Delivers a QoS 0 message to one inbox. Returns the result, or null if `done` will be called with it later. */
-  pass(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
-    const { observer, host, feedOf } = this.#options
-    if (observer.isOnlyReplica && host.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
+  deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
+    const { observer, scheduler, feedOf } = this.#options
+    if (observer.isOnlyReplica && scheduler.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
       const feed = feedOf(tenant, target.inbox)
-      if (feed?.isOpen && !this.#inboxes.has(feed.name) && passToFeed(feed, insert.message, target, 0)) return 'ok'
+      if (feed?.isOpen && !this.#inboxes.has(feed.name) && deliverToFeed(feed, insert.message, target, 0)) return 'ok'
     }
     // The payload is shared by all targets.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
@@ -155,7 +155,7 @@ export class Qos0Router implements InsertLog {
     const key = parseStart(Buffer.from(name, 'latin1'))
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
-    if (!this.#inboxes.get(name)?.forwarded && this.#passHere(name, command, position)) return
+    if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
     // If the session has moved since the sender looked it up, its client reconnected after this QoS 0 message was
     // accepted and may already have later messages, so the message is not forwarded again. The exceptions are messages
     // for shared groups, and those from earlier releases, which cache session locations.
@@ -272,23 +272,23 @@ export class Qos0Router implements InsertLog {
   }
 
   #flush(): void {
-    this.#options.passing?.flush()
+    this.#options.forwarder?.flush()
     while (this.#generations.peek()?.waiting === 0) for (const done of this.#generations.shift()!.callbacks) done()
   }
 
   #deliver(name: string, message: WaitingMessage, location: Location | null): InsertResult | 'store' {
     const { command, hops, sentTo } = message
-    const { passing, host, isOpen } = this.#options
+    const { forwarder, scheduler, isOpen } = this.#options
     if (location === 'absent') return location
     // If the range is unavailable, still deliver QoS 0 messages to a client that is connected to this node.
-    if (location === null) return this.#passHere(name, command) ? 'ok' : 'dropped'
+    if (location === null) return this.#deliverLocally(name, command) ? 'ok' : 'dropped'
     const otherwise = location.queue ? 'store' : 'dropped'
     const receiver = this.#choose(name, message, location.receivers)
     const position = receiver && { inbox: receiver.inbox, after: receiver.after }
-    if (receiver === undefined || receiver.node === host.node) {
-      return this.#passHere(name, command, position) ? 'ok' : otherwise
+    if (receiver === undefined || receiver.node === scheduler.node) {
+      return this.#deliverLocally(name, command, position) ? 'ok' : otherwise
     }
-    if (passing === null || hops >= HOPS_MAX) return otherwise
+    if (forwarder === null || hops >= HOPS_MAX) return otherwise
     const { incarnation, retain, subscriptionIds } = command
     const forwarded: ForwardedQos0 = {
       type: 'pass',
@@ -300,7 +300,7 @@ export class Qos0Router implements InsertLog {
       subscriptionIds,
     }
     if (position !== undefined && isOpen(QOS0_ORDER)) forwarded.position = position
-    passing.send(receiver.node as HostId, forwarded)
+    forwarder.send(receiver.node as HostId, forwarded)
     sentTo?.(receiver.node)
     return 'ok'
   }
@@ -311,27 +311,29 @@ export class Qos0Router implements InsertLog {
    */
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
-    const { passing, host, observer } = this.#options
+    const { forwarder, scheduler, observer } = this.#options
     // The lookup may still list a group member that has just disconnected from this node, so check for an open feed.
-    const isHere = observer.groups.get(name)?.some(({ passes }) => passes) ?? false
-    const usable = receivers.filter(({ node }) => (node === host.node ? isHere : passing?.reaches(node as HostId)))
+    const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
+    const usable = receivers.filter(({ node }) =>
+      node === scheduler.node ? isHere : forwarder?.reaches(node as HostId),
+    )
     let candidates = usable.length > 0 ? usable : receivers
     if (isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)
-    const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === host.node) : []
+    const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === scheduler.node) : []
     if (local.length > 0) candidates = local
     return candidates[this.#turn++ % candidates.length]
   }
 
   /** Delivers a QoS 0 message to a client on this node. Returns false if no local feed accepts it. */
-  #passHere(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
+  #deliverLocally(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
     const { feeds, groups } = this.#options.observer
     const feed = feeds.get(name)
-    if (feed !== undefined) return passToFeed(feed, command.message, command, position?.after ?? 0)
-    const members = groups.get(name)?.filter(({ passes }) => passes) ?? []
+    if (feed !== undefined) return deliverToFeed(feed, command.message, command, position?.after ?? 0)
+    const members = groups.get(name)?.filter(({ acceptsQos0 }) => acceptsQos0) ?? []
     if (members.length === 0) return false
     const named = members.find(({ inbox }) => inbox === position?.inbox)
     const member = named ?? this.#anyMember(command, members)
-    member.pass(command.message, command, named === undefined ? 0 : position!.after)
+    member.deliverQos0(command.message, command, named === undefined ? 0 : position!.after)
     return true
   }
 
@@ -340,9 +342,14 @@ export class Qos0Router implements InsertLog {
   }
 }
 
-function passToFeed(feed: SessionFeed, message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): boolean {
-  if (!feed.passes || feed.owner.incarnation !== target.incarnation) return false
-  feed.pass(message, target, after)
+function deliverToFeed(
+  feed: SessionFeed,
+  message: Message,
+  target: Omit<InsertTarget, 'inbox'>,
+  after: number,
+): boolean {
+  if (!feed.acceptsQos0 || feed.owner.incarnation !== target.incarnation) return false
+  feed.deliverQos0(message, target, after)
   return true
 }
 

@@ -61,7 +61,7 @@ export class SessionOwnership {
 
   /** Wakes the attaches that wait for this session, after its detach was applied on this node. */
   freed(name: string): void {
-    for (const signal of this.#waiting.get(name) ?? []) signal.come()
+    for (const signal of this.#waiting.get(name) ?? []) signal.fire()
   }
 
   /**
@@ -83,14 +83,14 @@ export class SessionOwnership {
     await leases.ready(key, Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs))
     const { incarnation: nodeIncarnation, discontinuities } = leases
     leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
-    const answer = await this.#whenFree(
+    const response = await this.#whenFree(
       { nodeIncarnation, ...command },
       { lost, suspend, ...(connecting.left && { left: connecting.left }), waitedMs: clock.monotonic() - startMs },
     )
     leases.check(clock.monotonic())
     if (leases.incarnation === nodeIncarnation && leases.discontinuities === discontinuities && leases.holds(key)) {
       leases.addOwner(connection, { key, nodeIncarnation, lost, suspend })
-      return answer
+      return response
     }
     leases.owners.queueDetach(undoAttach(command), nodeIncarnation)
     throw new BrokerError(
@@ -122,7 +122,7 @@ export class SessionOwnership {
       // Register for the session's release before proposing the attach, so that a release just after the response is
       // not missed.
       const free = this.#listen(nameOf(command.key))
-      left?.addEventListener('abort', free.come)
+      left?.addEventListener('abort', free.fire)
       try {
         // Stop if the client has disconnected. Otherwise this attach could take the session away from the client's next
         // attempt.
@@ -146,7 +146,7 @@ export class SessionOwnership {
         if (!(await this.#endIfAbandoned(command.key))) await free.within(clock, RETRY_MS)
         deadlineMs = DEADLINE_MS
       } finally {
-        left?.removeEventListener('abort', free.come)
+        left?.removeEventListener('abort', free.fire)
         free.end()
       }
     }
@@ -205,7 +205,7 @@ class Signal {
     this.end = end
   }
 
-  readonly come = (): void => {
+  readonly fire = (): void => {
     this.#hasFired = true
     this.#wake()
   }

@@ -146,10 +146,10 @@ export class InboxUsageScan {
 
   constructor(
     reader: Reader,
-    { book, range, from }: { book: InboxUsageTracker; range: string; from: string | null },
+    { tracker, range, from }: { tracker: InboxUsageTracker; range: string; from: string | null },
     defer: (callback: () => void) => void,
   ) {
-    this.#usage = book
+    this.#usage = tracker
     this.#range = range
     this.#from = from
     this.#defer = defer

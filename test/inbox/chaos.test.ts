@@ -67,8 +67,8 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
     node: 'store',
     others: others('store'),
   })
-  const front = new InboxObserver(silentLogger, defer)
-  const fleet = new Fleet(world, client, front, watcher, { ...others('n1'), led: () => [] })
+  const mqttNode = new InboxObserver(silentLogger, defer)
+  const fleet = new Fleet(world, client, mqttNode, watcher, { ...others('n1'), led: () => [] })
   back.start(fleet)
   fleet.inbox.start(fleet)
   const cut = () => {

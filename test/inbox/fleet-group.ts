@@ -46,7 +46,7 @@ export class GroupDevice {
   readonly #all: GroupFleet
   /** The client's QoS 2 state: packet ids received and not yet released. */
   readonly #held = new Set<number>()
-  #life = 0
+  #generation = 0
   #arrivesAt = 0
 
   constructor(all: GroupFleet, name: string) {
@@ -56,7 +56,7 @@ export class GroupDevice {
 
   async connect(): Promise<void> {
     this.busy = true
-    const life = ++this.#life
+    const generation = ++this.#generation
     const { fleet, group } = this.#all
     const attach = (): Promise<Attached> =>
       fleet.inbox.attach({
@@ -94,7 +94,7 @@ export class GroupDevice {
         entries: (entries) => {
           for (const entry of entries) {
             const packetId = ids.use(entry.packetId)
-            if (life === this.#life) this.#got(feed, entry, packetId, life)
+            if (generation === this.#generation) this.#got(feed, entry, packetId, generation)
           }
         },
         lost: () => {},
@@ -105,7 +105,7 @@ export class GroupDevice {
 
   async disconnect(silent: boolean): Promise<void> {
     const { owner } = this
-    this.#life++
+    this.#generation++
     if (owner === null || silent) return
     this.busy = true
     this.owner = null
@@ -113,17 +113,17 @@ export class GroupDevice {
     this.busy = false
   }
 
-  #got(feed: Feed, entry: FeedEntry, packetId: number, life: number): void {
+  #got(feed: Feed, entry: FeedEntry, packetId: number, generation: number): void {
     const { sequence, released } = entry
-    this.#arrive(life, () => {
+    this.#arrive(generation, () => {
       if (released) return this.#finish(feed, sequence, packetId)
       const payload = Buffer.from(entry.message!.payload).toString()
       if (entry.qos === 1 || !this.#held.has(packetId)) this.#all.delivered.push({ member: this.name, payload })
       if (entry.qos === 1) return this.#finish(feed, sequence, packetId)
       this.#held.add(packetId)
-      this.#arrive(life, () =>
+      this.#arrive(generation, () =>
         feed.received(sequence, packetId, (error) => {
-          if (error === null) this.#arrive(life, () => this.#finish(feed, sequence, packetId))
+          if (error === null) this.#arrive(generation, () => this.#finish(feed, sequence, packetId))
         }),
       )
     })
@@ -134,11 +134,11 @@ export class GroupDevice {
     feed.acknowledge(sequence)
   }
 
-  #arrive(life: number, work: () => void): void {
+  #arrive(generation: number, work: () => void): void {
     const { world } = this.#all.fleet
     this.#arrivesAt = Math.max(this.#arrivesAt, world.elapsedMs + world.random.below(30))
     this.#all.fleet.after(this.#arrivesAt - world.elapsedMs, () => {
-      if (life === this.#life) work()
+      if (generation === this.#generation) work()
     })
   }
 }

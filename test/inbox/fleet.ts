@@ -101,7 +101,7 @@ export class Device {
   readonly #seen = new Set<number>()
   #outstanding = new Map<number, number>()
   #sentUpTo = 0
-  #life = 0
+  #generation = 0
 
   constructor(fleet: Fleet, name: string, qos: QoS) {
     this.fleet = fleet
@@ -123,7 +123,7 @@ export class Device {
 
   async connect(): Promise<void> {
     this.busy = true
-    const life = ++this.#life
+    const generation = ++this.#generation
     const { fleet, name } = this
     const connection = `n1/${++fleet.connections}`
     const will = `${name}-will-${++this.wills}`
@@ -151,14 +151,14 @@ export class Device {
     this.owner = attached.owner
     this.#outstanding = new Map()
     this.#sentUpTo = 0
-    this.#open(attached.owner, life)
+    this.#open(attached.owner, generation)
     this.busy = false
   }
 
   /** Ends the connection: with DISCONNECT, without it, or without the broker detaching the session. */
   async disconnect(how: 'disconnect' | 'lost' | 'silent'): Promise<void> {
     const { owner } = this
-    this.#life++
+    this.#generation++
     if (owner === null) return
     if (how === 'silent') return
     this.busy = true
@@ -171,23 +171,23 @@ export class Device {
     this.busy = false
   }
 
-  #open(owner: SessionHandle, life: number): void {
+  #open(owner: SessionHandle, generation: number): void {
     const credit = 1 + this.fleet.world.random.below(40)
     const feed: Feed = this.fleet.inbox.open(
       owner,
       { credit, bytesMax: 100_000 },
       {
         entries: (entries) => {
-          for (const entry of entries) if (life === this.#life) this.#got(feed, entry, life, credit)
+          for (const entry of entries) if (generation === this.#generation) this.#got(feed, entry, generation, credit)
         },
         lost: () => {
-          if (life === this.#life) this.fleet.faults.push(`${this.name} lost its feed`)
+          if (generation === this.#generation) this.fleet.faults.push(`${this.name} lost its feed`)
         },
       },
     )
   }
 
-  #got(feed: Feed, entry: FeedEntry, life: number, credit: number): void {
+  #got(feed: Feed, entry: FeedEntry, generation: number, credit: number): void {
     const { sequence, packetId, dup, released } = entry
     const fault = (what: string) => this.fleet.faults.push(`${this.name} ${sequence}: ${what}`)
     if (this.#outstanding.has(packetId)) fault(`packet id ${packetId} is in use twice`)
@@ -196,29 +196,29 @@ export class Device {
     this.#outstanding.set(packetId, sequence)
     this.#seen.add(sequence)
     this.#sentUpTo = Math.max(this.#sentUpTo, sequence)
-    this.#arrive(life, () => {
-      if (released) return this.#onPubrel(feed, sequence, packetId, life)
+    this.#arrive(generation, () => {
+      if (released) return this.#onPubrel(feed, sequence, packetId, generation)
       const payload = Buffer.from(entry.message!.payload).toString()
       if (entry.qos === 1) {
         this.delivered.push(payload)
-        this.#later(life, () => this.#finish(feed, sequence, packetId))
+        this.#later(generation, () => this.#finish(feed, sequence, packetId))
         return
       }
       if (!this.#held.has(packetId)) {
         this.#held.add(packetId)
         this.delivered.push(payload)
       }
-      this.#later(life, () =>
+      this.#later(generation, () =>
         feed.received(sequence, packetId, (error) => {
-          if (error === null) this.#arrive(life, () => this.#onPubrel(feed, sequence, packetId, life))
+          if (error === null) this.#arrive(generation, () => this.#onPubrel(feed, sequence, packetId, generation))
         }),
       )
     })
   }
 
-  #onPubrel(feed: Feed, sequence: number, packetId: number, life: number): void {
+  #onPubrel(feed: Feed, sequence: number, packetId: number, generation: number): void {
     this.#held.delete(packetId)
-    this.#later(life, () => this.#finish(feed, sequence, packetId))
+    this.#later(generation, () => this.#finish(feed, sequence, packetId))
   }
 
   #finish(feed: Feed, sequence: number, packetId: number): void {
@@ -227,17 +227,17 @@ export class Device {
   }
 
   /** Simulates the connection: it delays packets, keeps their order, and may end at any point. */
-  #arrive(life: number, work: () => void): void {
+  #arrive(generation: number, work: () => void): void {
     const { world } = this.fleet
     this.#arrivesAt = Math.max(this.#arrivesAt, world.elapsedMs + world.random.below(30))
     this.fleet.after(this.#arrivesAt - world.elapsedMs, () => {
-      if (life === this.#life) work()
+      if (generation === this.#generation) work()
     })
   }
 
-  #later(life: number, work: () => void): void {
+  #later(generation: number, work: () => void): void {
     this.fleet.after(this.fleet.world.random.below(30), () => {
-      if (life === this.#life) work()
+      if (generation === this.#generation) work()
     })
   }
 

@@ -457,7 +457,7 @@ frozen('a query result', STRUCTURED, answers)
 // --- between nodes
 
 const name = schema.nameOf(key)
-const letters: EachType<WatchRequest> = {
+const requests: EachType<WatchRequest> = {
   watch: [{ type: 'watch', name, connection: 'x1' }, '01ac0200057400633100027831'],
   unwatch: [{ type: 'unwatch', name, connection: 'x1' }, '01ac0201057400633100027831'],
   limit: [{ type: 'limit', name, upTo: 300 }, '01ac0202057400633100ac02'],
@@ -469,24 +469,24 @@ const letters: EachType<WatchRequest> = {
 frozen<WatchRequest>(
   'a watch request',
   {
-    encode: (letter) => {
+    encode: (request) => {
       const writer = new WatchRequestWriter()
-      writer.write(300, letter)
+      writer.write(300, request)
       return writer.finish()
     },
-    decode: (bytes) => readWatchRequests(bytes).letters[0],
+    decode: (bytes) => readWatchRequests(bytes).requests[0],
   },
   {
-    ...letters,
+    ...requests,
     'pass with a position': [
-      { ...letters.pass[0], position: { inbox: 'c2', after: 300 } },
+      { ...requests.pass[0], position: { inbox: 'c2', after: 300 } },
       '01ac0204057400633100ac0201010205ac022101054318bcfe568000000000012c00030002000000020000612f62703101016869 026332 ac02',
     ],
   },
 )
 
 const ended = { incarnation: 300, reason: 'replaced' } as const
-const news: EachType<FeedUpdate> = {
+const updates: EachType<FeedUpdate> = {
   watching: [{ type: 'watching', name, connection: 'x1' }, '0100057400633100027831'],
   lost: [{ type: 'lost', name, connection: 'x1' }, '0101057400633100027831'],
   tail: [{ type: 'tail', name, sequence: 300, incarnation: undefined }, '0102057400633100ac02'],
@@ -504,21 +504,21 @@ const news: EachType<FeedUpdate> = {
   ],
   ended: [{ type: 'ended', name, ...ended }, '0106057400633100ac0202'],
 }
-const newsOf = (format: number): Format<FeedUpdate> => ({
+const updatesOf = (format: number): Format<FeedUpdate> => ({
   encode: (each) => {
     const writer = new FeedUpdateWriter(format)
-    writeNews(writer, each)
+    writeUpdate(writer, each)
     return writer.finish()
   },
   decode: (bytes) => readFeedUpdates(bytes)[0],
 })
-frozen('feed updates in format 1', newsOf(1), news)
-frozen('feed updates in format 2', newsOf(2), {
-  tail: [{ ...news.tail[0], incarnation: 7 }, '0202057400633100ac0207'],
-  grown: [{ ...news.grown[0], incarnation: 7 }, `02${news.grown[1].slice(2)}07`],
+frozen('feed updates in format 1', updatesOf(1), updates)
+frozen('feed updates in format 2', updatesOf(2), {
+  tail: [{ ...updates.tail[0], incarnation: 7 }, '0202057400633100ac0207'],
+  grown: [{ ...updates.grown[0], incarnation: 7 }, `02${updates.grown[1].slice(2)}07`],
 })
-frozen('feed updates in format 3', newsOf(3), {
-  attached: [{ ...news.attached[0], attachment: 7 }, `03${news.attached[1].slice(2)}07`],
+frozen('feed updates in format 3', updatesOf(3), {
+  attached: [{ ...updates.attached[0], attachment: 7 }, `03${updates.attached[1].slice(2)}07`],
 })
 const asking = onChannel({ ...FEED.request })
 frozen(
@@ -528,7 +528,7 @@ frozen(
 )
 frozen('a feed stream request', asking, { second: [{ number: 2 ** 40, format: 2 }, '010000000000 02'] })
 
-function writeNews(writer: FeedUpdateWriter, each: FeedUpdate): void {
+function writeUpdate(writer: FeedUpdateWriter, each: FeedUpdate): void {
   switch (each.type) {
     case 'watching':
     case 'lost':

@@ -87,7 +87,7 @@ export const text = (message: Message | null): string =>
 
 export const LIMITS: InboxLimits = { messagesMax: 1_000, bytesMax: 1_000_000, dropPolicy: 'oldest', filtersMax: 10 }
 
-let lives = 0
+let generations = 0
 
 /** Records what a connection receives from a feed. */
 export class Client implements FeedSink {
@@ -138,7 +138,7 @@ export class World implements WillPublisher {
   failWills = false
   /** Publishing a will waits for this promise. */
   holdWills: Promise<void> = Promise.resolve()
-  readonly #life = ++lives
+  readonly #generation = ++generations
   #connections = 0
 
   /** The range client, for use by other simulated nodes. */
@@ -171,7 +171,7 @@ export class World implements WillPublisher {
       defer,
       log: silentLogger,
       node: 'n1',
-      incarnations: { next: () => this.#life },
+      incarnations: { next: () => this.#generation },
     })
   }
 
@@ -217,7 +217,7 @@ export class World implements WillPublisher {
     return this.inbox.attach({
       tenant: TENANT,
       inbox: inbox as InboxId,
-      connection: `n1/${this.#life}/${++this.#connections}`,
+      connection: `n1/${this.#generation}/${++this.#connections}`,
       node: 'n1',
       cleanStart: false,
       expirySeconds: 3_600,

@@ -120,7 +120,7 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /** Whether the feed accepts a QoS 0 message, to deliver now or as soon as it is open. */
-  get passes(): boolean {
+  get acceptsQos0(): boolean {
     return this.#state === 'open' || (this.#state === 'opening' && this.#held.length < EARLY_MAX)
   }
 
@@ -182,7 +182,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    * Delivers a QoS 0 message without storing it, once the queue entry with the sequence number `after` has been pushed
    * to the client.
    */
-  pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
+  deliverQos0(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     this.#held.add(this.#adapt(unqueuedEntry(message, target)), after)
     this.#release(this.#takenUpTo)
     this.#scheduler.wake(this)
@@ -190,14 +190,14 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   acknowledge(sequence: number): void {
     if (!this.#outstanding.delete(sequence)) return
-    this.#noteActivity()
+    this.#recordActivity()
     if (this.#state === 'closed') this.#free(sequence)
-    else this.#noteDone(sequence)
+    else this.#queueForTrim(sequence)
   }
 
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     if (this.#left) return done(null)
-    this.#noteActivity()
+    this.#recordActivity()
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: true } as const
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (this.#left) return done(null)
@@ -227,7 +227,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#end()
     this.#left = true
     if (this.#acknowledged.length > 0) this.#trim()
-    this.#scheduler.givingUp(1)
+    this.#scheduler.countClosing(1)
     this.#leave()
   }
 
@@ -251,8 +251,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
       if (hasEnded(response)) this.#options.absent?.()
       if (error === null || (error instanceof BrokerError && error.code === 'CLOSED'))
-        return this.#scheduler.givingUp(-1)
-      const again = () => (this.#scheduler.isMember(this) ? this.#scheduler.givingUp(-1) : this.#leave())
+        return this.#scheduler.countClosing(-1)
+      const again = () => (this.#scheduler.isMember(this) ? this.#scheduler.countClosing(-1) : this.#leave())
       this.#scheduler.retry(this, again, error)
     })
   }
@@ -320,7 +320,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    * Records that the client has acknowledged a message. A member that was skipped as unresponsive rejoins the group,
    * and is not sent its current entries again.
    */
-  #noteActivity(): void {
+  #recordActivity(): void {
     this.#hasAcknowledged = true
     if (this.#state !== 'silent') return
     this.#state = 'opening'
@@ -366,7 +366,7 @@ export class GroupFeed implements Feed, WatchingFeed {
       remainingExpirySeconds(message, this.#scheduler.nowMs()) === 0
     ) {
       this.#scheduler.expired(this.member, 1)
-      this.#noteDone(entry.sequence)
+      this.#queueForTrim(entry.sequence)
     } else if (entry.qos === 2 && this.#options.packetIds !== undefined) {
       const { packetIds } = this.#options
       this.#unbound.add(entry)
@@ -420,7 +420,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#known.set(entry.sequence, entry.packetId)
     if (!this.#unbound.delete(entry)) this.#batch.push(entry)
     this.#scheduler.wake(this)
-    if (entry.qos === 0) return this.#noteDone(entry.sequence)
+    if (entry.qos === 0) return this.#queueForTrim(entry.sequence)
     this.#outstanding.add(entry.sequence)
     this.#watchClient()
   }
@@ -429,7 +429,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    * Adds an acknowledged entry to the next batch of deletions. The member gets new entries only after that batch
    * commits, so the batch is sent early when the client's credit or the queue's space runs low.
    */
-  #noteDone(sequence: number): void {
+  #queueForTrim(sequence: number): void {
     this.#acknowledged.push(sequence)
     const { length } = this.#acknowledged
     const isHalf = length >= TRIM_MIN && length >= this.#outstanding.size

@@ -32,7 +32,7 @@ export interface PageRead {
 
 interface Source {
   readonly waiting: TenantFairQueue<PageRead>
-  owed: number
+  outstanding: number
 }
 
 /**
@@ -55,7 +55,8 @@ export class QueueReadScheduler {
   /** Queues a read. It starts immediately if the current round has capacity. */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)
-    if (source === undefined) this.#sources.set(read.source, (source = { waiting: new TenantFairQueue(), owed: 0 }))
+    if (source === undefined)
+      this.#sources.set(read.source, (source = { waiting: new TenantFairQueue(), outstanding: 0 }))
     source.waiting.push(read)
     this.#fill()
   }
@@ -69,8 +70,8 @@ export class QueueReadScheduler {
     // Deleting and re-inserting a node moves it to the end of the Map, so this loop serves the nodes in round-robin
     // order.
     for (const [name, source] of this.#sources) {
-      if (source.waiting.count + source.owed === 0) this.#sources.delete(name)
-      if (source.waiting.count === 0 || source.owed >= OUTSTANDING_ENTRIES_MAX) continue
+      if (source.waiting.count + source.outstanding === 0) this.#sources.delete(name)
+      if (source.waiting.count === 0 || source.outstanding >= OUTSTANDING_ENTRIES_MAX) continue
       if (this.#round.entries >= ROUND_ENTRIES) {
         this.#stopTimer ??= this.#clock.after(ROUND_MS, () => this.#next())
         return
@@ -84,14 +85,14 @@ export class QueueReadScheduler {
   #begin(source: Source): void {
     const round = this.#round
     const entries = source.waiting.take().begin(() => {
-      source.owed -= READ_ENTRIES + entries
+      source.outstanding -= READ_ENTRIES + entries
       if (--round.open === 0 && round === this.#round) this.#next()
       else this.#fill()
     })
     if (entries === 0) return
     round.open++
     round.entries += READ_ENTRIES + entries
-    source.owed += READ_ENTRIES + entries
+    source.outstanding += READ_ENTRIES + entries
   }
 
   #next(): void {

@@ -24,7 +24,7 @@ export interface FeedSchedulerOptions {
   /**
    * Adjusts the count of shared group feeds that have closed but whose closing is not committed to the Raft log yet.
    */
-  givingUp: (count: number) => void
+  countClosing: (count: number) => void
   /** Whether the connection has an open feed for the group. */
   isMember: (group: string, connection: string) => boolean
   /** Whether a local replica contains the inbox. */
@@ -165,8 +165,8 @@ export class FeedScheduler {
     this.#options.undelivered(key, count)
   }
 
-  givingUp(count: number): void {
-    this.#options.givingUp(count)
+  countClosing(count: number): void {
+    this.#options.countClosing(count)
   }
 
   isMember({ name, watchedAs }: WatchingFeed): boolean {

@@ -86,7 +86,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /** Whether a QoS 0 message may bypass the queue, which requires that no queued QoS 0 message could be overtaken. */
-  get passes(): boolean {
+  get acceptsQos0(): boolean {
     return this.#state !== 'closed' && (!this.#queuesQos0 || this.#next > this.#tail)
   }
 
@@ -112,7 +112,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#allowed = 0
     const { incarnation, connection } = this.owner
     this.#scheduler.ranges.query(this.key, { type: 'open', key: this.key, incarnation, connection }, { here }).then(
-      (answer) => (answer === 'conflict' && here ? this.resync(false) : this.#opened(answer)),
+      (response) => (response === 'conflict' && here ? this.resync(false) : this.#opened(response)),
       (error: unknown) => this.#scheduler.retry(this, () => this.resync(), error),
     )
   }
@@ -122,7 +122,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (bytes === undefined) return
     this.#outstanding.delete(sequence)
     this.#outstandingBytes -= bytes
-    this.#noteDone(sequence, bytes)
+    this.#queueForTrim(sequence, bytes)
     if (this.#state === 'open') this.#scheduler.wake(this)
   }
 
@@ -182,7 +182,7 @@ export class SessionFeed implements Feed, WatchingFeed {
    * Delivers a QoS 0 message without storing it. To keep the order, it is sent after the queue entry `after` and after
    * every queue entry that this feed knows of.
    */
-  pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
+  deliverQos0(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     const entry = unqueuedEntry(message, target)
     const last = Math.max(after, this.#tail)
     if (this.#state === 'open' && this.#held === null && last < this.#next) this.#batch.push(entry)
@@ -238,23 +238,23 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#scheduler.allow(this, upTo)
   }
 
-  #opened(answer: InboxQueryResult): void {
+  #opened(response: InboxQueryResult): void {
     if (this.#state === 'closed') return
-    if (answer === null || typeof answer === 'string' || !('type' in answer) || answer.type !== 'feed') {
+    if (response === null || typeof response === 'string' || !('type' in response) || response.type !== 'feed') {
       return this.lost('taken-over')
     }
-    this.#tail = Math.max(this.#tail, answer.tail)
+    this.#tail = Math.max(this.#tail, response.tail)
     if (this.#state === 'open') return this.run()
     this.#state = 'open'
-    this.#next = this.#floor = answer.head
-    this.#window = answer.window
-    this.#width = answer.window - answer.head + 1
-    this.#sentUpTo = answer.sentUpTo
-    this.#queuesQos0 = answer.queueQos0
+    this.#next = this.#floor = response.head
+    this.#window = response.window
+    this.#width = response.window - response.head + 1
+    this.#sentUpTo = response.sentUpTo
+    this.#queuesQos0 = response.queueQos0
     // A lagging replica may have reported old queue entries as new. Discard the buffered copies and read them again,
     // since they may already have been sent or acknowledged.
-    this.#forget(answer.sentUpTo)
-    this.#lookahead = lookaheadOf(answer.messagesMax, this.#options.credit)
+    this.#forget(response.sentUpTo)
+    this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
   }
 
@@ -302,10 +302,10 @@ export class SessionFeed implements Feed, WatchingFeed {
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
-      return this.#noteDone(sequence, bytes)
+      return this.#queueForTrim(sequence, bytes)
     }
     this.#batch.push(entry)
-    if (entry.qos === 0) return this.#noteDone(sequence, bytes)
+    if (entry.qos === 0) return this.#queueForTrim(sequence, bytes)
     this.#outstanding.set(sequence, bytes)
     this.#outstandingBytes += bytes
   }
@@ -314,7 +314,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     return remainingExpirySeconds(message, this.#scheduler.nowMs()) === 0
   }
 
-  #noteDone(sequence: number, bytes: number): void {
+  #queueForTrim(sequence: number, bytes: number): void {
     this.#acknowledged.push(sequence)
     this.#acknowledgedBytes += bytes
     this.#scheduler.tickLater(this)
@@ -349,7 +349,7 @@ export class SessionFeed implements Feed, WatchingFeed {
       .query(this.key, query)
       .finally(done)
       .then(
-        (answer) => this.#gotPage(answer),
+        (response) => this.#onPage(response),
         (error: unknown) => {
           this.#reading = false
           this.#scheduler.retry(this, () => this.run(), error)
@@ -358,18 +358,18 @@ export class SessionFeed implements Feed, WatchingFeed {
     return Math.min(query.limit, query.to - query.from + 1)
   }
 
-  #gotPage(answer: InboxQueryResult): void {
+  #onPage(response: InboxQueryResult): void {
     this.#reading = false
-    if (this.#state !== 'open' || answer === null || typeof answer === 'string') return
-    if (!('type' in answer) || answer.type !== 'entries') return
-    for (let i = 0; i < answer.sequences.length; i++) {
-      const sequence = answer.sequences[i]!
-      const value = answer.values[i]!
+    if (this.#state !== 'open' || response === null || typeof response === 'string') return
+    if (!('type' in response) || response.type !== 'entries') return
+    for (let i = 0; i < response.sequences.length; i++) {
+      const sequence = response.sequences[i]!
+      const value = response.values[i]!
       const entry = decodeEntry(sequence, packetIdOf(sequence), sequence <= this.#sentUpTo, value)
       if (entry.qos === 0) entry.packetId = 0
       this.#push(entry, value.length)
     }
-    this.#next = Math.max(this.#next, answer.examined + 1)
+    this.#next = Math.max(this.#next, response.examined + 1)
     this.run()
   }
 

@@ -26,7 +26,7 @@ const entry = (sequence: number, of = message('x'), fields: Partial<FeedEntry> =
 })
 
 test('watch requests round-trip', () => {
-  const letters: WatchRequest[] = [
+  const requests: WatchRequest[] = [
     { type: 'watch', name: NAME, connection: '' },
     { type: 'watch', name: NAME, connection: 'n1/7' },
     { type: 'limit', name: NAME, upTo: 2 ** 40 },
@@ -43,9 +43,9 @@ test('watch requests round-trip', () => {
   ]
   const writer = new WatchRequestWriter()
   expect(writer.length).toBe(0)
-  for (const letter of letters) writer.write(77, letter)
+  for (const request of requests) writer.write(77, request)
   const read = readWatchRequests(writer.finish())
-  expect(read).toEqual({ stream: 77, letters })
+  expect(read).toEqual({ stream: 77, requests })
   expect(writer.length).toBe(0)
 })
 
@@ -63,9 +63,10 @@ test('updates round-trip, and a shared payload is encoded once', () => {
   writer.ended(NAME, 12, 'removed')
   const bytes = writer.finish()
   expect(bytes.length).toBeLessThan(3_600)
-  const bytesOf = (news: ReturnType<typeof readFeedUpdates>[number]) => (news.type === 'grown' ? news.bytes : 0)
-  const news = readFeedUpdates(bytes)
-  expect(news.map(bytesOf).map((count) => count > 1_000)).toEqual([
+  const bytesOf = (updates: ReturnType<typeof readFeedUpdates>[number]) =>
+    updates.type === 'grown' ? updates.bytes : 0
+  const updates = readFeedUpdates(bytes)
+  expect(updates.map(bytesOf).map((count) => count > 1_000)).toEqual([
     false,
     false,
     false,
@@ -76,7 +77,7 @@ test('updates round-trip, and a shared payload is encoded once', () => {
     false,
     false,
   ])
-  expect(news).toEqual([
+  expect(updates).toEqual([
     { type: 'watching', name: NAME, connection: 'n1/7' },
     { type: 'lost', name: NAME, connection: '' },
     { type: 'tail', incarnation: 12, name: NAME, sequence: 9 },
@@ -104,9 +105,9 @@ test('corrupt bytes only cause an exception', () => {
   writer.grown(NAME, entry(1), 12)
   writer.assigned(NAME, 'm', 'c', entry(2))
   writer.ended(NAME, 1, 'expired')
-  const letters = new WatchRequestWriter()
-  letters.write(1, { type: 'watch', name: NAME, connection: 'c' })
-  letters.write(1, {
+  const requests = new WatchRequestWriter()
+  requests.write(1, { type: 'watch', name: NAME, connection: 'c' })
+  requests.write(1, {
     type: 'pass',
     name: NAME,
     incarnation: 1,
@@ -118,7 +119,7 @@ test('corrupt bytes only cause an exception', () => {
   const random = seededRandom(7)
   for (const [whole, read] of [
     [writer.finish(), readFeedUpdates],
-    [letters.finish(), readWatchRequests],
+    [requests.finish(), readWatchRequests],
   ] as const) {
     let refused = 0
     for (let i = 0; i < 2_000; i++) {

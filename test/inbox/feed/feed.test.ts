@@ -22,7 +22,7 @@ class Apart {
   readonly store = new World(undefined, undefined, this.links.node('n1').peers)
   /** The types of the front node's queries. */
   readonly requested: string[] = []
-  readonly front: Inbox
+  readonly mqttNode: Inbox
   observer!: InboxObserver
   /** While true, all queries of the front node fail. The next field is the deadline of the last one. */
   failing = false
@@ -44,7 +44,7 @@ class Apart {
         return ranges.query(key, query, options)
       },
     }
-    this.front = createInbox({
+    this.mqttNode = createInbox({
       serve: (_coprocessor, observer) => {
         this.observer = observer as RangeObserver<never> as InboxObserver
         return counted
@@ -59,7 +59,7 @@ class Apart {
   }
 
   async attach(inbox: string, cleanStart = false): Promise<SessionHandle> {
-    const attached = await this.front.attach({
+    const attached = await this.mqttNode.attach({
       tenant: TENANT,
       inbox: inbox as InboxId,
       connection: `n2/${++this.#connections}`,
@@ -75,7 +75,7 @@ class Apart {
 
   async open(owner: SessionHandle, options: Partial<FeedOptions> = {}): Promise<Client> {
     const client = new Client()
-    client.feed = this.front.open(owner, { ...OPTIONS, ...options }, client)
+    client.feed = this.mqttNode.open(owner, { ...OPTIONS, ...options }, client)
     await this.settle()
     return client
   }
@@ -92,7 +92,7 @@ class Apart {
 
   /** Detaches the session, as when its connection has closed. */
   giveUp(owner: SessionHandle): Promise<void> {
-    return this.front.detach({ owner, expirySeconds: null, discardWill: true, sentUpTo: 0 })
+    return this.mqttNode.detach({ owner, expirySeconds: null, discardWill: true, sentUpTo: 0 })
   }
 
   async settle(): Promise<void> {
@@ -145,7 +145,7 @@ test('the backlog is read, and concurrent inserts are neither lost nor duplicate
   await apart.insertAll(owner, numbers(30))
   const client = new Client()
   client.auto = true
-  client.feed = apart.front.open(owner, OPTIONS, client)
+  client.feed = apart.mqttNode.open(owner, OPTIONS, client)
   for (let i = 30; i < 60; i++) {
     void apart.store.insert(String(i), [owner])
     await new Promise((resolve) => setImmediate(resolve))
@@ -269,10 +269,10 @@ test('group members on two nodes share its queue, and one that was cut off recei
   const here = await apart.store.owner('here')
   const there = await apart.attach('there')
   const { inbox, incarnation } = await apart.store.inbox.joinGroup(group, here, options, LIMITS)
-  await apart.front.joinGroup(group, there, options, LIMITS)
+  await apart.mqttNode.joinGroup(group, there, options, LIMITS)
   const local = apart.store.openGroup(group, here)
   const far = new Client()
-  far.feed = apart.front.openGroup(group, there, OPTIONS, far)
+  far.feed = apart.mqttNode.openGroup(group, there, OPTIONS, far)
   await apart.settle()
   const target = { inbox, incarnation, qos: 1, retain: false, standing: false, subscriptionIds: [] } as const
   for (const payload of numbers(10)) await apart.store.insert(payload, [target])
@@ -300,9 +300,9 @@ test('QoS 0 bypasses the log and goes to the node of the session or of a group m
 
   const group: GroupKey = { tenant: TENANT, group: 'g', filter: 'f', ordered: false }
   const options = { qos: 0, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
-  const { inbox, incarnation } = await apart.front.joinGroup(group, owner, options, LIMITS)
+  const { inbox, incarnation } = await apart.mqttNode.joinGroup(group, owner, options, LIMITS)
   const member = new Client()
-  member.feed = apart.front.openGroup(group, owner, OPTIONS, member)
+  member.feed = apart.mqttNode.openGroup(group, owner, OPTIONS, member)
   await apart.settle()
   await apart.store.insert(
     'm',
@@ -326,7 +326,7 @@ test('QoS 0 follows a session that has moved, and an undeliverable message is co
   await apart.store.insert('x', [offline.owner], 0)
   await apart.settle()
   const reported: string[] = []
-  apart.front.start({
+  apart.mqttNode.start({
     publishWill: () => Promise.resolve(),
     memberLost: () => Promise.resolve(),
     nodeGone: () => Promise.resolve(),
@@ -369,8 +369,10 @@ test('QoS 0 that cannot be sent immediately is dropped and counted', async () =>
     subscriptionIds: [],
   } as const
   const results = new Promise((resolve, reject) => {
-    apart.front.insert(TENANT, { message: message('x', { qos: 0 }), targets: [target], dedup: null }, (error, all) =>
-      error === null ? resolve(all) : reject(error),
+    apart.mqttNode.insert(
+      TENANT,
+      { message: message('x', { qos: 0 }), targets: [target], dedup: null },
+      (error, all) => (error === null ? resolve(all) : reject(error)),
     )
   })
   expect(await results).toEqual(['dropped'])

@@ -117,12 +117,12 @@ function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
 }
 
 /** Decodes a batch of requests. Throws STORAGE_FAILED if it is malformed. */
-export function readWatchRequests(bytes: Uint8Array): { stream: number; letters: WatchRequest[] } {
+export function readWatchRequests(bytes: Uint8Array): { stream: number; requests: WatchRequest[] } {
   const { reading } = begin(bytes, REQUESTS_FORMAT)
   const stream = reading.varint()
-  const letters: WatchRequest[] = []
-  while (reading.left > 0) letters.push(readRequest(reading))
-  return { stream, letters }
+  const requests: WatchRequest[] = []
+  while (reading.left > 0) requests.push(readRequest(reading))
+  return { stream, requests }
 }
 
 function readRequest(reading: RecordReader): WatchRequest {

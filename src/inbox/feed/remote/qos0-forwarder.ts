@@ -12,11 +12,11 @@ const BATCH_BYTES = 256 * 1024
  */
 export class Qos0Forwarder {
   readonly #peers: Peers
-  readonly #refused: (letters: readonly ForwardedQos0[]) => void
-  readonly #writers = new Map<HostId, { writer: WatchRequestWriter; letters: ForwardedQos0[] }>()
+  readonly #refused: (messages: readonly ForwardedQos0[]) => void
+  readonly #writers = new Map<HostId, { writer: WatchRequestWriter; messages: ForwardedQos0[] }>()
 
   /** @param refused called with the QoS 0 messages that are lost because the link to their node did not accept them */
-  constructor(peers: Peers, refused: (letters: readonly ForwardedQos0[]) => void) {
+  constructor(peers: Peers, refused: (messages: readonly ForwardedQos0[]) => void) {
     this.#peers = peers
     this.#refused = refused
   }
@@ -31,9 +31,9 @@ export class Qos0Forwarder {
     // later messages.
     if (!this.reaches(node)) return this.#refused([message])
     let own = this.#writers.get(node)
-    if (own === undefined) this.#writers.set(node, (own = { writer: new WatchRequestWriter(), letters: [] }))
+    if (own === undefined) this.#writers.set(node, (own = { writer: new WatchRequestWriter(), messages: [] }))
     own.writer.write(0, message)
-    own.letters.push(message)
+    own.messages.push(message)
     if (own.writer.length >= BATCH_BYTES) this.#flush(node)
   }
 
@@ -43,8 +43,8 @@ export class Qos0Forwarder {
   }
 
   #flush(node: HostId): void {
-    const { writer, letters } = this.#writers.get(node)!
+    const { writer, messages } = this.#writers.get(node)!
     this.#writers.delete(node)
-    if (this.#peers.send(node, WATCH, writer.finish()) !== 'accepted') this.#refused(letters)
+    if (this.#peers.send(node, WATCH, writer.finish()) !== 'accepted') this.#refused(messages)
   }
 }

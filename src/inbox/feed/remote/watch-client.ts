@@ -24,7 +24,7 @@ export interface FeedWatchClientOptions {
   ranges: InboxRanges
   clock: Clock
   /** Called for each update to a local feed's inbox. */
-  happened: (update: FeedUpdate) => void
+  onUpdate: (update: FeedUpdate) => void
   /** Called after the last update of a chunk. */
   done: () => void
 }
@@ -42,7 +42,7 @@ interface Source {
   number: number
   call: StreamCall | null
   watches: Set<Watch>
-  letters: WatchRequestWriter
+  requests: WatchRequestWriter
 }
 
 /** Flow control window of the stream from one node. */
@@ -54,7 +54,7 @@ const IDLE_MS = 4_000
  * later ones.
  */
 const FIND_MS = 50
-const FIND_AGAIN_MS = 500
+const FIND_RETRY_MS = 500
 /** A batch of requests is sent before the end of the event loop turn once it reaches this size. */
 const BATCH_BYTES = 256 * 1024
 
@@ -122,7 +122,7 @@ export class FeedWatchClient {
     const { ranges, peers } = this.#options
     const { key, name, watchedAs } = watch.feed
     const node = ranges.leader(key) as HostId
-    if (node === '' || node === peers.node) return this.#findLater(watch, FIND_AGAIN_MS)
+    if (node === '' || node === peers.node) return this.#findLater(watch, FIND_RETRY_MS)
     const source = this.#sources.get(node) ?? this.#open(node)
     watch.source = source
     source.watches.add(watch)
@@ -130,8 +130,8 @@ export class FeedWatchClient {
   }
 
   #open(node: HostId): Source {
-    const letters = new WatchRequestWriter()
-    const source: Source = { node, number: ++this.#number, call: null, watches: new Set(), letters }
+    const requests = new WatchRequestWriter()
+    const source: Source = { node, number: ++this.#number, call: null, watches: new Set(), requests }
     this.#sources.set(node, source)
     const options = { creditBytes: CREDIT_BYTES, idleMs: IDLE_MS }
     source.call = this.#options.peers.open(node, FEED, { number: source.number, format: FEED_UPDATE_FORMAT }, options, {
@@ -153,7 +153,7 @@ export class FeedWatchClient {
     for (const update of all) {
       if (update.type === 'watching') this.#watching(source, update)
       else if (update.type === 'lost') this.#lost(source, update)
-      else this.#options.happened(update)
+      else this.#options.onUpdate(update)
     }
     this.#options.done()
   }
@@ -197,7 +197,7 @@ export class FeedWatchClient {
       },
       () => {
         watch.finding = false
-        if (!this.#gone(watch)) this.#findLater(watch, FIND_AGAIN_MS)
+        if (!this.#gone(watch)) this.#findLater(watch, FIND_RETRY_MS)
       },
     )
   }
@@ -207,18 +207,18 @@ export class FeedWatchClient {
   }
 
   #write(source: Source, request: WatchRequest): void {
-    source.letters.write(source.number, request)
-    if (source.letters.length >= BATCH_BYTES) this.#send(source)
+    source.requests.write(source.number, request)
+    if (source.requests.length >= BATCH_BYTES) this.#send(source)
     if (this.#planned) return
     this.#planned = true
     this.#options.peers.beforeFrames(() => {
       this.#planned = false
-      for (const each of this.#sources.values()) if (each.letters.length > 0) this.#send(each)
+      for (const each of this.#sources.values()) if (each.requests.length > 0) this.#send(each)
     })
   }
 
   #send(source: Source): void {
-    const result = this.#options.peers.send(source.node, WATCH, source.letters.finish())
+    const result = this.#options.peers.send(source.node, WATCH, source.requests.finish())
     if (result !== 'accepted') source.call?.cancel()
   }
 }

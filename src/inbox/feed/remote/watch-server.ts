@@ -13,7 +13,7 @@ export interface FeedWatchServerOptions {
   /** The ranges that this node's store leads. */
   led: () => readonly RangeDescriptor[]
   /** Called with a forwarded QoS 0 message for a session that is believed to be on this node. */
-  passed: (letter: ForwardedQos0) => void
+  onQos0: (request: ForwardedQos0) => void
 }
 
 /** The state machine's notifications that are forwarded to feeds on other nodes. */
@@ -34,7 +34,7 @@ const CHUNK_BYTES = 256 * 1024
 /** A stream is ended if more than this is buffered for a node that is not reading. */
 const HELD_BYTES_MAX = 16 * 1024 * 1024
 /** Interval of the heartbeats on idle streams, and of the check for lost leadership. */
-const BEAT_MS = 1_000
+const HEARTBEAT_MS = 1_000
 /** Maximum watches per node. Further requests are rejected. */
 const WATCHES_MAX = 1_000_000
 
@@ -55,7 +55,7 @@ export class FeedWatchServer {
   /** Ids of the ranges that have watches. */
   readonly #ranges = new Set<string>()
   #count = 0
-  #stopBeat: (() => void) | null = null
+  #stopHeartbeat: (() => void) | null = null
 
   constructor(options: FeedWatchServerOptions) {
     this.#options = options
@@ -75,7 +75,7 @@ export class FeedWatchServer {
     if (watches === undefined) return
     for (const watch of watches) {
       if (effect.type === 'assigned' ? effect.connection !== watch.connection : watch.connection !== '') continue
-      if (watch.stream.tell(watch, effect)) this.pushed++
+      if (watch.stream.writeEffect(watch, effect)) this.pushed++
     }
   }
 
@@ -93,7 +93,7 @@ export class FeedWatchServer {
   }
 
   stop(): void {
-    this.#stopBeat?.()
+    this.#stopHeartbeat?.()
     for (const stream of [...this.#streams.values()]) this.#end(stream)
   }
 
@@ -104,11 +104,11 @@ export class FeedWatchServer {
     this.#streams.set(sink.from, stream)
     sink.onCancel = () => this.#end(stream)
     sink.onReady = () => stream.ready()
-    this.#stopBeat ??= this.#options.clock.after(BEAT_MS, () => this.#beat())
+    this.#stopHeartbeat ??= this.#options.clock.after(HEARTBEAT_MS, () => this.#heartbeat())
   }
 
   #received(from: HostId, bytes: Uint8Array): void {
-    let read: { stream: number; letters: WatchRequest[] }
+    let read: { stream: number; requests: WatchRequest[] }
     try {
       read = readWatchRequests(bytes)
     } catch {
@@ -118,18 +118,18 @@ export class FeedWatchServer {
     const stream = this.#streams.get(from)
     const current = stream?.number === read.stream ? stream : null
     let led: readonly RangeDescriptor[] | null = null
-    for (const letter of read.letters) {
-      if (letter.type === 'pass') this.#pass(letter)
+    for (const request of read.requests) {
+      if (request.type === 'pass') this.#pass(request)
       else if (current === null) continue
-      else if (letter.type === 'watch') this.#watch(current, letter, (led ??= this.#options.led()))
-      else if (letter.type === 'unwatch') this.#unwatch(current, letter)
-      else this.#limit(current, letter)
+      else if (request.type === 'watch') this.#watch(current, request, (led ??= this.#options.led()))
+      else if (request.type === 'unwatch') this.#unwatch(current, request)
+      else this.#limit(current, request)
     }
   }
 
-  #pass(letter: ForwardedQos0): void {
+  #pass(request: ForwardedQos0): void {
     try {
-      this.#options.passed(letter)
+      this.#options.onQos0(request)
     } catch {
       this.malformed++
     }
@@ -142,7 +142,7 @@ export class FeedWatchServer {
   ): void {
     const key = Buffer.from(name, 'latin1')
     const range = led.find((each) => within(key, each))
-    if (range === undefined || stream.watches.size >= WATCHES_MAX) return stream.say('lost', name, connection)
+    if (range === undefined || stream.watches.size >= WATCHES_MAX) return stream.writeControl('lost', name, connection)
     this.#unwatch(stream, { name, connection })
     const watch: Watch = { name, key, connection, upTo: 0, stream }
     const known = this.#watches.get(name)
@@ -151,7 +151,7 @@ export class FeedWatchServer {
     stream.watches.add(watch)
     this.#ranges.add(range.id)
     this.#count++
-    stream.say('watching', name, connection)
+    stream.writeControl('watching', name, connection)
   }
 
   #unwatch(stream: Stream, { name, connection }: { name: string; connection: string }): void {
@@ -177,12 +177,12 @@ export class FeedWatchServer {
     this.#count--
   }
 
-  #lose(concerns: (key: Uint8Array) => boolean): void {
+  #lose(matches: (key: Uint8Array) => boolean): void {
     for (const { watches } of this.#streams.values()) {
       for (const watch of [...watches]) {
-        if (!concerns(watch.key)) continue
+        if (!matches(watch.key)) continue
         this.#remove(watch)
-        watch.stream.say('lost', watch.name, watch.connection)
+        watch.stream.writeControl('lost', watch.name, watch.connection)
       }
     }
   }
@@ -193,8 +193,8 @@ export class FeedWatchServer {
     stream.end()
   }
 
-  #beat(): void {
-    this.#stopBeat = null
+  #heartbeat(): void {
+    this.#stopHeartbeat = null
     if (this.#count > 0) {
       const led = this.#options.led()
       const ids = new Set(led.map(({ id }) => id))
@@ -203,8 +203,8 @@ export class FeedWatchServer {
         for (const id of [...this.#ranges]) if (!ids.has(id)) this.#ranges.delete(id)
       }
     }
-    for (const stream of this.#streams.values()) stream.beat()
-    if (this.#streams.size > 0) this.#stopBeat = this.#options.clock.after(BEAT_MS, () => this.#beat())
+    for (const stream of this.#streams.values()) stream.heartbeat()
+    if (this.#streams.size > 0) this.#stopHeartbeat = this.#options.clock.after(HEARTBEAT_MS, () => this.#heartbeat())
   }
 }
 
@@ -233,13 +233,13 @@ class Stream {
     this.#peers = peers
   }
 
-  say(type: 'watching' | 'lost', name: string, connection: string): void {
+  writeControl(type: 'watching' | 'lost', name: string, connection: string): void {
     this.#writer.watch(type, name, connection)
     this.#wrote()
   }
 
   /** Writes an inbox update to the stream. Returns true if the update included a full queue entry. */
-  tell(watch: Watch, effect: ForwardedEffect): boolean {
+  writeEffect(watch: Watch, effect: ForwardedEffect): boolean {
     if (this.#stalled) {
       this.#missed.add(watch)
       return false
@@ -260,11 +260,11 @@ class Stream {
     this.#stalled = false
     const missed = [...this.#missed]
     this.#missed.clear()
-    for (const { name, connection } of missed) this.say('watching', name, connection)
+    for (const { name, connection } of missed) this.writeControl('watching', name, connection)
     this.#flush()
   }
 
-  beat(): void {
+  heartbeat(): void {
     if (!this.#hasSent && !this.#stalled) this.#send()
     this.#hasSent = false
   }
