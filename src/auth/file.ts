@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import type { Clock } from '../base/clock.ts'
-import { BrokerError } from '../base/errors.ts'
+import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import { decodeText, describeFileError } from '../base/io/text-file.ts'
 import type { Logger } from '../base/logging.ts'
@@ -235,7 +235,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
       this.#options.logger.info({ path, users: this.#current.rules.users.size }, 'Users and ACL reloaded')
     } catch (error) {
       this.#reloadFailures++
-      const problem = error instanceof Error ? error.message : String(error)
+      const problem = errorMessage(error)
       this.#options.logger.error({ problem }, 'Cannot reload users and ACL: keeping the previous version')
     }
   }

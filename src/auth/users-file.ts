@@ -1,5 +1,5 @@
 import { type Document, isMap, type Tags } from 'yaml'
-import { BrokerError } from '../base/errors.ts'
+import { BrokerError, errorMessage } from '../base/errors.ts'
 import { parseYaml, withoutValue } from '../base/io/yaml-document.ts'
 import { findChoice, readBoolean } from '../base/option-value.ts'
 import type { Acl, AclRule } from './acl.ts'
@@ -190,7 +190,7 @@ class Reader {
       // Limit alias expansion, which could blow a small file up to a huge size.
       this.#root = this.#document.toJS({ maxAliasCount: 100 })
     } catch (cause) {
-      throw invalid(file, 1, cause instanceof Error ? cause.message : String(cause))
+      throw invalid(file, 1, errorMessage(cause))
     }
   }
 

@@ -66,3 +66,8 @@ export class BrokerError extends Error {
 export function isTemporary(error: unknown): boolean {
   return !(error instanceof BrokerError) || ERRORS[error.code].temporary
 }
+
+/** Returns the message of a caught value, which may not be an Error. */
+export function errorMessage(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}

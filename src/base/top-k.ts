@@ -19,6 +19,11 @@ export function compareUtf8(a: string, b: string): number {
   return a.length - b.length
 }
 
+/** Compares two strings by UTF-16 code units, which gives the same sort order in every locale. */
+export function compareUtf16(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0
+}
+
 /**
  * Returns a predicate that tests whether a string sorts after `text` in UTF-8 order. If `text` has no code unit from
  * U+D800 up, the native comparison gives the same result at a quarter of the cost.

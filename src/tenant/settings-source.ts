@@ -1,3 +1,4 @@
+import { errorMessage } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { SettingsPlugin } from '../plugin/contract.ts'
@@ -220,7 +221,7 @@ export class SettingsSource {
       else guard?.record('provide', { tenant, clientId: '' }, null)
       return parsed?.settings ?? null
     } catch (error) {
-      this.#reportFailure(tenant, 'throw', error instanceof Error ? error.message : String(error))
+      this.#reportFailure(tenant, 'throw', errorMessage(error))
       return 'failed'
     }
   }

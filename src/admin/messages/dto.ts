@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { asBuffer } from '../../base/binary.ts'
 import { type Clock, toWallMs } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { hlcToMs } from '../../base/hlc.ts'
@@ -185,7 +186,7 @@ export function showMessage(message: Message, clock: Clock, payload: boolean): M
 
 /** Returns the bytes as a text field if they are valid UTF-8, otherwise as a `Base64` field. */
 export function showBytes(name: 'payload' | 'correlationData', bytes: Uint8Array): Partial<MessageInput> {
-  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+  const buffer = asBuffer(bytes)
   return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}Base64`]: buffer.toString('base64') }
 }
 

@@ -1,3 +1,4 @@
+import { compareUtf16 } from '../../base/top-k.ts'
 import type { ClusterState } from '../../kv/balance/index.ts'
 
 /** A summary of one node's store, built from gossiped reports. */
@@ -60,9 +61,5 @@ export function storesOf(
       if (store === leaderStore) info.leaders++
     }
   }
-  return [...infos.values()].sort((a, b) => compare(a.node, b.node) || compare(a.id, b.id))
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0
+  return [...infos.values()].sort((a, b) => compareUtf16(a.node, b.node) || compareUtf16(a.id, b.id))
 }

@@ -1,4 +1,5 @@
 import type { HostId } from '../../base/ids.ts'
+import { compareUtf16 } from '../../base/top-k.ts'
 import { LAG_SMALL, type ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
@@ -132,7 +133,7 @@ export function mergePages(
   // A gossiped report is stale if all of the range's nodes responded and none has it: the range has been merged away.
   const exists = ({ reports, gossiped: hint }: CollectedRange) =>
     reports.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
-  const all = [...groups.values()].filter(exists).sort((a, b) => compare(a.id, b.id))
+  const all = [...groups.values()].filter(exists).sort((a, b) => compareUtf16(a.id, b.id))
   const whole = until === null ? all : all.filter(({ id }) => id <= until)
   const page = whole.slice(0, query.limit)
   return { groups: page, next: page.length < all.length ? page.at(-1)!.id : null }
@@ -169,7 +170,7 @@ export function rangeOf(
     const note = halted ?? noteOf(own, answered(store), lag)
     return { node: nameOf(store), id: store, replica, kind, ...known, note }
   })
-  replicas.sort((a, b) => compare(a.kind, b.kind) * -1 || compare(a.node, b.node))
+  replicas.sort((a, b) => compareUtf16(a.kind, b.kind) * -1 || compareUtf16(a.node, b.node))
   const { service, start, end, epoch, term } = shape
   return {
     id,
@@ -253,9 +254,5 @@ function matches({ id, service }: { id: string; service: string }, query: RangeQ
 }
 
 function byId(a: RangeStats, b: RangeStats): number {
-  return compare(a.descriptor.id, b.descriptor.id)
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0
+  return compareUtf16(a.descriptor.id, b.descriptor.id)
 }

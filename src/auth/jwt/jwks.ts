@@ -1,6 +1,6 @@
 import type { JSONWebKeySet, JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
 import { KEY_REVOCATION_MS, type SigningKeys } from './key-revocation.ts'
@@ -120,7 +120,7 @@ export class RemoteKeys implements KeySource {
     } catch (error) {
       this.failuresTotal++
       this.#lastFetchFailed = true
-      const problem = error instanceof Error ? error.message : String(error)
+      const problem = errorMessage(error)
       logger.warn({ problem, old: this.#keys !== null }, 'Cannot fetch the JWT key set: retrying')
     }
   }

@@ -2,7 +2,7 @@ import { createPublicKey, type JsonWebKey } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import { warnAboutFileMounts } from '../file-mount.ts'
@@ -115,7 +115,7 @@ export class FileKeys implements KeySource {
     try {
       this.#keys = parseKeys(decodeText(await readFile(this.#path)))
     } catch (cause) {
-      const why = cause instanceof Error ? cause.message : String(cause)
+      const why = errorMessage(cause)
       throw new BrokerError('CONFIG_INVALID', `Cannot read keys from "${this.#path}": ${why}`, { cause })
     }
   }
@@ -130,7 +130,7 @@ export class FileKeys implements KeySource {
       await this.#read()
       this.#logger.info({ path: this.#path }, 'JWT keys reloaded')
     } catch (error) {
-      const problem = error instanceof Error ? error.message : String(error)
+      const problem = errorMessage(error)
       this.#logger.error({ problem }, 'Cannot reload JWT keys: keeping the previous keys')
     }
   }

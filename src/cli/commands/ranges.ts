@@ -1,6 +1,7 @@
 import type { RangeOperationResult } from '../../admin/ranges/range-admin.ts'
 import type { RangeExplanation } from '../../admin/ranges/range-collector.ts'
 import type { QueriedNode, RangeInfo, RangeList, ReplicaInfo } from '../../admin/ranges/views.ts'
+import { compareUtf16 } from '../../base/top-k.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
@@ -111,9 +112,5 @@ function formatKeys({ start, end }: RangeInfo): string {
 
 /** Orders ranges by service, then by start key (in hexadecimal). */
 function byKeys(a: RangeInfo, b: RangeInfo): number {
-  return compare(a.service, b.service) || compare(a.start ?? '', b.start ?? '') || compare(a.id, b.id)
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0
+  return compareUtf16(a.service, b.service) || compareUtf16(a.start ?? '', b.start ?? '') || compareUtf16(a.id, b.id)
 }

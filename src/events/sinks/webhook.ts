@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
+import { errorMessage } from '../../base/errors.ts'
 import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/io/http-client.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
@@ -137,7 +138,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
       this.#failures++
       // Log only when the failure count is a power of two.
       if ((this.#failures & (this.#failures - 1)) === 0) {
-        const problem = error instanceof Error ? error.message : String(error)
+        const problem = errorMessage(error)
         const detail = { sink: this.name, problem, waiting: this.#left }
         this.#logger.warn(detail, 'Cannot send events to webhook: retrying')
       }

@@ -1,4 +1,4 @@
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
@@ -133,7 +133,7 @@ export function readTotals(value: Uint8Array | undefined): MetaTotals {
  * corrupt.
  */
 export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
-  const name = Buffer.from(key.buffer, key.byteOffset, key.length).toString('utf8', 1)
+  const name = asBuffer(key).toString('utf8', 1)
   switch (key[0]) {
     case CLUSTER:
       return { type: 'cluster', cluster: read(value, readCluster) }

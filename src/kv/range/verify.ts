@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Reader } from './coprocessor.ts'
 
 /** Collects the findings of an offline integrity check. */
@@ -44,7 +44,7 @@ export function attempt(key: Uint8Array | null, report: VerifyReport, work: () =
   try {
     work()
   } catch (error) {
-    report.damage(key, error instanceof Error ? error.message : String(error))
+    report.damage(key, errorMessage(error))
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
@@ -106,7 +107,7 @@ export class StoreLinks {
     if (nowMs - (this.#warnedMs.get(from) ?? Number.NEGATIVE_INFINITY) < WARN_INTERVAL_MS) return
     this.#warnedMs.set(from, nowMs)
     const message = 'Cannot decode Raft traffic from a peer: check that both nodes run compatible versions'
-    this.#log.warn({ peer: from, error: error instanceof Error ? error.message : String(error) }, message)
+    this.#log.warn({ peer: from, error: errorMessage(error) }, message)
   }
 
   #send(to: string, channel: MessageChannel<Uint8Array>, packets: readonly Packet[]): void {

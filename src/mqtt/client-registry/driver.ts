@@ -1,3 +1,4 @@
+import { asBuffer } from '../../base/binary.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { HostId, TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
@@ -183,7 +184,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   }
 
   #received(from: HostId, bytes: Uint8Array): void {
-    const decoded = decodeMessages(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength))
+    const decoded = decodeMessages(asBuffer(bytes))
     if (decoded === null) {
       this.malformed++
       return

@@ -1,4 +1,4 @@
-import { BrokerError, ERRORS, isTemporary } from '../../base/errors.ts'
+import { BrokerError, ERRORS, errorMessage, isTemporary } from '../../base/errors.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
@@ -215,7 +215,7 @@ export class RetainedStream {
 
   #report(filter: string, error: unknown): void {
     const { tenant, clientId } = this.#client
-    const message = error instanceof Error ? error.message : String(error)
+    const message = errorMessage(error)
     this.#services.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
   }
 

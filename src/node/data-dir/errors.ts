@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 
 /** Converts a file system error on the data directory into a one-line error. */
 export function dataDirectoryError(path: string, error: unknown): BrokerError {
@@ -11,6 +11,6 @@ export function dataDirectoryError(path: string, error: unknown): BrokerError {
     ENOSPC: 'the disk is full',
     ENOTDIR: 'a component of the path is not a directory',
   }
-  const reason = reasons[code] ?? (error instanceof Error ? error.message : String(error))
+  const reason = reasons[code] ?? errorMessage(error)
   return new BrokerError('STORAGE_FAILED', `Cannot use the data directory "${path}": ${reason}`, { cause: error })
 }

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
+import { asBuffer } from '../../base/binary.ts'
 import { lastTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
@@ -245,7 +246,7 @@ class Entry {
   #nameOf(key: Uint8Array): string {
     if (key === this.#named) return this.#name
     this.#named = key
-    this.#name = Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')
+    this.#name = asBuffer(key).toString('latin1')
     return this.#name
   }
   #named: Uint8Array | null = null
