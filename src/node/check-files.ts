@@ -55,7 +55,10 @@ export function checkDataDirectory(directory: string): Promise<string[]> {
   return attempt('node.data', () => assertUsable(directory))
 }
 
-/** Runs a loader and returns its error, prefixed with the key unless it starts with it. */
+/**
+ * Runs the loader for a configuration key and returns its error message, if any. The message is prefixed with the key
+ * unless it already starts with the key.
+ */
 async function attempt(key: string, load: () => unknown): Promise<string[]> {
   try {
     await load()
@@ -66,7 +69,7 @@ async function attempt(key: string, load: () => unknown): Promise<string[]> {
   }
 }
 
-/** The loaders stop at the first file that they cannot read; this reports each of them. */
+/** Reports every file that cannot be read. The start-up loaders would stop at the first such file. */
 async function checkReadable(files: Record<string, string | null>): Promise<string[]> {
   const problems: string[] = []
   for (const [key, path] of Object.entries(files)) {
@@ -75,7 +78,7 @@ async function checkReadable(files: Record<string, string | null>): Promise<stri
       const file = await open(path)
       await file.read(Buffer.alloc(1)).finally(() => file.close())
     } catch (error) {
-      // Text this long is more likely the encoded key itself than its path.
+      // A value this long is more likely the contents of a private key than a file path, so it is not shown.
       const shown = path.length > PATH_SHOWN_MAX ? 'the file' : `"${resolve(path)}"`
       problems.push(`${key}: cannot read ${shown}: ${describeFileError(error)}`)
     }
@@ -94,7 +97,7 @@ function assertUsable(directory: string): void {
     throw dataDirectoryError(path, error)
   }
   if (existing !== path) return
-  // On an existing directory this only reads: it refuses foreign content and a newer format.
+  // For an existing data directory this call only reads: it rejects a directory with foreign content or a newer format.
   prepareDataDirectory(path)
   // A node that once ran as root leaves files that its own user cannot open.
   for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
@@ -124,7 +127,7 @@ async function checkCertificates(key: string, files: PemFiles): Promise<string[]
     [`${key}.tls.key`]: files.key,
     [`${key}.tls.ca`]: files.ca,
   })
-  // A certificate without a key, or the reverse, is reported by the configuration rules.
+  // A certificate without a private key, or the reverse, is reported by configuration validation instead.
   if (unreadable.length > 0 || files.cert === null || files.key === null) return unreadable
   return await attempt(key, () => loadCredentials(key, files))
 }
@@ -143,7 +146,7 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
     case 'file':
       return await checkUsersAndAcl(authFile, () => load(true))
     case 'jwt': {
-      // A key set behind a URL is not fetched: the check must not depend on the network.
+      // A JWKS URL is not fetched, because checking the configuration must not depend on the network.
       if (authJwt.keyFile === null || authJwt.jwks !== null) return []
       const unreadable = await checkReadable({ 'plugins.authJwt.keyFile': authJwt.keyFile })
       return unreadable.length > 0 ? unreadable : await attempt('plugins.authJwt.keyFile', () => load(true))
@@ -167,7 +170,8 @@ async function checkUsersAndAcl({ path, acl }: Config['plugins']['authFile'], lo
     rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readText(acl), acl))))
   }
   if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
-  // Each file is valid alone. The plugin checks that they fit together.
+  // Each authentication file is valid by itself. Loading the plugin checks that the files are consistent with each
+  // other.
   return await attempt('plugins.authFile', load)
 }
 
@@ -175,7 +179,9 @@ async function readText(path: string): Promise<string> {
   return decodeText(await readFile(path))
 }
 
-/** Modules are imported and their factories called, as at start-up. The plugins are not started. */
+/**
+ * Checks the plugin modules by importing them and calling their factories, as at start-up. The plugins are not started.
+ */
 async function checkModules(plugins: Config['plugins']): Promise<string[]> {
   const kinds: [keyof typeof plugins, string, readonly (string | null)[], PluginShape][] = [
     ['events', 'event', plugins.events, EVENTS_SHAPE],
@@ -208,7 +214,7 @@ async function checkSinks({ sinks }: Config['plugins']): Promise<string[]> {
   return problems
 }
 
-/** Validates the proxy variables that apply to the configured URLs. Nothing is contacted. */
+/** Validates the HTTP proxy environment variables that apply to the configured URLs, without making any request. */
 async function checkOutgoingHttp({ plugins, metrics }: Config): Promise<string[]> {
   const urls = {
     'metrics.influx.url': metrics.influx.url,
@@ -230,7 +236,7 @@ async function checkOutgoingHttp({ plugins, metrics }: Config): Promise<string[]
   return problems
 }
 
-/** A missing or invalid URL is reported by the configuration rules. */
+/** A missing or invalid URL is reported by configuration validation instead. */
 function isUrl(url: string | null): boolean {
   return url !== null && URL.canParse(url)
 }

@@ -37,7 +37,7 @@ export interface ClusterSetup {
 
 type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
-/** Wires this node's cluster membership: the underlay, the overlay, RPC and the member list. */
+/** Wires this node's cluster membership: SWIM, the state gossiped on top of it, RPC and the member list. */
 export class ClusterNode {
   readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
@@ -115,8 +115,8 @@ export class ClusterNode {
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
-      // Open the RPC port before gossip announces this node. The incarnation increases with every start, regardless of
-      // the clock.
+      // Open the RPC port before gossip announces this node. The node's incarnation number increases with every start,
+      // regardless of the clock.
       await underlay.start(async (incarnation) => {
         const rpc = await openRpc(config, {
           node: context.hostId,
@@ -144,7 +144,7 @@ export class ClusterNode {
     return { gossip: self.address, rpc: rpcAddressOf(self)! }
   }
 
-  /** The tags by which traffic rules select this node. */
+  /** The node's tags, by which traffic rules select the nodes that clients are redirected to. */
   get tags(): readonly string[] {
     return tagsOf(this.#setup.config.node)
   }
@@ -212,7 +212,10 @@ export class ClusterNode {
     return this.underlay.cluster === null ? [{ part: 'cluster', message: this.#whyWaiting() }] : []
   }
 
-  /** Nodes whose wall clock differs from this node's by more than a minute. That alone does not make this node unready. */
+  /**
+   * Reports the nodes whose wall clock differs from this node's by more than a minute. Clock skew alone does not make
+   * this node unready.
+   */
   clocks(): HealthReason[] {
     const nameOf = (id: HostId): string => {
       const host = this.underlay.member(id)
@@ -262,7 +265,10 @@ export class ClusterNode {
   }
 }
 
-/** The value of `cluster.expect`. A node without stateful roles gets 0, because it cannot bootstrap a cluster. */
+/**
+ * Returns the number of nodes expected to form the cluster (`cluster.expect`). A node without stateful roles gets 0,
+ * because it cannot bootstrap a cluster.
+ */
 function foundersExpected({ cluster, node }: Config): number {
   return isStateful(node.roles) ? (cluster.expect ?? 0) : 0
 }

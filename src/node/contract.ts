@@ -15,7 +15,10 @@ export interface NodeContext {
   /** Absolute path of the data directory, which this process has locked. */
   dataPath: string
   version: string
-  /** Ends the process with one error line, because the node must not run. Absent: the error is logged and the process exits. */
+  /**
+   * Ends the process with a one-line error, because the node must not run. If this is absent, the error is logged and
+   * the process exits.
+   */
   refuse?: (error: Error) => void
 }
 
@@ -32,20 +35,23 @@ export interface RunningNode {
   /** All metric sources of this node, as served by /metrics. */
   metrics: MetricSource[]
   /**
-   * Resolves when the cluster has accepted this node, or cannot decide in a few seconds. Until then the node may still be
-   * refused, so it must not be announced as ready.
+   * Resolves when the cluster has accepted this node, or has not decided within a few seconds. Until then the node may
+   * still be rejected, so it must not be announced as ready.
    */
   admitted(): Promise<void>
-  /** Resolves when this node has been decommissioned. The caller must stop it, and it cannot be restarted. */
+  /** Resolves when this node has been decommissioned. The caller must then stop the node, which cannot be restarted. */
   left: Promise<void>
   /** Stops all modules in reverse start order. Call it once; the caller enforces the timeout. */
   stop(): Promise<void>
 }
 
 export interface ListenerInfo {
-  /** The name in the configuration, or `api` for the HTTP server. */
+  /** The listener's name in the configuration, or `api` for the HTTP server. */
   name: string
   type: string
-  /** `127.0.0.1:1883`, the path of a unix socket, or `http://127.0.0.1:8091` for the HTTP server. */
+  /**
+   * The listener's bound address: `127.0.0.1:1883`, the path of a unix socket, or `http://127.0.0.1:8091` for the HTTP
+   * server.
+   */
   address: string
 }

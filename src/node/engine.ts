@@ -24,11 +24,14 @@ export interface OpenedEngine {
   engine: Engine
   /** True if the disk has lost acknowledged writes. */
   lossy: boolean
-  /** Clears the data loss marker. Call it once the affected replicas are dropped and that change is durable. */
+  /**
+   * Deletes the file that marks the disk as having lost writes. Call this once the affected replicas are dropped and
+   * that change is durable.
+   */
   settled(): void
 }
 
-/** The text by which an engine's error is recognized as data loss. */
+/** A storage engine's error is recognized as data loss if its message contains this text. */
 const LOSS = '--accept-loss'
 /**
  * Marker file in the store directory. It exists from the detection of lost writes until the affected replicas are
@@ -37,9 +40,9 @@ const LOSS = '--accept-loss'
 const LOSSY_FILE = 'lossy'
 
 /**
- * Like {@link openEngine}, but tolerates lost writes if other nodes can rebuild the affected replicas. Unless the loss
- * is accepted, it fails if this node has the only replica of a range, or if it never had a peer: the lost writes may
- * then include such a range.
+ * Opens the storage engine, tolerating lost writes if other nodes can rebuild the affected replicas. Unless the
+ * operator has accepted the loss, it fails if this node has the only replica of a range, or if the node never had a
+ * peer: the lost writes may then include such a range.
  */
 export async function openServedEngine(options: Config['store'], context: NodeContext): Promise<OpenedEngine> {
   const path = storePath(context.dataPath)
@@ -112,8 +115,8 @@ async function openLmdb<Shared extends { path: string }>(shared: Shared) {
 }
 
 /**
- * Returns the engine of the existing data. For a new directory, `auto` picks RocksDB if its binary runs here, and
- * otherwise LMDB.
+ * Returns the storage engine that wrote the existing data. For a new directory, `auto` picks RocksDB if its binary runs
+ * on this platform, and otherwise LMDB.
  */
 async function chooseEngine(wanted: 'auto' | DiskEngine, path: string, context: NodeContext): Promise<DiskEngine> {
   const written = (['rocksdb', 'lmdb'] as const).filter((kind) => existsSync(join(path, MARKER_FILES[kind])))
@@ -140,8 +143,8 @@ function refusal(path: string, reason: string): BrokerError {
 }
 
 /**
- * Exits after a failed write or sync. It is never retried: the state on disk is unknown, so nothing more may be
- * acknowledged.
+ * Exits the process after a failed disk write or sync. The write is never retried: the state on disk is unknown, so
+ * nothing more may be acknowledged.
  */
 export function exitOnDiskFailure(error: Error, context: NodeContext): void {
   context.log.error({ err: error }, 'Disk write failed: exiting, because the stored state is unknown')

@@ -14,8 +14,8 @@ export function openFilesMax(): number {
 }
 
 /**
- * Caps the connection limit so that clients cannot use up the file descriptors that the store needs. Under a low open
- * file limit, clients get half of it.
+ * Caps the connection limit so that clients cannot use up the file descriptors that the store needs. If the open file
+ * limit is low, clients get half of the descriptors.
  */
 export function connectionsWithin(filesMax: number, connectionsMax: number): number {
   return Math.min(connectionsMax, Math.max(filesMax - FILES_RESERVED, Math.floor(filesMax / 2)))

@@ -1,6 +1,9 @@
 import type { Engine } from '../kv/engine/engine.ts'
 
-/** The first tenant key of `inbox`. Lower keys hold node records and session deadlines, which are not user data. */
+/**
+ * The lowest key of tenant data in the `inbox` service. Lower keys hold node records and session deadlines, which are
+ * not user data.
+ */
 const FIRST_TENANT = Uint8Array.of(1)
 const FAMILIES = [
   { family: 'dist', start: undefined },

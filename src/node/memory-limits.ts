@@ -4,7 +4,10 @@ import { posix } from 'node:path'
 import { getHeapStatistics } from 'node:v8'
 
 const MIB = 1024 * 1024
-/** Share of V8's old generation above which connections are refused. The rest is for connected clients and for garbage. */
+/**
+ * New connections are refused while more than this share of V8's old generation is in use. The rest is reserved for
+ * connected clients and uncollected garbage.
+ */
 const HEAP_SHARE_MAX = 0.75
 /** V8's largest default for a semi-space in the supported Node versions. */
 const SEMI_SPACE_DEFAULT_MAX = 64 * MIB
@@ -16,8 +19,9 @@ export function heapBytesMax(): number {
 }
 
 /**
- * V8 only reports the limit of the whole heap, which includes three semi-spaces for the young generation.
- * @param flags of Node; a later one overrides an earlier one
+ * Returns the size limit of V8's old generation. V8 reports only the limit of the whole heap, which includes three
+ * semi-spaces for the young generation.
+ * @param flags Node's command-line flags; a later one overrides an earlier one
  */
 export function oldGenerationBytesMax(heapLimit: number, flags: string): number {
   const flagBytes = (name: string) => {
@@ -30,7 +34,7 @@ export function oldGenerationBytesMax(heapLimit: number, flags: string): number 
 
 /** The memory that this process may use: that of the machine, or less if a control group limits it. */
 export function memoryBytes(): number {
-  // Node reports 0 or a huge number if there is no limit.
+  // `process.constrainedMemory()` returns 0 or a huge number if there is no memory limit.
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY, cgroupBytesMax(readOrEmpty))
 }
 

@@ -33,10 +33,10 @@ import { startMetrics } from './wiring/telemetry.ts'
 import { followRecords } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 
-// Preloads what `startRpc` would otherwise import later.
+// Loads the gRPC module early, during start-up of the storage engine. `startRpc` would otherwise import it later.
 import '../rpc/grpc/index.ts'
 
-/** How long a stopping node waits for other nodes to take over its leaders. */
+/** How long a stopping node waits for other nodes to take over the ranges that it leads. */
 const DRAIN_MS_MAX = 3_000
 /**
  * Shutdown time reserved for the steps after clients are disconnected (leases, RPC, gossip), in case no other node
@@ -49,7 +49,7 @@ export interface Assembly {
   context: ServingContext
   plugins: Awaited<ReturnType<typeof startPlugins>>
   served: OpenedEngine
-  /** Each module that starts appends its stop function. */
+  /** The shutdown steps of the node. Each module that starts appends its stop function. */
   stops: (() => Promise<void>)[]
   stop(): Promise<void>
 }
@@ -102,7 +102,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // The first synced batch contains the removal of the replicas that lost writes.
+  // If the disk lost writes, the first synced batch removes the affected replicas, after which the data loss marker can
+  // be cleared.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
 
@@ -115,7 +116,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     : null
   connections = () => mqtt?.connections ?? 0
   const listening = (await mqtt?.start()) ?? []
-  // The API stops after the clients have left. A balancer that loses its health check would cut them first.
+  // The HTTP API stops after the MQTT clients have left. Otherwise a load balancer would see its health check fail and
+  // cut their connections first.
   let stopApi = async () => {}
   stops.push(() => stopApi())
   stops.push(async () => mqtt?.stop(clientsMsMax(config)))
@@ -226,7 +228,7 @@ async function startHttp(
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { version, log } = context
-  // The API starts last, and its certificate metrics are pushed to InfluxDB too.
+  // The HTTP API starts last, so its certificate metrics are attached later. They are pushed to InfluxDB too.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const nodeMetrics = startMetrics({
@@ -255,7 +257,10 @@ async function startHttp(
   return api
 }
 
-/** The clock of all parts of the node. What the calendar defines, such as a certificate's validity, uses `wallClock`. */
+/**
+ * Opens the cluster-synchronized clock that all parts of the node use. Calendar dates, such as a certificate's
+ * validity, are checked against `wallClock` instead.
+ */
 function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['stops']): ClusterClock {
   const file = new ClockFile(dataPath, systemClock, log)
   stops.push(() => file.close())
@@ -296,8 +301,8 @@ function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {
 }
 
 /**
- * How long a shutdown may wait for client sessions to be released, and still finish in time if other nodes do not
- * respond.
+ * Returns how long a shutdown may wait for client sessions to be released, so that it still finishes in time if other
+ * nodes do not respond.
  */
 function clientsMsMax({ node }: Config): number {
   const stopMsMax = node.stopSecondsMax * 1_000

@@ -6,7 +6,10 @@ import type { MqttOptions } from '../mqtt/index.ts'
 import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 import { heapBytesMax } from './memory-limits.ts'
 
-/** Path of the TLS offload program. It is relative to this directory, in which the build also places this module. */
+/**
+ * Path of the TLS offload program. The path is relative to this module's directory, which is the same in the source and
+ * in the build.
+ */
 const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))
 
 /** Derives the options of the MQTT server from the configuration. */

@@ -39,18 +39,18 @@ import { Quotas } from '../tenant/quota/quotas.ts'
 import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
 
 export interface PluginHostOptions extends AuthChoice {
-  /** Modules of event plugins. */
+  /** The modules to load as event plugins. */
   events?: readonly string[]
-  /** Modules of the single-instance plugins. Null selects the built-in behaviour. */
+  /** This and the following options each name the module of one plugin. Null selects the built-in behaviour. */
   settings?: string | null
   throttle?: string | null
   balancer?: string | null
   userProperties?: string | null
-  /** Modules of sub-brokers. */
+  /** The modules to load as sub-broker plugins, which receive the messages of their own subscriptions. */
   subBrokers?: readonly string[]
   /** Event sinks by name. */
   sinks?: { readonly [name: string]: SinkOptions }
-  /** `tenants` of the configuration. */
+  /** The `tenants` section of the configuration. */
   tenants: ConfiguredSettings
   /** Timeout of a plugin call. */
   deadlineMs?: number
@@ -58,7 +58,7 @@ export interface PluginHostOptions extends AuthChoice {
   logLevel?: EventLevel
 }
 
-/** The loaded plugins of a node. They are guarded: no call throws or exceeds its timeout. */
+/** The loaded plugins of a node. Each plugin is wrapped so that no call to it throws or exceeds its timeout. */
 export interface Plugins extends MetricSource {
   readonly auth: GuardedAuth
   readonly settings: SettingsSource
@@ -66,7 +66,7 @@ export interface Plugins extends MetricSource {
   /** Tenant usage and quotas, from the tenant settings and the throttle plugin. */
   readonly quotas: Quotas
   readonly balancer: BalancerPlugin
-  /** Null if user properties are forwarded unchanged. */
+  /** The plugin that modifies MQTT user properties, or null if they are forwarded unchanged. */
   readonly userProperties: UserPropertiesPlugin | null
   /** Sub-broker plugins by name. */
   readonly subBrokers: ReadonlyMap<string, SubBrokerDispatcher>
@@ -208,7 +208,10 @@ async function startAuth(auth: GuardedAuth): Promise<void> {
   }
 }
 
-/** Refreshes a fiftieth of the tenants per step, so that even 100,000 tenants do not block the event loop. */
+/**
+ * Refreshes the settings of a fiftieth of the tenants per step, so that even 100,000 tenants do not block the event
+ * loop.
+ */
 function refreshSteadily(settings: SettingsSource, clock: Clock): () => void {
   let cancel = () => {}
   const step = (): void => {
@@ -237,7 +240,7 @@ function guardThrottle(plugin: ThrottlePlugin, guard: PluginGuard): ThrottlePlug
   }
 }
 
-/** If the plugin fails, the client is not redirected. */
+/** Wraps the balancer plugin so that a client is not redirected if the plugin fails. */
 function guardBalancer(plugin: BalancerPlugin, guard: PluginGuard): BalancerPlugin {
   return {
     redirect: (client) =>

@@ -8,7 +8,8 @@ const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
 
 /**
- * Manages the routes of whole nodes: removes those of dead incarnations, and recreates this node's after it was fenced.
+ * Manages the subscription routes of whole nodes: removes the routes of dead node incarnations, and recreates this
+ * node's routes after its lease expired.
  */
 export class NodeRouteGc {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
@@ -20,8 +21,8 @@ export class NodeRouteGc {
   }
 
   /**
-   * Periodically removes routes left by an earlier incarnation of `node`, which is this node. A route that was in
-   * flight when that process died can be applied by a leaderless range long after the other nodes cleaned up.
+   * Periodically removes subscription routes left by an earlier process of this node. A route that was in flight when
+   * that process died can be applied long after the other nodes cleaned up, if its range had no leader.
    */
   sweep(node: string): void {
     const { dist, table, clock, log } = this.#parts

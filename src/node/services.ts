@@ -45,7 +45,7 @@ const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
 
 export interface ServiceOptions {
   clock: Clock
-  /** Issues message timestamps, normally from the cluster clock. Default: a new hybrid clock. */
+  /** Issues message timestamps, normally from the cluster clock. Default: a new hybrid logical clock. */
   hlc?: HybridClock
   random: Random
   log: Logger
@@ -54,19 +54,22 @@ export interface ServiceOptions {
     subBrokers?: RouterParts['brokers']
     settings: SettingsSource
     events: EventBus
-    /** Authorizes a will again when it is published. If absent, the check at CONNECT is the only one. */
+    /** Authorizes a will message again when it is published. If absent, the will is authorized only at CONNECT. */
     auth?: GuardedAuth
     quotas?: Quotas
     reservedTopics: ReservedTopics
   }
   ranges: RangeLayer
-  /** Whether this node matches publishes. If so, it is not ready until it has loaded all routes. Default true. */
+  /**
+   * Whether this node matches publishes against subscriptions. If so, the node is not ready until it has loaded all
+   * routes. Default true.
+   */
   matches?: boolean
   /** Access to the other nodes. Absent for a standalone store. */
   others?: RemoteMqttServers
   /** Issues this node's lease incarnations: see `StoredIncarnations`. */
   incarnations: Incarnations
-  /** Node lease ports for the `inbox` ranges. Absent for a standalone store. */
+  /** The messaging that the node leases of the `inbox` ranges need. Absent for a standalone store. */
   leases?: LeasePorts
   /** Schedules a callback for the next event loop iteration. Default setImmediate. */
   defer?: (callback: () => void) => void
@@ -110,12 +113,15 @@ export interface RangeLayer extends MetricSource {
   ): RangeClient<Command, Response, Query, Answer>
   /** The ranges of a service that this node leads. If absent, all local ranges count. */
   led?(service: ServiceName): readonly RangeDescriptor[]
-  /** Whether a feature gate is open. Absent: all are, because there are no other nodes. */
+  /** Whether a feature gate is open. If this method is absent, all gates are open, because there are no other nodes. */
   isOpen?(gate: string): boolean
   /** Match leases of the local `dist` replicas. Absent for a standalone store. */
   matchLeases?: MatchLeases
   health(): HealthReason[]
-  /** Compares this node with the others. Absent for a standalone store, which is ready unless it has a fault. */
+  /**
+   * Determines whether this node is ready, from the state of the cluster. Absent for a standalone store, which is ready
+   * unless it has a fault.
+   */
   readiness?: Pick<Readiness, 'require' | 'health'>
   close(): Promise<void>
   /** Stops serving the opened ranges without writing anything more. */
@@ -146,7 +152,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // The inbox leases draw the first incarnation, and the route ids are derived from it.
+  // The inbox's lease holder obtains the node's first incarnation number, from which the ids of subscription routes are
+  // derived.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({

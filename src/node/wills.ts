@@ -10,7 +10,7 @@ import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRouteGc } from './route-gc.ts'
 
-/** A will's timestamp is at most this long after it was due, however late it is published. */
+/** A will message's timestamp is at most this long after the will was due, however late it is published. */
 const LATE_MS = 1_000
 
 type WillAuthorizer = Pick<GuardedAuth, 'mayPublishWill'>
@@ -62,7 +62,7 @@ export class Wills implements WillPublisher {
         message: (error as Error).message,
       }
       this.#events.report('will.failed', tenant, client, quota ? error.reasonCode : 0, detail)
-      if (quota) return // A retry would exceed the quota again.
+      if (quota) return // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
       throw error
     }
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })
@@ -87,13 +87,16 @@ export class Wills implements WillPublisher {
     await this.#routes.leave(group, key, incarnation)
   }
 
-  /** Resolves when the routes of ended sessions are removed, or after `msMax`. No other node would remove them. */
+  /**
+   * Resolves when the subscription routes of ended sessions are removed, or after `msMax`. Shutdown waits for this,
+   * because no other node would remove those routes.
+   */
   settled(msMax: number): Promise<void> {
     return this.#removals.settled(this.#clock, msMax)
   }
 
   dropped(...[key, reason, count]: Parameters<WillPublisher['dropped']>): void {
-    // The publishing node has already reported this drop, with its topic.
+    // The publishing node has already reported this dropped message, with its topic.
     if (reason === 'full-newest') return
     const dropReason = reason === 'full-oldest' ? 'queue-full' : reason
     this.#events.drop(dropReason, key.tenant, ownerNameOf(key.inbox), '', reason === 'offline' ? 0 : 1, count)

@@ -9,7 +9,10 @@ import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
 /** One balancing policy. It is a pure function, so all stores with the same view compute the same proposals. */
 interface Balancer {
   readonly name: BalancerName
-  /** Returns proposals for `ranges`, which are those that no earlier balancer has claimed. */
+  /**
+   * Returns this balancer's proposals for `ranges`, which are the ranges for which no earlier balancer has made a
+   * proposal.
+   */
   propose(view: ClusterView, ranges: RangeView[]): Proposal[]
 }
 
@@ -39,7 +42,9 @@ export function balance(state: ClusterState, nowMs: number, rules: Rules): Propo
   return state.self === null ? plan : plan.filter(({ store }) => store === state.self)
 }
 
-/** Rotates the ranges every minute, so that one whose change keeps failing cannot starve the others. */
+/**
+ * Rotates the order of the ranges every minute, so that a range whose change keeps failing cannot starve the others.
+ */
 function rotated(view: ClusterView): RangeView[] {
   const { ranges, nowMs } = view
   const first = ranges.length === 0 ? 0 : Math.floor(nowMs / 60_000) % ranges.length

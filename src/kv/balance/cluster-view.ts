@@ -11,7 +11,7 @@ import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.
 export class ClusterView implements PlacementView {
   readonly rules: Rules
   readonly nowMs: number
-  /** Sorted by id. */
+  /** All known stores, sorted by id. */
   readonly stores: readonly StoreView[]
   readonly ranges: readonly RangeView[]
   readonly voters = new ReplicaCounts()
@@ -67,7 +67,7 @@ export class ClusterView implements PlacementView {
     return this.#stores.get(id)?.decommissioning === true && isEnabled(this.rules, 'decommission')
   }
 
-  /** True if the store's replicas may stay. */
+  /** True if the store's replicas may stay on it: the store is neither long dead nor being decommissioned. */
   stays(id: string): boolean {
     return !this.gone(id) && !this.leaving(id)
   }
@@ -162,7 +162,10 @@ export class ClusterView implements PlacementView {
       .filter((id) => this.wanted(range, id) && this.usable(id) && !holds(range, id))
   }
 
-  /** True if no rule requires a learner on this store, so that one there is about to be promoted or removed. */
+  /**
+   * True if no rule requires a learner on this store, which means that a learner there is about to be promoted or
+   * removed.
+   */
   isTransitionalLearner(range: RangeView, id: string): boolean {
     return !this.wanted(range, id) || !this.stays(id)
   }
@@ -192,7 +195,9 @@ export class ClusterView implements PlacementView {
     return !storesOf(range, 'learner').some((id) => this.isTransitionalLearner(range, id))
   }
 
-  /** Reserves one more range of the service. Returns false if `rangesMax` is reached. */
+  /**
+   * Counts one planned split against the service's maximum number of ranges. Returns false if `rangesMax` is reached.
+   */
   takeRange(service: string): boolean {
     const count = this.#ranges.get(service) ?? 0
     if (count >= serviceRules(this.rules, service).rangesMax) return false
@@ -205,8 +210,8 @@ export class ClusterView implements PlacementView {
   }
 
   /**
-   * True if moving one voter or leader from `from` to `to` improves the balance enough. Each such move lowers the sum
-   * of the squared counts, for the service or else in total, so balancing terminates.
+   * True if moving one voter or leader from the store `from` to the store `to` improves the balance enough. Each such
+   * move lowers the sum of the squared per-store counts, for the service or else in total, so balancing terminates.
    */
   uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
@@ -248,8 +253,9 @@ export class ClusterView implements PlacementView {
   }
 
   /**
-   * Computes every range's target voters. Settled ranges keep theirs, and the others are placed around them one by one.
-   * A second pass lets each choose again with all other targets known, or the next round would undo its choice.
+   * Computes every range's target voters. Ranges that need no change keep their voters, and the others are placed one
+   * by one. In a second pass each range chooses again with all other targets known; otherwise the next planning round
+   * would undo its choice.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

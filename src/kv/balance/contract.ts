@@ -5,7 +5,10 @@ import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.t
  * whose epoch is out of date.
  */
 export interface ClusterState {
-  /** The planning store. Only proposals for the ranges that it leads are returned. Null returns all, for a dry run. */
+  /**
+   * The id of the store that is planning; only proposals for the ranges that it leads are returned. Null returns all
+   * proposals, for a dry run.
+   */
   self: string | null
   stores: readonly StoreView[]
   ranges: readonly RangeView[]
@@ -16,10 +19,10 @@ export interface ClusterState {
 /** The state of one node's store. A store that is not listed counts as dead, but its replicas are not replaced. */
 export interface StoreView {
   id: string
-  /** The failure domain. Stores without one share the zone ''. */
+  /** The store's failure domain. Stores without a configured zone share the zone ''. */
   zone: string
   alive: boolean
-  /** 0 while alive. */
+  /** How long the store has been dead, in ms; 0 while it is alive. */
   deadForMs: number
   /** The node is leaving permanently, after its replicas have moved away. */
   decommissioning: boolean
@@ -31,11 +34,11 @@ export interface StoreView {
   /** The node's roles: `mqtt`, and the services for which it may hold voters. */
   roles: readonly string[]
   freeBytes: number
-  /** The size of its disk; 0 if not reported. */
+  /** The size of the store's disk in bytes; 0 if not reported. */
   diskBytes: number
   /**
-   * The store reports that its disk is nearly full, so its leaderships are moved away. The store applies hysteresis to
-   * this.
+   * Whether the store reports that its disk is nearly full, so that its leaderships are moved away. The store applies
+   * hysteresis to this flag.
    */
   full: boolean
 }
@@ -43,21 +46,27 @@ export interface StoreView {
 /** The state of a range, as reported by its leader. */
 export interface RangeView {
   descriptor: RangeDescriptor
-  /** Null while the range has no leader. Nothing is then proposed for it. */
+  /** The store that leads the range. Null while the range has no leader, in which case no change is proposed for it. */
   leaderStore: string | null
   sizeBytes: number
-  /** Commands per second, averaged over a few seconds. */
+  /** The range's write rate in commands per second, averaged over a few seconds. */
   writeLoad: number
   queryLoad: number
-  /** The key that divides the load in half, according to the service; null if there is none or it is not known yet. */
+  /** The split key that would divide the range's load in half; null if there is none or it is not known yet. */
   splitHint: Uint8Array | null
-  /** The key that divides the bytes roughly in half; null if unknown. */
+  /** The split key that would divide the range's data roughly in half; null if unknown. */
   middleKey: Uint8Array | null
-  /** How many entries each store's replica lags behind. Unresponsive replicas are absent, and the leader may be. */
+  /**
+   * How many log entries each store's replica lags behind the leader. Unresponsive replicas are not listed, and the
+   * leader may be omitted too.
+   */
   lag: Readonly<Record<string, number>>
-  /** A joint configuration, split or merge is in progress. Nothing else is proposed until it completes. */
+  /**
+   * Whether a joint configuration, split or merge is in progress. No other change is proposed for the range until it
+   * completes.
+   */
   busy: boolean
-  /** Time since the descriptor last changed, in ms. */
+  /** Time since the range's boundaries or replica set last changed, in ms. */
   changedForMs: number
   /** Time since this leader was elected, in ms. */
   ledForMs: number
@@ -73,7 +82,7 @@ export type Action =
   | { type: 'change'; changes: readonly ReplicaChange[] }
   | { type: 'transfer'; to: string }
   | { type: 'split'; key: Uint8Array }
-  /** The range absorbs its right neighbour. */
+  /** Merges the right-hand neighbour into this range. */
   | { type: 'merge'; right: string }
 
 export interface Proposal {
@@ -85,7 +94,7 @@ export interface Proposal {
   /** The range's epoch at planning time. The proposal is rejected if it has changed since. */
   epoch: Epoch
   action: Action
-  /** An explanation for operators. */
+  /** The reason for the proposal, as text for operators. */
   reason: string
 }
 

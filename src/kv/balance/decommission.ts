@@ -9,9 +9,12 @@ export interface DecommissionPlan {
   store: string
   /** The reasons why the store cannot be decommissioned, one sentence each. Empty if it can. */
   refused: readonly string[]
-  /** Dead stores that a range needs to regain its quorum. Restarting them lifts the refusal. */
+  /**
+   * Dead stores that some range needs in order to regain its quorum. The decommissioning is allowed once they are
+   * restarted.
+   */
   restart: readonly string[]
-  /** Ways in which fault tolerance will be lower afterwards. */
+  /** Warnings about how fault tolerance will be lower after the store is decommissioned. */
   warnings: readonly string[]
   /** The number of replicas still on the store, and how many of them are leaders. */
   replicas: number

@@ -19,9 +19,9 @@ export interface PlacementView {
 
 /** The target voter set of a range. */
 export interface VoterTarget {
-  /** Store ids. Some of these stores may have no replica yet. */
+  /** The ids of the stores that should hold the range's voters. Some of these stores may have no replica yet. */
   voters: readonly string[]
-  /** What the range is waiting for before it can satisfy the rules; null if this goal satisfies them. */
+  /** What the range is waiting for before it can satisfy the placement rules; null if this voter set satisfies them. */
   waits: string | null
 }
 
@@ -31,8 +31,8 @@ const SIZE_STEP_MAX = 2
 const ADDED_VOTERS_MAX = 3
 
 /**
- * Measures how concentrated the voters are, as the sum of the squared voter counts per zone. Lower is better, because
- * the loss of one zone then costs fewer voters.
+ * Measures how concentrated a range's voters are, as the sum of the squared voter counts per zone. Lower is better,
+ * because the loss of one zone then costs fewer voters.
  */
 export function crowding(view: PlacementView, voters: readonly string[]): number {
   const counts = new Map<string, number>()
@@ -42,7 +42,7 @@ export function crowding(view: PlacementView, voters: readonly string[]): number
   return sum
 }
 
-/** Returns the lowest possible {@link crowding}, which an even spread over the zones has. */
+/** Returns the lowest possible sum of squared voter counts per zone, which an even spread over the zones achieves. */
 export function leastCrowding(voters: number, zones: number): number {
   const each = Math.floor(voters / Math.max(1, zones))
   const more = voters - each * zones
@@ -59,7 +59,7 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
   const wanted = view.voterCount(range)
   const size = nextCount(now.length, wanted)
   let chosen = fill(view, range, keepable(view, range, now, size), size)
-  // There are too few stores for an intermediate size, so go straight to the target size.
+  // There are too few stores for an intermediate number of voters, so go straight to the target number.
   if (chosen.length < size && wanted < size) chosen = fill(view, range, keepable(view, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
     return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
@@ -75,8 +75,8 @@ function nextCount(now: number, wanted: number): number {
 }
 
 /**
- * Returns at most `size` voters to keep. If too many would be replaced in one change, some that must leave stay for
- * now.
+ * Returns at most `size` current voters to keep. If too many voters would be replaced in one configuration change, some
+ * that must leave are kept until a later change.
  */
 function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => view.keeps(id, range))
@@ -88,8 +88,8 @@ function keepable(view: PlacementView, range: RangeView, now: readonly string[],
 }
 
 /**
- * Picks the surplus voter to remove: preferably a dead one, then one on an unusable store, then one in a crowded zone.
- * The leader goes last.
+ * Picks the surplus voter to remove: preferably a dead one, then one on an unusable store, then one in a zone with many
+ * voters. The leader is picked last.
  */
 function mostDispensable(view: PlacementView, range: RangeView, voters: readonly string[]): string {
   const { service } = range.descriptor

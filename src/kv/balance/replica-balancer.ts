@@ -9,7 +9,7 @@ export interface Step {
   reason: string
 }
 
-/** Maximum number of learners that one range catches up concurrently. */
+/** Maximum number of learners of one range that may be catching up at the same time. */
 const CONCURRENT_LEARNERS_MAX = 3
 
 /** Returns the balancer that is responsible for the range's next membership change, or null if none is needed. */
@@ -42,7 +42,10 @@ export function membershipStep(view: ClusterView, range: RangeView): Step | null
   return late.length > 0 ? setLearners(view, range, goal.voters, []) : exchangeVoters(view, range, now, goal.voters)
 }
 
-/** Adds learners on `fresh` and wherever a rule requires one, and removes learners that are no longer needed. */
+/**
+ * Adds learners on the stores in `fresh` and wherever a placement rule requires one, and removes learners that are no
+ * longer needed.
+ */
 function setLearners(
   view: ClusterView,
   range: RangeView,
@@ -91,8 +94,8 @@ function exchangeVoters(
 }
 
 /**
- * Describes what a range with a pending membership change is waiting for; 'its turn' if only the balancers' limits
- * delay it.
+ * Describes what a range with a pending membership change is waiting for. Returns 'its turn' if only the balancers'
+ * concurrency limits delay the change.
  */
 export function waitsFor(view: ClusterView, range: RangeView): string {
   if (range.leaderStore === null) return 'a leader'

@@ -36,13 +36,13 @@ export class CopyLimiter {
     this.#perStoreMax = perStoreMax
   }
 
-  /** Counts a copy that is already in flight. */
+  /** Counts a replica copy that is already in progress. */
   add(store: string): void {
     this.#sum++
     this.#byStore.set(store, (this.#byStore.get(store) ?? 0) + 1)
   }
 
-  /** Reserves a new copy. Returns false if a limit is reached. */
+  /** Reserves capacity for copying one more replica to the store. Returns false if a concurrency limit is reached. */
   take(store: string): boolean {
     if (this.#sum >= this.#max || (this.#byStore.get(store) ?? 0) >= this.#perStoreMax) return false
     this.add(store)
@@ -50,7 +50,7 @@ export class CopyLimiter {
   }
 }
 
-/** Rounds down to an odd number, but at least 1, because a range without voters would be lost. */
+/** Rounds a voter count down to an odd number, but not below 1, because a range without voters would be lost. */
 export function oddAtMost(count: number): number {
   return Math.max(1, count % 2 === 0 ? count - 1 : count)
 }
@@ -60,7 +60,10 @@ interface Stores {
   learner: readonly string[]
 }
 
-/** Caches the result by descriptor, which is immutable. One planning round needs it many times. */
+/**
+ * Caches each range's lists of stores by its descriptor, which is immutable. One planning round needs these lists many
+ * times.
+ */
 const known = new WeakMap<RangeView['descriptor'], Stores>()
 
 export function storesOf(range: RangeView, role: 'voter' | 'learner'): readonly string[] {

@@ -6,7 +6,10 @@ import { CUT_BYTES_MAX } from '../range/boundary.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 import { checkRules, isEnabled, RULES, type Rules, SERVICE_RULES, type ServiceRules, serviceRules } from './rules.ts'
 
-/** A rule as operators set it and as it is stored: a name such as `services.inbox.voters`, and its value as text. */
+/**
+ * A balancer rule as operators set it and as it is stored: a name such as `services.inbox.voters`, and its value as
+ * text.
+ */
 export type RuleText = readonly [name: string, text: string]
 
 /**

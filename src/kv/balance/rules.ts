@@ -1,11 +1,11 @@
 import { BrokerError } from '../../base/errors.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
-/** The targets and limits of the balancers. They are stored in the meta range. */
+/** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
   /**
-   * Balancers are on by default, except `merge`. `catch-up` completes changes that others began, so it cannot be
-   * disabled.
+   * Which balancers are enabled. All are on by default, except `merge`. The `catch-up` balancer completes changes that
+   * others began, so it cannot be disabled.
    */
   enabled: Partial<Record<BalancerName, boolean>>
   /** Overrides of {@link SERVICE_RULES}, by service. */
@@ -14,25 +14,31 @@ export interface Rules {
   replaceDeadAfterMs: number
   /** After a descriptor change or an election, non-urgent balancers leave the range alone for this long. */
   coolDownMs: number
-  /** Two idle neighbours are merged only if neither has changed for this long. */
+  /** Two idle adjacent ranges are merged only if neither has changed for this long. */
   mergeCoolDownMs: number
   /** Maximum concurrent replica copies, in the cluster and to one store. */
   copiesMax: number
   copiesPerStoreMax: number
-  /** Maximum proposals per round across all stores, not counting those of the `drain` balancer. */
+  /** Maximum balancer proposals per planning round across all stores, not counting those of the `drain` balancer. */
   proposalsMax: number
   /** A replica that lags by at most this many entries counts as caught up. */
   caughtUpEntries: number
   /** A store with less free space gets no new replicas or leaders. On a small disk, 40 % free is sufficient. */
   freeBytesMin: number
-  /** Differences in replica or leader counts are tolerated below this percentage of the mean, and always below 2. */
+  /**
+   * Differences between stores in replica or leader counts are tolerated below this percentage of the mean count. A
+   * difference of 1 is always tolerated.
+   */
   slackPercent: number
 }
 
 export interface ServiceRules {
-  /** The desired number of voters. The actual number is odd and limited by the number of live stores. */
+  /** The desired number of voters per range. The actual number is odd and limited by the number of live stores. */
   voters: number
-  /** Every store with one of these roles holds a replica, which is a learner unless it is a voter. */
+  /**
+   * Every store with one of these roles holds a replica of each of the service's ranges, as a learner unless it is
+   * already a voter.
+   */
   learnersOn: readonly string[]
   /** A range larger than this is split in the middle. */
   splitBytes: number
@@ -42,7 +48,10 @@ export interface ServiceRules {
   rangesMax: number
   /** Keys at which ranges are always split, in ascending order. */
   preSplit: readonly Uint8Array[]
-  /** Neighbours may be merged if together they are smaller than this and have under a quarter of `splitLoad`. */
+  /**
+   * Two adjacent ranges may be merged if together they are smaller than this and have less than a quarter of the load
+   * at which a range is split.
+   */
   mergeBytes: number
 }
 
@@ -58,7 +67,7 @@ export const SERVICE_RULES: ServiceRules = {
 
 export const RULES: Rules = {
   enabled: {},
-  // The meta range is a single small range, so extra voters cost almost nothing.
+  // The cluster's metadata is a single small range, so extra voters for it cost almost nothing.
   services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },
   replaceDeadAfterMs: 15 * 60_000,
   coolDownMs: 30_000,

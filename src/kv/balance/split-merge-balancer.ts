@@ -25,7 +25,7 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
   const { splitLoad } = view.service(range)
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
-  // Splitting gains nothing if only one store can lead the parts.
+  // Splitting by load gains nothing if only one store can lead the resulting ranges.
   if (load <= splitLoad || !canShare(view, range) || !maySplit(view, range, key)) return null
   const reason = `splitting because its load of ${Math.round(load)} requests per second exceeds ${splitLoad}`
   return { action: { type: 'split', key }, reason }
@@ -60,7 +60,7 @@ export function rightNeighbours(ranges: readonly RangeView[]): Map<string, Range
   return result
 }
 
-/** True if more than one store could lead the parts of a split. */
+/** True if more than one store could lead the ranges that result from a split. */
 function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
   return view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(descriptor.service)).length > 1
 }

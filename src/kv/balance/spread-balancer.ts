@@ -48,8 +48,8 @@ export function spreadStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Returns all voter moves that `better` accepts. A voter on a dead store is not moved for balance, since it may return
- * soon.
+ * Returns all moves of a voter between stores that the predicate `better` accepts. A voter on a dead store is not moved
+ * for balance, since the store may return soon.
  */
 function swapsOf(
   view: ClusterView,
@@ -68,7 +68,8 @@ function swapsOf(
 }
 
 /**
- * Returns the next step of a voter move. The target is first added as a learner, and promoted once it has caught up.
+ * Returns the next step in moving a voter between stores. The target store first gets a learner, which is promoted once
+ * it has caught up.
  */
 function swapStep(view: ClusterView, range: RangeView, from: string, to: string, reason: string): Step | null {
   const { service } = range.descriptor

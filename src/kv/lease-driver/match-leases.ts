@@ -16,25 +16,30 @@ export interface MatchLeasesOptions {
   lease?: LeaseOptions
 }
 
-/** A key span whose routes may be matched for QoS 1 and 2 until the monotonic time `untilMs`. */
+/**
+ * A key span whose subscription routes may be used to match QoS 1 and 2 publishes until the monotonic time `untilMs`.
+ */
 export interface LeasedSpan {
   range: string
-  /** Inclusive; undefined = from the first key. */
+  /** The span's inclusive start key; undefined if the span starts at the beginning of the key space. */
   start: Uint8Array | undefined
-  /** Exclusive; undefined = to the last key. */
+  /** The span's exclusive end key; undefined if the span reaches the end of the key space. */
   end: Uint8Array | undefined
   untilMs: number
 }
 
-/** A longer suspend of the machine invalidates the leases. */
+/** If the machine was suspended for longer than this, all match leases are invalidated. */
 const SUSPEND_MS_MAX = 20
-/** Minimum interval between timer ticks, so that renewals that are due together share one frame. */
+/** Minimum interval between timer ticks, so that lease renewals that are due together share one network frame. */
 const TICK_MS_MIN = 20
-/** Minimum interval between on-demand requests for all missing leases. */
+/** Minimum interval between on-demand requests for the match leases that this node lacks. */
 const WANT_MS = 20
 const WARN_MS = 10_000
 
-/** Histogram buckets in seconds. A response is normally held for one round trip, and at worst until a lease expires. */
+/**
+ * Histogram buckets, in seconds, for the delay of a route change's response. The delay is normally one round trip, and
+ * at worst lasts until a lease expires.
+ */
 const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 1.6]
 
 /**
@@ -49,7 +54,7 @@ export class MatchLeases implements MetricSource {
   readonly #replicas = new Map<string, LeasedReplica>()
   readonly #listeners: (() => void)[] = []
   readonly #held = new Histogram(HELD_SECONDS)
-  /** The clock's total suspended time when it was last read. */
+  /** The total time for which the machine had been suspended when the clock was last read. */
   #suspendedMs: number
   #incarnation: number
   #nextMs = Number.POSITIVE_INFINITY
@@ -63,8 +68,8 @@ export class MatchLeases implements MetricSource {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
-    // Start at a random base, so that a lease granted to an earlier process or replica is never taken for a current
-    // one.
+    // Incarnation numbers start at a random base, so that a lease granted to an earlier process or replica is never
+    // mistaken for a current one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#context = {
       name,
@@ -81,7 +86,7 @@ export class MatchLeases implements MetricSource {
     }
   }
 
-  /** Attaches lease handling to a replica of the service. */
+  /** Attaches match lease handling to a newly opened replica. */
   readonly watch: WatchReplicas = (replica) => {
     const leased = new LeasedReplica(replica, this.#context, ++this.#incarnation)
     this.#replicas.set(replica.id, leased)
@@ -90,7 +95,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Returns monotonic ms to compare with {@link spans}. If the machine was suspended, all leases are invalidated first.
+   * Returns the monotonic time in ms, to compare with lease expiry times. If the machine was suspended, all leases are
+   * invalidated first.
    */
   now(): number {
     const { clock } = this.#options
@@ -115,12 +121,12 @@ export class MatchLeases implements MetricSource {
     })
   }
 
-  /** Calls `listener` when {@link spans} shrink or a lease becomes valid. It is not called for renewals. */
+  /** Calls `listener` when the leased key spans shrink or a lease becomes valid. Lease renewals do not call it. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
   }
 
-  /** Requests all missing leases immediately, because a publish is waiting for them. */
+  /** Requests all missing match leases immediately, because a publish is waiting for them. */
   want(): void {
     const nowMs = this.now()
     if (nowMs - this.#wantedMs < WANT_MS || this.#stopped) return

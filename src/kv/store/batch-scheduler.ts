@@ -7,14 +7,14 @@ import type { RunQueue } from './run-queue.ts'
 import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-batch.ts'
 
 /**
- * How long the writes of committed entries, which are already visible from memory, may wait to share a more urgent
- * batch, in ms.
+ * How long, in ms, the writes of committed entries may wait to share a disk write with a more urgent batch. Readers
+ * already see those writes from memory.
  */
 const LAZY_MS = 20
 
 /** Is notified of the result of each write batch. `StoreLoop` implements it. */
 export interface BatchListener {
-  /** `callbacks` are the functions that were waiting for the batch to be written. */
+  /** Called when a batch is on disk. `callbacks` are the functions that were waiting for that batch. */
   onBatchWritten(callbacks: readonly (() => void)[]): void
   onBatchFailed(error: Error): void
 }
@@ -27,17 +27,17 @@ export interface BatchSchedulerOptions {
 }
 
 /**
- * Collects writes and decides when to send them to the engine. Only one batch is in flight, so a slower disk gets
- * larger batches.
+ * Collects writes into batches and decides when to send each batch to the storage engine. Only one batch is in flight,
+ * so a slower disk gets larger batches.
  */
 export class BatchScheduler {
   /** The writes collected for the next batch. */
   writeBatch: WriteBatch = emptyWriteBatch()
-  /** Whether a batch is in flight. */
+  /** Whether the storage engine is currently writing a batch. */
   writing = false
   readonly #options: BatchSchedulerOptions
   readonly #meter = new BatchMeter()
-  /** Whether the next batch is ready and waits only for the one in flight. */
+  /** Whether the next write batch is ready and waits only for the batch in flight to complete. */
   #due = false
   /** Deadline for writing a batch that holds only deferrable writes; 0 if there is none. */
   #lazyMs = 0
@@ -60,8 +60,8 @@ export class BatchScheduler {
   }
 
   /**
-   * Called at the end of a loop iteration. Writes the batch unless it can be deferred. Nothing is deferred
-   * while the store is closing.
+   * Called at the end of a store loop iteration. Writes the collected batch unless it can be deferred. Nothing is
+   * deferred while the store is closing.
    */
   endIteration(closing: boolean): void {
     if (!hasWrites(this.writeBatch)) return
@@ -93,14 +93,14 @@ export class BatchScheduler {
     )
   }
 
-  /** Called when a batch completes. Starts the next one if it was waiting only for that. */
+  /** Called when a write batch completes. Starts the next batch if it was waiting only for the disk to become free. */
   follow(): void {
     if (this.#due || this.writeBatch.batchFull) this.write()
   }
 
   /**
-   * Schedules the loop iteration that starts the next batch. `others` means that some replicas have work not yet in the
-   * batch.
+   * Schedules the store loop iteration that starts the next write batch. `others` is true if some replicas have work
+   * that is not in the batch yet.
    */
   plan(others: boolean): void {
     const pending = hasWrites(this.writeBatch) && !this.#due
@@ -116,7 +116,7 @@ export class BatchScheduler {
     this.#meter.collect(sink)
   }
 
-  /** Cancels the scheduled wake-up. */
+  /** Cancels the timer that would write a deferred batch. */
   stop(): void {
     this.#stopTimer?.()
     this.#stopTimer = null

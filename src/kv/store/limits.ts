@@ -6,12 +6,12 @@ export interface StoreLimits {
   commandsMax: number
   bytesMax: number
   /**
-   * Maximum commands and bytes per log entry. This bounds a loop iteration and the delay of a heartbeat. A single
-   * client batch is never split. Default 4,096 and 1 MiB.
+   * Maximum commands and bytes per Raft log entry. This bounds the duration of a store loop iteration and the delay of
+   * a heartbeat. A single client batch is never split. Default 4,096 and 1 MiB.
    */
   entryCommandsMax: number
   entryBytesMax: number
-  /** Maximum scheduled commands per entry. Default 256. */
+  /** Maximum number of time-triggered commands, such as session expiries, in one log entry. Default 256. */
   dueMax: number
   /**
    * Bytes of applied log entries kept so that a replica that was briefly offline can catch up without a snapshot.

@@ -77,7 +77,10 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
     else runQueue.wake(replica)
   }
 
-  /** Builds a RANGE_NOT_FOUND error, with the local range that now contains `key` as a hint. */
+  /**
+   * Builds a RANGE_NOT_FOUND error. The error names the local range that now contains `key`, so that the client can
+   * reroute.
+   */
   #notFound(which: string, key: Uint8Array = FIRST_KEY): BrokerError {
     const descriptors = this.knownRanges().filter((each) => within(key, each))
     const hint = descriptors.length === 0 ? null : { descriptors }

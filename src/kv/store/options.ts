@@ -14,8 +14,8 @@ export interface StoreOptions {
   engine: Engine
   clock: Clock
   /**
-   * Receives the time of each replica's last applied entry. The time of a range never goes back, so `clock` must not stay
-   * behind it: deadlines would stall, and new messages would look older than stored ones.
+   * Receives the timestamp of each replica's last applied entry. A range's timestamps never decrease, so the node's
+   * clock must catch up with them: otherwise deadlines would stall, and new messages would look older than stored ones.
    */
   observeTime?: (timeMs: number) => void
   random: Random
@@ -29,8 +29,8 @@ export interface StoreOptions {
   /** Schedules an iteration of the store loop. Default setImmediate. */
   defer?: (callback: () => void) => void
   /**
-   * Called after a failed write. The disk's contents are then unknown, so the process must exit. By default the store
-   * only rejects all requests.
+   * Called after a failed disk write. The disk's contents are then unknown, so the process must exit. By default the
+   * store only rejects all requests.
    */
   fatal?: (error: Error) => void
   /** For tests: applies each entry after an encode and decode round trip, to verify the codecs. */
@@ -39,7 +39,9 @@ export interface StoreOptions {
   streamLimits?: Partial<StreamLimits>
   pressureLimits?: Partial<PressureLimits>
   raftLimits?: Partial<RaftLimits>
-  /** Sends packets to another store. It may lose, delay or duplicate them. By default packets are dropped. */
+  /**
+   * Sends packets to another store. The transport may lose, delay or duplicate them. By default packets are dropped.
+   */
   send?: (store: string, packets: readonly Packet[]) => void
   /** Returns all currently known stores. By default only the stores in local range descriptors are contacted. */
   stores?: () => readonly string[]
@@ -59,6 +61,6 @@ export interface ServeOptions<Command> {
   /** Estimates the size of a command for the queue limits. Default 64 bytes. */
   commandBytes?: (command: Command) => number
   clientLimits?: Partial<ClientLimits>
-  /** See {@link OpenOptions.watch}. */
+  /** Called for each local replica when it opens, to attach a watcher of its Raft events. Default: none. */
   watch?: WatchReplicas
 }

@@ -7,14 +7,14 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaWatcher } from './replica/watcher.ts'
 import type { RunQueue } from './run-queue.ts'
 
-/** The view of a replica that lease grantors and holders get; see `kv/lease`. */
+/** The view of a replica that the code which grants and holds leases gets; see `kv/lease`. */
 export interface WatchedReplica {
   readonly id: string
   readonly group: RaftGroup
   readonly range: {
-    /** The descriptor that clients currently see. */
+    /** The range descriptor that clients currently see. */
     readonly descriptor: RangeDescriptor
-    /** The descriptor as of the last applied entry. */
+    /** The range descriptor as of the last applied log entry. */
     readonly latest: RangeDescriptor
     readonly halted: string | null
     readonly reader: Reader

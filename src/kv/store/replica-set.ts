@@ -47,10 +47,16 @@ import { RESPONSE_CODEC } from './transport/response-codec.ts'
 
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
-/** Maximum boundaries carried over from interrupted snapshot installs. An install marker can hold only a few. */
+/**
+ * Maximum number of key spans left by interrupted snapshot installs that a new install still clears. The on-disk record
+ * of an install can hold only a few.
+ */
 const BOUNDARIES_KEPT_MAX = 3
 
-/** The replicas of one service on this store. It opens, creates and destroys them, and keeps their keys from overlapping. */
+/**
+ * The replicas of one service on this store. This class opens, creates and destroys them, and keeps their key spans
+ * from overlapping.
+ */
 export class ReplicaSet implements ReplicaOwner {
   readonly coprocessor: ErasedCoprocessor
   readonly observer: RangeObserver<unknown>
@@ -60,8 +66,8 @@ export class ReplicaSet implements ReplicaOwner {
   readonly #initialized = new Map<string, Replica>()
   readonly #uninitialized = new Map<string, UninitializedReplica>()
   /**
-   * Tombstones created since startup, which may not be on disk yet. Recreating a replica under a removed id could let
-   * it vote twice.
+   * Records of the replicas destroyed since startup, which may not be on disk yet. Recreating a replica under a removed
+   * id could let it vote twice.
    */
   readonly #tombstones = new Map<string, ReplicaTombstone>()
 
@@ -112,8 +118,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeTombstone(0, null) })
     const isHere = ({ descriptor }: StoredRange) => descriptor.replicas.some(({ store }) => store === storeId)
     for (const each of ranges) {
-      // The replica applied its own removal but the process stopped before destroying it. Tombstone every id used so
-      // far.
+      // The replica applied its own removal, but the process stopped before destroying it. The tombstone covers every
+      // replica id that the range has used so far.
       if (!isHere(each)) {
         this.#erase(each.descriptor, each.log, {
           replica: storedConfig(engine, each.descriptor).next - 1,
@@ -136,27 +142,29 @@ export class ReplicaSet implements ReplicaOwner {
     }
   }
 
-  /** Returns the writes that start the Raft log of a split's child. They go in the same batch as the split. */
+  /**
+   * Returns the writes that create the Raft log of the new range of a split. They go in the same batch as the split.
+   */
   beginChild({ descriptor, applied }: RangeChild): Write[] {
     return RangeLog.begin(this.#context.engine, descriptor.id, applied.index, FIRST_TERM).writes
   }
 
-  /** Opens the child of a split once its records are written. */
+  /** Opens the replica of the new range of a split, once its records are written. */
   openChild(child: RangeChild, leads: boolean): Replica {
     const { id } = child.descriptor
     const log = RangeLog.open(this.#context.engine, id)
     assert(log !== null, `The split must have created the log of range "${id}"`)
     const localReplica = this.#openRange({ ...child, log }, child.streams)
-    // The parent's leader campaigns first, to avoid an election timeout. It still needs the votes of the other
-    // replicas.
+    // After a split, the leader of the original range immediately campaigns in the new range, to avoid an election
+    // timeout. It still needs the votes of the other replicas.
     if (leads) localReplica.group.step({ type: 'campaign' })
     this.#router.opened(localReplica)
     return localReplica
   }
 
   /**
-   * Handles a descriptor sent by another store, and creates an uninitialized replica if the descriptor places one here.
-   * Returns the replica's id if it has been destroyed although the group still counts on it, and otherwise 0.
+   * Handles a range descriptor sent by another store, and creates an uninitialized replica if the descriptor lists this
+   * store. Returns the replica's id if the replica has been destroyed although it is still a member, and otherwise 0.
    */
   handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -164,7 +172,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (own === undefined) return 0
     const here = this.replica(descriptor.id)
     if (here !== undefined) {
-      // A higher replica id for this store proves that the existing replica was removed.
+      // If the descriptor gives this store a higher replica id, the existing local replica must have been removed from
+      // the group.
       if (here.group.replica < own.replica) this.remove(here)
       return 0
     }
@@ -175,7 +184,8 @@ export class ReplicaSet implements ReplicaOwner {
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
     if (own.role === 'voter' && (this.#context.lossy || hasLost(engine))) {
-      // A voter must have had state on this store, so that state is among the lost writes.
+      // A voter must once have had state on this store. That state is missing, so it was among the writes that the disk
+      // lost.
       this.#dropUntrusted(descriptor, own.replica, LOSS)
       return own.replica
     }
@@ -229,8 +239,9 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the local replica of the range that `by` is merging, once it has applied its `freeze` entry. Until then,
-   * returns 'waits' and wakes `by` on each step. Returns null if there is no such replica.
+   * Returns the local replica of the right-hand range of a merge, once it has applied its `freeze` entry. Until then,
+   * returns 'waits' and wakes the left-hand replica `by` whenever the right-hand one advances. Returns null if there is
+   * no such replica.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -238,15 +249,18 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // The log up to the freeze is on this disk. Wake the right replica only once: each of its steps wakes `by`, so they
-    // would loop.
+    // The right-hand replica has its log up to the freeze entry on this disk. Wake that replica only once: it wakes the
+    // left-hand replica whenever it advances, so the two would wake each other forever.
     localReplica.group.learnCommitted(index, term)
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'
   }
 
-  /** Removes a replica whose range was merged into the local range `by`. Its data stays. */
+  /**
+   * Removes a replica whose range was merged into the local range `by`. The replica's data stays, and now belongs to
+   * `by`.
+   */
   absorb(range: string, by: RangeDescriptor): void {
     const localReplica = this.#initialized.get(range)!
     this.#closeReplica(localReplica, `was merged into range "${by.id}"`, false)
@@ -264,7 +278,10 @@ export class ReplicaSet implements ReplicaOwner {
     }
   }
 
-  /** Decides whether to accept a snapshot offer. If so, closes the replica and returns the receiver. */
+  /**
+   * Decides whether to accept an offered snapshot. If so, closes the replica and returns the receiver that installs the
+   * snapshot.
+   */
   admit(offer: SnapshotOffer): SnapshotAdmission | 'needless' | { refused: string } {
     const { descriptor, snapshot, to, term } = offer
     const localReplica = this.replica(descriptor.id)
@@ -274,7 +291,7 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // A replica that was cleared for a newer snapshot still needs one, but cannot use this one.
+      // A replica that was cleared for a newer snapshot still needs a snapshot, but cannot use this older one.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
@@ -373,7 +390,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Destroys a replica that may have lost votes or acknowledged entries, and so must not vote. The leader replaces it.
+   * Destroys a replica that may have lost votes or acknowledged entries, and so must not vote. The range's leader then
+   * replaces the replica.
    */
   #dropUntrusted(descriptor: RangeDescriptor, replica: ReplicaId, reason: string): void {
     const message = 'Replica dropped: it will be rebuilt from the other replicas'
@@ -387,7 +405,7 @@ export class ReplicaSet implements ReplicaOwner {
     if (gone !== null) this.#tombstones.set(id, gone)
     const writes: FamilyWrite[] = []
     const bounds = { start: from, end: to }
-    // Spare the keys that another replica now owns after a split or merge.
+    // Do not delete the keys that another local replica now owns after a split or merge.
     for (const { start = FIRST_KEY, end = LATE_KEY } of subtract(bounds, this.#covering(bounds))) {
       writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end } })
     }
@@ -412,8 +430,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the key spans to clear before a snapshot install: the replica's own, or those left by an interrupted
-   * install.
+   * Returns the key spans to clear before installing a snapshot: the replica's current span, or the spans left by an
+   * interrupted install.
    */
   #spansToClear(localReplica: ReplicaHandle, descriptor: RangeDescriptor): Bounds[] {
     if (localReplica instanceof Replica) return [this.#boundsOf(localReplica)]

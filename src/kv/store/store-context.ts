@@ -20,8 +20,8 @@ export interface StoreContext {
   readonly streamLimits: Partial<StreamLimits>
   readonly raftLimits: Partial<RaftLimits>
   /**
-   * Whether the disk has lost acknowledged writes. If so, only ranges without other voters may keep their remaining
-   * data.
+   * Whether the disk has lost acknowledged writes. If so, replicas are dropped and rebuilt, except in ranges that have
+   * no other voter.
    */
   readonly lossy: boolean
   readonly decodeAlways: boolean
@@ -38,7 +38,10 @@ export interface StoreContext {
   readonly freeSpace: FreeSpaceMonitor
 }
 
-/** Is notified when a replica has been created, or reopened after a snapshot install. `RaftRouter` implements it. */
+/**
+ * Is notified when a replica has been created, or reopened after a snapshot install. `RaftRouter` implements this
+ * interface.
+ */
 export interface ReplicaOpenListener {
   opened(replica: ReplicaHandle): void
 }

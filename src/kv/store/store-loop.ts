@@ -34,7 +34,7 @@ export class StoreLoop implements BatchListener {
   readonly #batches: BatchScheduler
   readonly #outbox: PacketOutbox
   readonly #ticker: RaftTicker
-  /** Fires when the scheduled commands of some range, such as expiry and wills, may be due. */
+  /** Fires when the time-triggered commands of some range, such as session expiry and will messages, may be due. */
   readonly #dueTimer: DeadlineTimer
   #dueFired = false
   #cancelSnapshotTimer: (() => void) | null = null
@@ -91,8 +91,8 @@ export class StoreLoop implements BatchListener {
     if (this.#state.phase === 'closed') return
     for (const callback of callbacks) callback()
     this.#batches.follow()
-    // Advance now, so that requests waiting for this batch do not also wait for the next iteration. New commands keep
-    // accumulating.
+    // Advance the replicas now, so that requests waiting for this write batch do not also wait for the next loop
+    // iteration. New commands keep accumulating.
     this.#advance(this.#options.clock.now(), false)
     this.#afterIteration()
   }
@@ -123,7 +123,8 @@ export class StoreLoop implements BatchListener {
   /** Advances every replica that has work. If `proposes` is set, queued commands are proposed too. */
   #advance(nowMs: number, proposes: boolean): void {
     for (const replica of this.#runQueue.takeReplicas()) {
-      // A single replica waits only for the disk, so let its commands accumulate until the batch in flight completes.
+      // A range with one replica waits only for the disk, so let its commands accumulate until the write batch in
+      // flight completes.
       if (proposes && this.#batches.writing && replica.group.singleReplica && !replica.batchFull)
         this.#runQueue.add(replica)
       else this.#advanceRange(replica, nowMs, proposes)

@@ -72,7 +72,7 @@ export class Store implements MetricSource {
     return client
   }
 
-  /** Like {@link serve}, but returns the local transport instead of a client. */
+  /** Opens or creates the ranges of a service, and returns the in-process transport to their local replicas. */
   open<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
@@ -164,7 +164,9 @@ export class Store implements MetricSource {
     collectStore(sink, engine, this.ranges(), snapshots.counts, batches)
   }
 
-  /** Rejects new requests, finishes queued work, then closes clients and observers. The engine stays open. */
+  /**
+   * Rejects new requests, finishes queued work, then closes range clients and observers. The storage engine stays open.
+   */
   async close(): Promise<void> {
     if (this.#context.state.phase === 'closed') return
     const drained = this.#loop.drain()
@@ -189,8 +191,8 @@ export class Store implements MetricSource {
   }
 
   /**
-   * Hints that another store may be dead, because its connection broke or gossip suspects it. Ranges that it leads
-   * start an election early, unless a message from it arrives first.
+   * Reports that another store may be dead, because its connection broke or gossip suspects it. Ranges led by that
+   * store start an election early, unless a message from the leader arrives first.
    */
   suspect(store: string): void {
     if (this.#context.state.phase !== 'open') return

@@ -9,7 +9,9 @@ const TICK_MS = 100
 /** Interval of the consistency and stale replica checks, in ms. */
 const ROUND_MS = 10_000
 
-/** Drives Raft ticks and periodic checks. Single-replica and quiesced groups get no ticks. */
+/**
+ * Drives Raft ticks and the periodic replica checks. Groups that have one replica or are idle (quiesced) get no ticks.
+ */
 export class RaftTicker {
   readonly #context: StoreContext
   readonly #registry: ReplicaRegistry
@@ -25,7 +27,10 @@ export class RaftTicker {
     this.#consistencyCheck = new ConsistencyCheck(context.storeId, registry, context.outbox)
   }
 
-  /** Starts the timers if this replica needs them. Called whenever a replica has advanced. */
+  /**
+   * Starts the Raft tick and periodic check timers if this replica needs them. Called whenever the store loop has
+   * advanced a replica.
+   */
   start({ group }: ReplicaHandle): void {
     if (group.singleReplica) return
     this.#round()

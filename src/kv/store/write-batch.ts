@@ -1,27 +1,33 @@
 import type { Batch, Family, Write } from '../engine/engine.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
 
-/** A batch with this many data writes is no longer deferred, even if no request waits for it. */
+/** A write batch with this many data writes is written without further delay, even if no request waits for it. */
 const LAZY_WRITES_MAX = 4_096
 
-/** The writes collected for the next engine batch, and the callbacks that depend on it. */
+/** The writes collected for the storage engine's next batch, and the callbacks that wait for that batch. */
 export interface WriteBatch {
   raft: Write[]
   meta: Write[]
   data: Write[]
   /** The column family of each slice of `data`. */
   families: { family: Family; from: number; until: number }[]
-  /** Writes that create or destroy whole replicas. They go after all others. */
+  /** Writes that create or destroy whole replicas. They are placed after all other writes of the batch. */
   last: FamilyWrite[]
   /** Whether the batch must be synced, because a vote, an acknowledgement or a client response depends on it. */
   sync: boolean
-  /** Whether something is waiting for the batch to become readable. */
+  /**
+   * Whether the batch must be written without delay, because something waits to read its writes from the storage
+   * engine.
+   */
   urgent: boolean
   /** Whether the batch is large enough to start as soon as the one in flight completes. */
   batchFull: boolean
-  /** Called in order once the batch is readable and, if it was synced, durable. */
+  /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
-  /** Completions of entries that are now visible. All observers are notified before any response is sent. */
+  /**
+   * Notifications and responses for applied entries whose writes are now readable. All observers are notified before
+   * any response is sent.
+   */
   completions: Completion[]
 }
 

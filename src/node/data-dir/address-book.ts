@@ -7,11 +7,11 @@ import { isAddress } from '../../cluster/underlay/core/member.ts'
 import type { Address, UnderlayPort } from '../../cluster/underlay/index.ts'
 import { endpointOf } from '../../cluster/underlay/shell/addresses.ts'
 
-/** Another node, as it was last seen alive. */
+/** The name and address that another node had when it was last seen alive. */
 export interface KnownNode {
   id: string
   name: string
-  /** Its gossip address. */
+  /** The node's gossip address. */
   address: Address
 }
 
@@ -46,7 +46,10 @@ export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: L
   return underlay.on(update)
 }
 
-/** Returns no entries if the file is missing or damaged: it is only a safeguard, and is not synced. */
+/**
+ * Reads the recorded addresses of the other nodes. Returns none if the file is missing or damaged, because the file is
+ * only a safeguard and is not synced.
+ */
 export function readAddresses(dataPath: string): KnownNode[] {
   try {
     const entries: KnownNode[] = JSON.parse(readFileSync(join(dataPath, FILE), 'utf8'))

@@ -30,7 +30,7 @@ export class ClockFile {
     this.#tick()
   }
 
-  /** Writes the last checkpoint. */
+  /** Writes a final checkpoint of the cluster time at shutdown. */
   async close(): Promise<void> {
     this.#unwatch()
     this.#cancelTimer()
@@ -43,7 +43,7 @@ export class ClockFile {
     this.#cancelTimer = this.clock.after(CHECKPOINT_MS, () => this.#tick())
   }
 
-  /** At most one write is in flight, and one more is queued. */
+  /** Saves a checkpoint of the cluster time. At most one file write is in flight, and at most one more is queued. */
   #save(): void {
     if (this.#isQueued) return
     this.#isQueued = true
@@ -52,7 +52,8 @@ export class ClockFile {
 
   async #write(): Promise<void> {
     this.#isQueued = false
-    // Cluster time is read first, so that a pause between the two readings cannot move it forward.
+    // Read the cluster time before the machine's time, so that a pause between the two readings cannot move the
+    // restored cluster time forward.
     const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
     try {
       await writeFile(`${this.#file}.new`, `${JSON.stringify(checkpoint)}\n`, { mode: 0o600, flush: true })

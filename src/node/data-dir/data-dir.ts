@@ -31,8 +31,8 @@ export const FORMAT = 1
 export const LOG_FILE = 'flockmq.log'
 const FORMAT_FILE = 'flockmq.json'
 /**
- * Entries allowed in a directory without a format file: files that are created before it, and `lost+found` of a mount
- * point.
+ * Entries that a data directory may contain before `flockmq.json` exists: files that are created earlier, and the
+ * `lost+found` of a mount point.
  */
 const NEUTRAL = new Set([KERNEL_LOCK_FILE, LOCK_FILE, LOG_FILE, `${LOG_FILE}.1`, `${FORMAT_FILE}.new`, 'lost+found'])
 
@@ -116,7 +116,7 @@ function makeDirectory(path: string): void {
   }
 }
 
-/** Reads the node id from the format file. Returns null if the file does not exist yet. */
+/** Reads the node id from `flockmq.json`. Returns null if that file does not exist yet. */
 function readFormat(path: string): HostId | null {
   const file = join(path, FORMAT_FILE)
   let text: string
@@ -148,8 +148,8 @@ function readFormat(path: string): HostId | null {
 }
 
 /**
- * Creates the format file with a new node id. It is written to a temporary file and renamed, so that a crash cannot
- * leave it partial.
+ * Creates `flockmq.json` with a new node id. The content is written to a temporary file and renamed, so that a crash
+ * cannot leave a partial file.
  */
 function writeFormat(path: string): HostId {
   const hostId = randomUUID() as string as HostId

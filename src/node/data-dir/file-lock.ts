@@ -7,7 +7,7 @@ import { closeSync, openSync } from 'node:fs'
 import { createRequire } from 'node:module'
 
 export type LockMode = 'exclusive' | 'shared'
-/** `unsupported`: the platform or the file system has no locks. */
+/** The result of trying to lock a file. `unsupported` means that the platform or the file system has no file locks. */
 export type LockResult = 'locked' | 'busy' | 'unsupported'
 
 const require = createRequire(import.meta.url)
@@ -37,20 +37,23 @@ export function isLocked(path: string, mode: LockMode): boolean {
 }
 
 /**
- * The package has binaries for Linux with glibc, macOS and Windows, on x64 and arm64. Its version 1.6.0 crashes Node 20
- * with a segmentation fault, so keep 1.5 while that is supported.
+ * Locks the file with a native addon, which has binaries for Linux with glibc, macOS and Windows, on x64 and arm64.
+ * Version 1.6.0 of the addon crashes Node 20 with a segmentation fault, so keep 1.5 while Node 20 is supported.
  */
 function lockWithAddon(fd: number, mode: LockMode): LockResult {
   try {
     const addon: { tryLock(fd: number, options: { shared: boolean }): boolean } = require('fs-native-extensions')
     return addon.tryLock(fd, { shared: mode === 'shared' }) ? 'locked' : 'busy'
   } catch (error) {
-    // Windows reports a conflict in this way.
+    // Windows reports a lock held by another process as an EBUSY error.
     return (error as NodeJS.ErrnoException).code === 'EBUSY' ? 'busy' : 'unsupported'
   }
 }
 
-/** Uses `flock` of util-linux or BusyBox. The command locks the open file that it inherits, so the lock outlives it. */
+/**
+ * Locks the file with the `flock` command of util-linux or BusyBox. The command locks the open file that it inherits,
+ * so the lock outlives the command.
+ */
 export function lockWithCommand(fd: number, mode: LockMode): LockResult {
   const { status, stderr } = spawnSync('flock', [mode === 'shared' ? '-s' : '-x', '-n', '3'], {
     stdio: ['ignore', 'ignore', 'pipe', fd],

@@ -7,8 +7,8 @@ import { dataDirectoryError } from './errors.ts'
 const FILE = 'incarnation'
 
 /**
- * Issues this node's lease incarnations. A new one starts with each process, and whenever other nodes have fenced this
- * one. Each number is persisted before it is used, so that none is issued twice.
+ * Issues the incarnation numbers that identify this node in its leases. A new incarnation starts with each process, and
+ * whenever other nodes have fenced this node. Each number is persisted before it is used, so that none is issued twice.
  */
 export class StoredIncarnations {
   readonly #file: string

@@ -23,9 +23,12 @@ export interface LockHolder {
   pid: number
   /** Start time of the process. It distinguishes processes that reuse a pid. */
   mark: string
-  /** URL of its HTTP API. Empty until the API is listening. */
+  /** The URL of the process's HTTP API. Empty until the API is listening. */
   api: string
-  /** Its PID namespace. Absent if it holds no kernel lock: an older release, or a platform without file locks. */
+  /**
+   * The PID namespace of the process. Absent if the process holds no kernel file lock, as in an older release or on a
+   * platform without file locks.
+   */
   namespace?: string
 }
 
@@ -34,17 +37,25 @@ export interface DirectoryLock {
   publish(api: string): void
   /** False if the platform or the file system has no file locks, so that only the pid file protects the directory. */
   readonly heldByKernel: boolean
-  /** Call this when nothing writes to the directory any more. */
+  /** Unlocks the data directory. Call this when nothing writes to the directory any more. */
   release(): void
-  /** For a process that exits while its storage engine is open: removes the pid file, and keeps the kernel lock to the end. */
+  /**
+   * Removes the pid file but keeps the kernel file lock until the process ends. This is for a process that exits while
+   * its storage engine is open.
+   */
   removePidFile(): void
 }
 
 export const LOCK_FILE = 'flockmq.pid'
 export const KERNEL_LOCK_FILE = 'flockmq.lock'
-/** Files that the storage engines lock. They reveal an older release in another container, which takes no lock of its own. */
+/**
+ * Files that the storage engines lock. These locks reveal an older release running in another container, which does not
+ * lock the data directory itself.
+ */
 const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
-/** A command that checks the lock holds it for an instant, so a busy lock is tried again. */
+/**
+ * A CLI command that checks the data directory's lock holds it briefly, so a busy lock is tried up to this many times.
+ */
 const LOCK_ATTEMPTS = 10
 const LOCK_RETRY_MS = 20
 const TAKEOVER_FILE = 'flockmq.pid.takeover'
@@ -111,13 +122,16 @@ export function findHolder(folder: string): LockHolder | null {
   )
 }
 
-/** True if the holder runs in this PID namespace. */
+/** True if the process that holds the data directory is running in this PID namespace. */
 export function isAlive(holder: LockHolder): boolean {
   if (holder.namespace !== undefined && holder.namespace !== pidNamespace()) return false
   return processStartTime(holder.pid) === holder.mark
 }
 
-/** Returns the locked file descriptor, or null if there are no file locks here. */
+/**
+ * Takes the kernel lock on the data directory. Returns the locked file descriptor, or null if file locks are not
+ * supported.
+ */
 function takeKernelLock(folder: string): number | null {
   const path = join(folder, KERNEL_LOCK_FILE)
   for (let attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
@@ -141,11 +155,13 @@ function openLockFile(folder: string, path: string): number {
   }
   if (process.getuid?.() !== 0) return fd
   try {
-    // If a command that root runs is killed, the node's user must still be able to open the file.
+    // Give the lock file to the directory's owner, so that the node's user can still open it if a command run by root
+    // is killed.
     const { uid, gid } = statSync(folder)
     fchownSync(fd, uid, gid)
   } catch {
-    // Root without CAP_CHOWN, or on a file system without owners.
+    // Changing the owner fails for root without CAP_CHOWN, or on a file system without owners. The lock works
+    // regardless.
   }
   return fd
 }
@@ -188,7 +204,7 @@ function replaceStale(folder: string, own: LockHolder): void {
 
 function refuseIfHeld(folder: string, own: LockHolder): void {
   const holder = readFile(folder, LOCK_FILE)
-  // The recorded holder used the kernel lock, which this process now holds, so that holder has exited.
+  // The process in the pid file used the kernel lock, which this process now holds, so that process has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
   if (holder && isAlive(holder)) throw inUse(folder)
   const age = holder === null ? ageMs(join(folder, LOCK_FILE)) : Number.POSITIVE_INFINITY
@@ -234,7 +250,7 @@ function readFile(folder: string, name: string): LockHolder | null {
 
 function ageMs(file: string): number {
   try {
-    // A time in the future means that the clock was set back.
+    // Use the absolute age, because a modification time in the future means that the clock was set back.
     return Math.abs(Date.now() - statSync(file).mtimeMs)
   } catch {
     return Number.POSITIVE_INFINITY

@@ -16,7 +16,7 @@ export interface MaintenanceParts {
   config: Config
   cluster: ClusterNode
   ranges: RangeNode
-  /** Null if this node has no mqtt role. */
+  /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
   plugins: Plugins
   redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null>

@@ -18,7 +18,7 @@ export interface MessagesParts {
   clock: Clock
   /** Maximum size of a packet from a client. */
   packetBytesMax: number
-  /** `node.roles` of this node. */
+  /** The roles of this node, from the `node.roles` setting. */
   roles: readonly string[]
   cluster: RelayParts
 }

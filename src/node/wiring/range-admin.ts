@@ -15,7 +15,7 @@ import type { RangeNode } from '../range-node.ts'
 export interface RangeAdminWiringOptions {
   clock: Clock
   log: Logger
-  /** Called when this node has been decommissioned. It then stops permanently. */
+  /** Called when this node has been decommissioned. The node then stops permanently. */
   depart(): void
 }
 

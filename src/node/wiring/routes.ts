@@ -19,7 +19,7 @@ export interface RouteParts {
   rangeAdmin: RangeAdminServices
   services: Services
   plugins: Plugins
-  /** Null if this node has no mqtt role. */
+  /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
   clock: Clock
   log: Logger

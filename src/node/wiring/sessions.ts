@@ -23,12 +23,12 @@ import type { Services } from '../services.ts'
 
 export interface SessionParts {
   cluster: ClusterNode
-  /** Null if this node has no mqtt role. It then only queries the nodes that do. */
+  /** The MQTT server, or null if this node has no mqtt role and so only queries the nodes that do. */
   mqtt: MqttServer | null
   services: Services
   /** The ranges as their leaders last reported them. */
   gossiped(): readonly ReportedRange[]
-  /** `node.roles` of this node. */
+  /** The roles of this node, from the `node.roles` setting. */
   roles: readonly string[]
   settings: SettingsSource
   events: EventBus

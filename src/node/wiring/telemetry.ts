@@ -67,7 +67,8 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   const { config, clock, log } = parts
   const { url, ...options } = config.metrics.influx
   if (url === null) return null
-  // InfluxDB needs its own monitor, because each read covers the time since the previous read.
+  // The InfluxDB exporter needs its own event loop delay monitor, because each read of a monitor covers the time since
+  // the previous read.
   const delay = new EventLoopDelay()
   delay.start()
   const reader = new MetricReader([delay, own, ...parts.sources], log)

@@ -8,15 +8,15 @@ const GIB = 1024 ** 3
 
 export interface PressureLimits {
   /**
-   * Minimum free bytes for accepting commands that need space. On a small disk it is capped at a quarter of the disk.
-   * If `freeShareMin` gives a larger value, that applies.
+   * Minimum free disk bytes for accepting commands that need space, capped at a quarter of a small disk. If
+   * `freeShareMin` requires more free space, the larger value applies.
    */
   freeBytesMin: number
   /** Minimum free fraction of the disk, 0 to 1. */
   freeShareMin: number
   /** Number of level-0 files above which writes are rejected. RocksDB starts throttling at 20. */
   level0FilesMax: number
-  /** New writes are rejected while a write has been in flight for longer than this. */
+  /** New writes are rejected while a disk write has been in flight for longer than this many ms. */
   writeMsMax: number
 }
 
@@ -27,14 +27,14 @@ export const PRESSURE_LIMITS: PressureLimits = {
   writeMsMax: 5_000,
 }
 
-/** Hysteresis: writes resume only when free space exceeds the limit by this fraction of it. */
+/** Hysteresis for a full disk: writes resume only when the free space exceeds the required minimum by this fraction. */
 const RELIEF_SHARE = 0.1
 /** The fraction that must stay free on a disk smaller than 4 GiB. */
 const SMALL_DISK_SHARE = 0.25
 const POLL_MS = 1_000
-/** Poll interval during a compaction backlog, which is usually brief. */
+/** Interval for polling the storage engine during a compaction backlog, which is usually brief. */
 const BACKLOG_POLL_MS = 100
-/** A write slower than this is logged, because clients are waiting for it. */
+/** A disk write that takes longer than this is logged, because clients are waiting for it. */
 const SLOW_MS = 1_000
 /** Minimum interval between slow-disk warnings. */
 const WARN_INTERVAL_MS = 60_000
@@ -46,11 +46,13 @@ export interface FreeSpaceMonitorOptions {
   pressureLimits?: Partial<PressureLimits>
 }
 
-/** Polls the engine for free space and write latency. */
+/** Polls the storage engine for free disk space and write latency, and decides whether writes must be rejected. */
 export class FreeSpaceMonitor {
   /** The error for commands that need space, while the disk is almost full or overloaded. Otherwise null. */
   refusal: BrokerError | null = null
-  /** Equal to `refusal` if the condition is likely to last, so that retrying is pointless. Otherwise null. */
+  /**
+   * The error for rejected writes if the disk problem is likely to last, so that retrying is pointless. Otherwise null.
+   */
   lastingRefusal: BrokerError | null = null
   readonly #options: FreeSpaceMonitorOptions
   #stopTimer: (() => void) | null = null
@@ -117,8 +119,8 @@ export function checkDiskPressure(
 }
 
 /**
- * Returns an error if the disk is under pressure and any command needs space. The client can resend the other commands
- * without it.
+ * Returns an error if the disk is almost full or overloaded and any command in the batch needs space. The client can
+ * resend the commands that need none.
  */
 export function rejectIfNeedsSpace<Command>(
   pressure: BrokerError | null,

@@ -2,9 +2,9 @@ import { Histogram, type MetricSink } from '../../../base/metrics.ts'
 import type { Batch } from '../../engine/engine.ts'
 import { inFamilies, type WriteBatch } from '../write-batch.ts'
 
-/** Histogram buckets that span a RAM disk to a stalled disk. */
+/** Histogram buckets for fsync latency in seconds, wide enough for both a RAM disk and a stalled disk. */
 const SYNC_SECONDS = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1, 2, 4, 8]
-/** Histogram buckets in powers of four, from one client's writes to those of thousands. */
+/** Histogram buckets for the number of writes per batch, in powers of four. */
 const WRITES = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384, 65_536]
 
 /** Measures the size and sync latency of the store's batches. Assumes that only one batch is in flight. */
@@ -15,9 +15,8 @@ export class BatchMeter {
   #synced = false
 
   /**
-   * Records the start of a batch and returns it in the engine's format.
-   *
-   * @param nowMs monotonic
+   * Records the start of a write batch at the monotonic time `nowMs`, and returns the batch in the storage engine's
+   * format.
    */
   begun(writeBatch: WriteBatch, nowMs: number): Batch {
     const writes = inFamilies(writeBatch)

@@ -11,9 +11,11 @@ export class ConsistencyCheck {
   readonly #storeId: string
   readonly #registry: ReplicaRegistry
   readonly #outbox: PacketOutbox
-  /** The last index compared, by range, so that an idle range is not compared again. */
+  /** For each range, the last log index whose checksum was compared, so that an idle range is not compared again. */
   readonly #compared = new Map<string, number>()
-  /** Replicas (`range/id`) that lacked previously acknowledged entries in the last round. */
+  /**
+   * The replicas (as `range/id`) that, in the previous check, lacked log entries which they had already acknowledged.
+   */
   #suspected = new Set<string>()
   #rounds = 0
 
@@ -56,8 +58,8 @@ export class ConsistencyCheck {
   }
 
   /**
-   * Replaces a replica that lacks acknowledged entries in two consecutive rounds. It has lost data, so it could vote
-   * twice.
+   * Replaces a follower that lacks log entries it had acknowledged, in two consecutive checks. Such a follower has lost
+   * data, so it could vote twice in one term.
    */
   #checkForLostEntries({ id, group }: Replica, suspectedBefore: ReadonlySet<string>): void {
     for (const peer of group.peers()) {

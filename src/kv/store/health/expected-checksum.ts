@@ -1,6 +1,9 @@
 import type { ErasedRange } from '../erased-types.ts'
 
-/** The leader's checksum at a log index. It is compared with the local one once this replica has applied that index. */
+/**
+ * Holds the leader's checksum at a log index, to compare with the local checksum once this replica has applied that
+ * index.
+ */
 export class ExpectedChecksum {
   readonly #range: ErasedRange
   #index = 0

@@ -11,33 +11,35 @@ import type { ReplicaHandle } from '../replica/replica-handle.ts'
 export interface RangeStats {
   descriptor: RangeDescriptor
   role: 'leader' | 'follower' | 'learner' | 'candidate'
-  /** The replica id. */
   replica: number
   leads: boolean
   term: number
-  /** The leader's store, or null if no leader is known. */
+  /** The id of the store that leads the range, or null if no leader is known. */
   leaderStore: string | null
-  /** The last log index. `commit` and `index` are the commit index and the applied index. */
+  /** The index of the last entry in the Raft log. The next two fields are the commit index and the applied index. */
   lastIndex: number
   commit: number
   index: number
   hash: number
-  /** Whether the group is in a joint configuration. */
+  /** Whether the Raft group is in a joint configuration. */
   joint: boolean
   quiescent: boolean
-  /** Pending commands and their bytes. */
+  /** The number of commands that are queued or in flight. `bytes` is their total size. */
   commands: number
   bytes: number
   streams: number
   halted: string | null
-  /** Bytes of the log entries kept. */
+  /** The total size of the retained Raft log entries, in bytes. */
   logBytes: number
   /** Commands and queries accepted since the replica was opened. */
   taken: { commands: number; queries: number }
   /** Commands rejected because of a wrong leader, a stale epoch, overload or shutdown. */
   refused: number
   splitHint: Uint8Array | null
-  /** On the leader: how many entries each store's replica is behind; null if it is unresponsive or needs a snapshot. */
+  /**
+   * On the leader, the number of log entries by which each store's replica lags; null for a replica that is
+   * unresponsive or needs a snapshot.
+   */
   lag: Readonly<Record<string, number | null>>
 }
 

@@ -23,7 +23,7 @@ export class StaleReplicaCheck {
     this.#outbox = outbox
   }
 
-  /** Runs one round over all local replicas. Returns false if none of them has peers. */
+  /** Runs the stale replica check once for all local replicas. Returns false if none of them has peers. */
   round(): boolean {
     let any = false
     this.#rounds++
@@ -39,7 +39,10 @@ export class StaleReplicaCheck {
     return any
   }
 
-  /** Silence is normal in a quiesced group, so only one peer is asked per round, in rotation. */
+  /**
+   * Asks peers whether this replica is still a member. An idle (quiesced) Raft group normally sends no messages, so
+   * there only one peer is asked per check, in rotation.
+   */
   #queryPeers({ id, group }: ReplicaHandle, replicas: RangeDescriptor['replicas']): void {
     const others = replicas.filter(({ store }) => store !== this.#storeId)
     const peers = group.quiescent ? this.#oneOf(others) : others

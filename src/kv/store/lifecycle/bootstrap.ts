@@ -35,16 +35,16 @@ import {
 } from '../replica/raft-schema.ts'
 import { configOf, RangeLog } from '../replica/range-log.ts'
 
-/** The term of a new range's initial state. */
+/** The Raft term in which a newly created range starts. */
 export const FIRST_TERM = 1
 
 /** How to create a service's initial ranges if none are stored. */
 export interface InitialRanges {
-  /** The initial split keys. */
+  /** The keys at which the service's key space is initially split into ranges. */
   splits: readonly Uint8Array[]
   /**
-   * The initial voters. The list must be the same on all of them. If empty, no ranges are created and replicas arrive
-   * from other stores.
+   * The stores that get the initial voters; every one of them must be given the same list. If the list is empty, no
+   * ranges are created and replicas arrive from other stores.
    */
   stores: readonly string[]
 }
@@ -63,7 +63,8 @@ export interface StoredRange {
 }
 
 /**
- * Loads a service's replicas from disk. If a log is missing, appends the writes that create it to `meta` and `raft`.
+ * Loads a service's replicas from disk. If a replica's Raft log is missing, appends the writes that create the log to
+ * `meta` and `raft`.
  */
 export function loadRanges(
   engine: Engine,
@@ -80,7 +81,7 @@ export function loadRanges(
   while (cursor.next()) {
     const { kind, range: id } = recordOf(cursor.key, service)
     if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(cursor.value)))
-    // A range with an install marker has only part of a snapshot, so ignore its other records.
+    // A range whose snapshot install was interrupted holds only part of the snapshot, so its other records are ignored.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(cursor.value))
     try {
@@ -134,8 +135,8 @@ export function hasLost(engine: Engine): boolean {
 }
 
 /**
- * Whether any initial range has a tombstone here. Bootstrapping again would then reuse a replica id, which could vote
- * twice.
+ * Whether a replica of any of the service's initial ranges was destroyed on this store. Bootstrapping again would then
+ * reuse a replica id, which could vote twice.
  */
 export function hadFirst(engine: Engine, service: ServiceName, count: number): boolean {
   return Array.from({ length: count }, (_, i) => firstName(service, i)).some(
@@ -173,7 +174,10 @@ export function loadStreams(engine: Engine, range: { descriptor: RangeDescriptor
   cursor.close()
 }
 
-/** Opens the range's log. A data directory from a version without logs gets one that starts at the applied index. */
+/**
+ * Opens the range's Raft log. Data written by a version without Raft logs gets an empty log that starts at the applied
+ * index.
+ */
 function withLog(
   engine: Engine,
   descriptor: RangeDescriptor,

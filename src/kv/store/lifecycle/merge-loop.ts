@@ -5,7 +5,7 @@ import type { PacketOutbox } from '../transport/outbox.ts'
 import type { MergeRequest, MergeResponse } from '../transport/packet.ts'
 import type { MergingReplica } from './merge.ts'
 
-/** Finds the local replicas that take part in a merge. `ReplicaRegistry` implements it. */
+/** Finds the local replicas that take part in a range merge. `ReplicaRegistry` implements this interface. */
 export interface MergeParticipants {
   initializedReplica(range: string): MergingReplica | undefined
   tombstone(range: string): ReplicaTombstone | null
@@ -21,15 +21,18 @@ export interface MergeLoopOptions {
   stores(): readonly string[]
 }
 
-/** Retry interval for merge requests. It is short because the right range is unavailable during a merge. */
+/** Retry interval for range merge requests. It is short because the right-hand range is unavailable during a merge. */
 const RETRY_MS = 50
 /**
- * Interval for sending thaw requests to all stores. After a cancellation, the right range may have moved or been merged
- * elsewhere.
+ * Interval for asking all stores to unfreeze the right-hand range of a cancelled merge. That range may have moved to
+ * other stores or been merged elsewhere.
  */
 const BROADCAST_MS = 1_000
 
-/** Drives the merges of the ranges that this store leads until each has ended. {@link Merger} makes the decisions. */
+/**
+ * Sends and retries the messages of each range merge that this store leads, until the merge has ended. {@link Merger}
+ * makes the decisions.
+ */
 export class MergeLoop {
   readonly #options: MergeLoopOptions
   readonly #replicas = new Set<MergingReplica>()
@@ -40,7 +43,7 @@ export class MergeLoop {
     this.#options = options
   }
 
-  /** Starts driving the replica's merge, if it leads one. */
+  /** Starts driving a range merge, if this replica leads the left-hand range of one. */
   watch(replica: MergingReplica): void {
     if (!replica.merger.busy) return
     this.#replicas.add(replica)
@@ -55,7 +58,7 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // The range was merged into a different range, so it must have been thawed first.
+      // The right-hand range has since been merged into a different range, so it must have been unfrozen first.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

@@ -11,17 +11,18 @@ export interface MergingReplica {
   readonly halted: string | null
   readonly group: RaftGroup
   readonly range: { readonly latest: RangeDescriptor; readonly descriptor: RangeDescriptor; readonly merge: MergeState }
-  /** The highest applied index whose writes are in the engine. */
+  /** The highest applied log index whose writes are in the storage engine. */
   readonly persistedAppliedIndex: number
   readonly merger: Merger
   /** Returns the reason why the replica set may change soon, or null if it is stable. */
   unsettled(): string | null
-  /** Proposes the entry that `make` returns. If `make` throws, `answer` gets the error. */
+  /** Proposes the merge log entry that `make` returns. If `make` throws, `answer` is called with the error. */
   proposeMerge(make: () => MergeProposal, answer: (error: Error | null) => void): void
 }
 
 /**
- * A merge that is not ready to commit within this time is cancelled, because the right range is unavailable meanwhile.
+ * A range merge that is not ready to commit within this time is cancelled, because the right-hand range is unavailable
+ * meanwhile.
  */
 const ATTEMPT_MS_MAX = 5_000
 
@@ -42,11 +43,11 @@ type Callback = (error: Error | null) => void
  */
 export class Merger {
   readonly #replica: MergingReplica
-  /** When this leader first saw the attempt; monotonic ms. */
+  /** The monotonic time, in ms, at which this leader first saw the current merge attempt. */
   #sinceMs: number | null = null
-  /** Whether a merge entry is in flight. The next step waits for its result. */
+  /** Whether a log entry for the merge is in flight. The next merge step waits for that entry's result. */
   #proposing = false
-  /** The callback of the caller that started the merge. */
+  /** The completion callback of the caller that started the merge. */
   #waiting: Callback | null = null
   #reason = ''
 
@@ -68,8 +69,8 @@ export class Merger {
   }
 
   /**
-   * Starts merging the right neighbour. `done` is called when the merge commits or is cancelled, or this replica stops
-   * leading.
+   * Starts merging the right-hand neighbour into this range. `done` is called when the merge commits or is cancelled,
+   * or when this replica stops leading.
    */
   begin(right: RangeDescriptor, done: Callback): void {
     this.#propose(
@@ -89,13 +90,17 @@ export class Merger {
     )
   }
 
-  /** Advances the merge on the left leader. Returns the request to send to the right range's leader, if any. */
+  /**
+   * Advances the merge on the leader of the left-hand range. Returns the request to send to the right-hand range's
+   * leader, if any.
+   */
   tick(nowMs: number, right: MergingReplica | undefined): MergeRequest | null {
     const { taking } = this.#replica.range.merge
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // The published descriptor is committed, so a higher version proves that the right range has thawed.
+    // Unfreezing increments the right-hand range's boundary version, so a higher version in its committed descriptor
+    // proves that it is no longer frozen.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -105,8 +110,8 @@ export class Merger {
   }
 
   /**
-   * Handles a freeze or thaw request on the right range. Returns null if this replica does not lead or has no response
-   * yet.
+   * Handles a request to freeze or unfreeze the right-hand range of a merge. Returns null if this replica does not lead
+   * or has no response yet.
    */
   handleRequest({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
     const { range, group } = this.#replica
@@ -174,7 +179,7 @@ export class Merger {
     waiting?.(taking === null ? null : refusal(this.#replica.id, taking.right, this.#reason))
   }
 
-  /** Fails the caller's request because this replica no longer leads. The next leader finishes the merge. */
+  /** Fails the pending merge request because this replica no longer leads. The next leader finishes the merge. */
   leadershipLost(error: BrokerError): void {
     const waiting = this.#waiting
     this.#waiting = null
@@ -197,8 +202,8 @@ export class Merger {
   }
 
   /**
-   * Returns `step` if the boundary version is unchanged, and otherwise throws. A split may have been queued ahead of
-   * it.
+   * Returns the merge step if the range's boundary version is unchanged, and otherwise throws. A split may have been
+   * queued ahead of the step.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest
@@ -216,8 +221,8 @@ export class Merger {
   }
 
   /**
-   * Whether all replicas, including this one, have persisted the log up to `index`. Each can then apply it without a
-   * quorum.
+   * Whether all replicas, including this one, have persisted the log up to `index`. Each replica can then apply those
+   * entries without a quorum.
    */
   #onAllDisks(index: number): boolean {
     return (

@@ -33,8 +33,8 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * Whether a local left replica that is not in `gone` may still have to apply a merge with the range starting at
- * `start`.
+ * Whether the local replica of a left-hand neighbour, other than those in `gone`, may still have to apply a merge with
+ * the range that begins at `start`.
  */
 export function isNeeded(
   replicas: Iterable<InitializedReplica>,
@@ -51,8 +51,8 @@ export function isNeeded(
 }
 
 /**
- * Whether the descriptor `by` predates a split whose child already has an uninitialized replica here. Applying that
- * split would create the child replica a second time, although it may already have voted.
+ * Whether the range descriptor `by` predates a split whose new range already has an uninitialized replica on this
+ * store. Applying that split would create the new replica a second time, although it may already have voted.
  */
 export function isOutgrown(
   by: RangeDescriptor,

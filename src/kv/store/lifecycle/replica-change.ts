@@ -6,15 +6,15 @@ import { lagOf } from '../health/metrics.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
 import type { Place } from '../replica/raft-schema.ts'
 
-/** The role that a store should have in a range. */
+/** The Raft role that a store's replica should have in a range. */
 export interface ReplicaChange {
   store: string
   role: 'voter' | 'learner' | 'none'
 }
 
 /**
- * Maximum lag for promoting a learner, because a lagging voter can block commits. Balancers should use a stricter
- * limit.
+ * Maximum lag, in log entries, at which a learner may be promoted, because a lagging voter can block commits. Balancers
+ * should use a stricter limit.
  */
 const VOTER_LAG_ENTRIES_MAX = 10_000
 
@@ -72,7 +72,7 @@ function whyLate(entries: number | null): string | null {
   return `it is ${entries} entries behind; try again when it has caught up`
 }
 
-/** Returns the replica set for a Raft configuration. */
+/** Converts a Raft configuration into a list of replicas with their stores and roles. */
 export function replicasOf(config: ConfState, group: RaftGroup, range: string): ReplicaDescriptor[] {
   const voters = new Set([...config.voters, ...config.outgoing])
   const ids = new Set([...voters, ...config.learners, ...config.learnersNext])

@@ -29,14 +29,14 @@ export interface SnapshotSourceReplica extends ReplicaHandle {
 /** An accepted incoming snapshot. */
 export interface SnapshotAdmission {
   receiver: SnapshotReceiver
-  /** Called when the last batch is written, or when the install is aborted after the replica was cleared. */
+  /** Called when the snapshot is fully written, or when its install is aborted after the replica's data was cleared. */
   ended(outcome: 'installed' | 'emptied'): void
 }
 
 /** The response to a snapshot offer: accepted, not needed by the replica, or refused with a reason. */
 export type SnapshotDecision = SnapshotAdmission | 'needless' | { refused: string }
 
-/** The local replicas, as the destination of incoming snapshots. `ReplicaRegistry` implements it. */
+/** The local replicas, as the destination of incoming snapshots. `ReplicaRegistry` implements this interface. */
 export interface SnapshotTarget {
   /** Closes the replica so that the snapshot can be installed, or returns the reason for declining the snapshot. */
   admit(offer: SnapshotOffer): SnapshotDecision
@@ -55,7 +55,7 @@ export interface SnapshotsOptions {
 
 /** Default total bandwidth for outgoing snapshots. */
 const SNAPSHOT_BYTES_PER_SECOND = 64 * 1024 * 1024
-/** Maximum concurrent outgoing snapshots. Further ones are queued. */
+/** Maximum concurrent outgoing snapshots. Further snapshots are queued. */
 const SENDERS_MAX = 2
 /** Maximum concurrent incoming snapshots. A new store receives snapshots of all its ranges at about the same time. */
 const RECEIVERS_MAX = 4
@@ -66,14 +66,14 @@ const BURST_BYTES = 1 << 20
  */
 const READ_MS = 2
 const REST_MS_MAX = 100
-/** How long a sender may be silent while its range holds an election, before the snapshot is aborted. */
+/** During an election in the range, an incoming snapshot is aborted if its sender has been silent for this long. */
 const ELECTION_SILENCE_MS_MAX = 1_000
 
 interface Outgoing {
   source: SnapshotSourceReplica
   to: ReplicaId
   store: string
-  /** Null while the snapshot is queued. */
+  /** The snapshot's sender, or null while the snapshot is still queued. */
   sender: SnapshotSender | null
   term: number
 }
@@ -122,7 +122,10 @@ export class Snapshots {
     return null
   }
 
-  /** Called when a replica of the range campaigns. Aborts the incoming snapshot if its sender has also gone silent. */
+  /**
+   * Called when a replica of the range starts an election. Aborts the range's incoming snapshot if its sender has gone
+   * silent.
+   */
   abortIfSenderSilent(range: string): void {
     const nowMs = this.#options.clock.monotonic()
     for (const { offer, admission } of this.#incoming.values()) {
@@ -164,8 +167,8 @@ export class Snapshots {
   }
 
   /**
-   * Starts queued snapshots. Call it only while no batch is in flight, so that the engine's state matches the persisted
-   * index.
+   * Starts sending queued snapshots. Call this only while no write batch is in flight, so that the storage engine's
+   * state matches the persisted log index.
    */
   begin(): void {
     let free = SENDERS_MAX
@@ -179,7 +182,7 @@ export class Snapshots {
     }
   }
 
-  /** Sends the chunks that are ready, and adds received data to the next batch. */
+  /** Sends the snapshot chunks that are ready, and adds received snapshot data to the next write batch. */
   pump(writeBatch: WriteBatch): void {
     const nowMs = this.#options.clock.monotonic()
     for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, writeBatch)
@@ -201,7 +204,8 @@ export class Snapshots {
   #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
     const { engine, clock } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
-    // The persisted state may predate the recipient's membership. Report a failure, so that Raft retries later.
+    // The state on disk may predate the recipient's joining the group. Report the snapshot as failed, so that Raft
+    // retries later.
     if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
       source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null
@@ -259,7 +263,8 @@ export class Snapshots {
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
-    // Add the first writes now, so that they directly follow the closed replica's last writes in the same batch.
+    // Add the snapshot's first writes now, so that they directly follow the replaced replica's last writes in the same
+    // batch.
     this.#write(name, this.#incoming.get(name)!, this.#options.clock.monotonic(), writeBatch)
   }
 

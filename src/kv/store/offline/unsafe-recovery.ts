@@ -17,8 +17,8 @@ import { encodeConfig, encodeLogEntry, encodeState, entryKey, stateKey } from '.
 import { RangeLog } from '../replica/range-log.ts'
 
 /**
- * Added to the term, the next replica id and the configuration version. The lost replicas may have advanced further
- * than this one knows, and nothing they sent may ever look newer than the recovered state.
+ * Recovery adds this number to the Raft term, the next replica id and the configuration version. The lost replicas may
+ * have advanced further than this one knows, and nothing they sent may ever look newer than the recovered state.
  */
 const SKIPPED = 1_000
 
@@ -28,22 +28,22 @@ export interface Recovery {
   service: ServiceName
   /** The local replica's role before recovery. */
   role: ReplicaDescriptor['role'] | null
-  /** The stores whose replicas will be dropped. */
+  /** The other stores of the range, whose replicas the recovery drops. */
   others: readonly string[]
   applied: number
   commit: number
   /** The last local log index. The best replica to recover from has the highest `lastTerm`, then the highest `last`. */
   last: number
   lastTerm: number
-  /** The number of unapplied configuration changes that will be discarded. */
+  /** The number of unapplied Raft configuration changes that the recovery discards. */
   changes: number
   /** The reason why the range cannot be recovered here, or null if it can. */
   refused: string | null
-  /** Whether this is already the only replica, so that no recovery is needed. */
+  /** Whether the local replica is already the range's only one, so that no recovery is needed. */
   alone: boolean
 }
 
-/** Returns a recovery plan for every range on this store. Nothing else may be using the engine. */
+/** Returns a recovery plan for every range on this store. The caller must have exclusive use of the storage engine. */
 export function planRecovery(engine: Engine, store: string): Recovery[] {
   const found: Recovery[] = []
   const cursor = engine.cursor('meta', {})
@@ -56,7 +56,8 @@ export function planRecovery(engine: Engine, store: string): Recovery[] {
   } finally {
     cursor.close()
   }
-  // A replica that was cleared for a snapshot can have both records.
+  // A replica that was cleared for a snapshot can be on disk as both initialized and uninitialized, so list each range
+  // once.
   return found.filter(({ range }, at) => found.findIndex((other) => other.range === range) === at)
 }
 

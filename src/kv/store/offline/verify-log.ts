@@ -16,10 +16,10 @@ import {
 /** The records of one range found in the column family `raft`. */
 interface LogRecords {
   state: LogState | null
-  /** The last entry seen; null before the first. */
+  /** The last log entry scanned so far, or null before the first one. */
   last: { index: number; term: number } | null
   first: number | null
-  /** The replica id in the range's tombstone, if it has one. Such a range needs no log. */
+  /** If the range's local replica was destroyed, the replica id in its tombstone. Such a range needs no log. */
   gone: number | null
 }
 
@@ -64,7 +64,7 @@ export function verifyLogs(
   }
   for (const range of applied.keys()) {
     if (logs.has(range)) continue
-    // A data directory from a version without Raft logs has none at all.
+    // A data directory written by a version without Raft logs has no log for any range, which is not damage.
     if (logs.size > 0) report.damage(stateKey(range), `Range "${range}" has no log`)
   }
 }

@@ -22,7 +22,10 @@ import { verifyConfig, verifyLogs } from './verify-log.ts'
 /** Verifies all of a service's records in one range. */
 export type ServiceVerifier = (reader: Reader, boundary: Bounds, report: VerifyReport) => void
 
-/** Provides the report for each column family and range. `range` is empty for findings about a whole family. */
+/**
+ * Provides the object that collects verification findings for a column family and range. `range` is empty for findings
+ * about a whole column family.
+ */
 export interface StoreReport {
   family(family: ServiceName | 'meta' | 'raft', range: string): VerifyReport
 }
@@ -38,7 +41,7 @@ interface RangeRecords {
   id: string
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
-  /** Whether the replica is waiting for a snapshot. Any partial state is then ignored. */
+  /** Whether the replica is waiting for a snapshot. Verification then ignores any partial state that it has. */
   isNewcomer: boolean
   marks: Map<string, Mark>
   answers: { key: Uint8Array; stream: string; last: number }[]
@@ -165,7 +168,7 @@ function checkTiles(ranges: readonly VerifiedRange[], reader: Reader, all: boole
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {
     if (!all) return
-    // A node that has never served has no ranges, and then must have no data either.
+    // A node that has never served requests has no ranges, and then must have no data either.
     const cursor = reader.cursor()
     if (cursor.next()) report.damage(cursor.key.slice(), 'Found records, but no range')
     cursor.close()

@@ -19,7 +19,10 @@ import { decodePlaces, encodeConfig } from './raft-schema.ts'
 import type { ReplicaHandle } from './replica-handle.ts'
 import type { ScheduledCommands } from './scheduled-commands.ts'
 
-/** The part of `ReplicaSet` that applied entries need: splits, merges and removals create and destroy replicas. */
+/**
+ * The operations of `ReplicaSet` that applying a log entry may need, because splits, merges and removals create and
+ * destroy replicas.
+ */
 export interface ReplicaOwner {
   readonly coprocessor: ErasedCoprocessor
   readonly observer: RangeObserver<unknown>
@@ -106,12 +109,18 @@ export class Applier {
     return this.#inFlight.size
   }
 
-  /** Whether a configuration change is uncommitted, or may be among the committed entries that await a merge. */
+  /**
+   * Whether a Raft configuration change is uncommitted, or may be among the committed entries that are waiting for a
+   * merge.
+   */
   get mayChangeConfig(): boolean {
     return this.#changes.size > 0 || this.#backlog.length > 0
   }
 
-  /** Whether the observers and clients of all applied entries were notified. If so, no split is still unwritten. */
+  /**
+   * Whether the observers and clients of all applied entries have been notified. If so, no range split is still waiting
+   * to be written.
+   */
   get settled(): boolean {
     return this.#uncompleted.length === 0
   }
@@ -141,8 +150,8 @@ export class Applier {
   }
 
   /**
-   * Applies a single voter's entries before they commit. Persisting them commits them, so their results can go in the
-   * same batch. That saves a write and leaves nothing to replay after a crash.
+   * Applies log entries before they commit, if this replica is the only voter. Persisting an entry then commits it, so
+   * its results can go in the same write batch. That saves a write and leaves nothing to replay after a crash.
    */
   applyAhead(entries: readonly LogEntry[], writeBatch: WriteBatch): void {
     const group = this.#group
@@ -197,7 +206,10 @@ export class Applier {
     }
   }
 
-  /** Marks the replica as removed from its group. It is destroyed once its applied entries have completed. */
+  /**
+   * Marks the replica as removed from its Raft group. The replica is destroyed once the clients of its applied entries
+   * have their responses.
+   */
   markRemoved(): void {
     this.#removed = true
   }
@@ -217,10 +229,12 @@ export class Applier {
   }
 
   /**
-   * Applies a committed entry. Returns false if it is a merge commit and the local right replica has not caught up yet.
+   * Applies a committed log entry. Returns false if the entry commits a merge and the local replica of the right-hand
+   * range has not caught up yet.
    */
   #tryApplyCommitted({ entry, config }: Committed, writeBatch: WriteBatch): boolean {
-    // Ignore entries after this replica's removal. In particular, a later split must not create a child here.
+    // Ignore log entries that follow this replica's removal. In particular, a later split must not create a new replica
+    // on this store.
     if (this.#removed) return true
     const right = entry.type === 'command' && isMergeCommit(entry.data) ? this.#rightOf(entry) : null
     if (right === 'waits') return false
@@ -285,8 +299,8 @@ export class Applier {
   }
 
   /**
-   * Returns the local proposal that became `entry`. A proposal at the same index with another term was overwritten, and
-   * fails.
+   * Returns the local proposal that became the log entry `entry`. A proposal at the same index with another term was
+   * overwritten by another leader, and fails.
    */
   #claim(entry: LogEntry): Proposal | null {
     const found = this.#inFlight.get(entry.index)
@@ -315,7 +329,7 @@ export class Applier {
   #addToBatch(outcome: ErasedResult, state: Omit<Applied, 'outcome'>, writeBatch: WriteBatch): void {
     for (const write of outcome.writes) writeBatch.data.push(write)
     for (const write of outcome.metaWrites) writeBatch.meta.push(write)
-    // Write promptly: clients see the old descriptor until the batch completes.
+    // Write a changed range descriptor promptly, because clients see the old one until the write batch completes.
     if (state.waits || outcome.descriptor !== this.#range.descriptor) writeBatch.urgent = true
     if (outcome.child !== null) writeBatch.raft.push(...this.#owner.beginChild(outcome.child))
     if (outcome.merged !== null) this.#owner.absorb(outcome.merged.id, this.#range.latest)
@@ -324,7 +338,10 @@ export class Applier {
     this.expectedChecksum.check()
   }
 
-  /** Notifies the service's observer, the replica's watcher, the merge protocol and the scheduler of an applied entry. */
+  /**
+   * Notifies the service's observer, the replica's watcher and the merge protocol of an applied log entry, and rechecks
+   * when scheduled commands are due.
+   */
   #observe(outcome: ErasedResult): void {
     this.#notifyObserver(outcome)
     const { watcher } = this.#group
@@ -369,9 +386,10 @@ export function sendEarlyAcks(
   index: number,
   completions: Completion[],
 ): void {
-  // Uncommitted entries from earlier terms could include a split.
+  // Until the leader has committed an entry in its own term, uncommitted entries from earlier terms could include a
+  // split, so nothing is acknowledged early.
   if (!group.established) return
-  /** The last sequence number in flight, by stream. */
+  /** For each client stream, the last command sequence number in the log entries visited so far. */
   const before = new Map<string, number>()
   for (const [at, { proposal }] of inFlight) {
     if (at > index || proposal.type === 'admin') return

@@ -2,7 +2,10 @@ import { compareBytes } from '../../engine/bytes.ts'
 import type { Bounds } from '../../engine/engine.ts'
 import { cutAt } from '../../range/boundary.ts'
 
-/** Size of the key sample. One key is sampled per `COMMANDS_PER_KEY` commands, so it covers the last few thousand. */
+/**
+ * The number of command keys in the sample. One key is sampled per `COMMANDS_PER_KEY` commands, so the sample covers
+ * the last few thousand commands.
+ */
 const KEYS_KEPT = 64
 const COMMANDS_PER_KEY = 32
 /** Minimum sample size for suggesting a split key. */
@@ -13,7 +16,7 @@ export class LoadStats {
   /** Commands accepted since the replica was opened. */
   commands = 0
   queries = 0
-  /** Commands rejected. */
+  /** The number of commands rejected since the replica was opened. */
   refused = 0
   readonly #keys: Uint8Array[] = []
   #at = 0
@@ -32,7 +35,7 @@ export class LoadStats {
 
   /**
    * Returns a split key with about half of the sampled commands on each side. Returns null if there are too few samples
-   * or one key dominates. The split never divides the data of a single command key.
+   * or one key dominates. All data stored under one command's key stays on the same side of the split.
    */
   middle({ start, end }: Bounds): Uint8Array | null {
     const inside = (key: Uint8Array) =>

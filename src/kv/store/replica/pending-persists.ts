@@ -1,17 +1,19 @@
 import type { Message, Persisted } from '../../raft/index.ts'
 import type { WriteBatch } from '../write-batch.ts'
 
-/** The work to do when a batch has been written. */
+/** What a replica must do once a write batch is on disk. */
 interface PendingPersist {
-  /** The report for Raft, if the batch contains log entries or hard state. */
+  /**
+   * The report that tells Raft what was persisted, or null if the batch contains neither log entries nor hard state.
+   */
   persisted: Persisted | null
-  /** Raft messages that may be sent only once this batch and all earlier ones are durable. */
+  /** Raft messages that may be sent only once this write batch and all earlier ones are durable. */
   messages: Message[]
-  /** The last entry whose writes are in this batch or an earlier one. */
+  /** The index of the last applied entry whose writes are in this write batch or an earlier one. */
   applied: number
 }
 
-/** The part of `Replica` that continues once a write batch is durable. */
+/** The methods of `Replica` that are called once a write batch is durable. */
 export interface PersistingReplica {
   send(message: Message): void
   onPersisted(persisted: Persisted | null, applied: number): void
@@ -23,7 +25,7 @@ export interface PersistingReplica {
  */
 export class PendingPersists {
   readonly #replica: PersistingReplica
-  /** The latest pending write of log entries or hard state. */
+  /** The latest write of Raft log entries or hard state that is not on disk yet. */
   #lastWrite: PendingPersist | null = null
   #closed = false
 
@@ -38,18 +40,21 @@ export class PendingPersists {
     this.#register(writeBatch, this.#lastWrite)
   }
 
-  /** Records that the next batch contains only the writes of entries up to `applied`, which need no sync. */
+  /**
+   * Records that the next write batch contains only the results of applied entries up to `applied`, which need no
+   * fsync.
+   */
   appliedOnly(writeBatch: WriteBatch, applied: number): void {
     this.#register(writeBatch, { persisted: null, messages: [], applied })
   }
 
-  /** Sends messages after the latest pending log write completes, or immediately if there is none. */
+  /** Sends Raft messages after the latest pending log write is durable, or immediately if no log write is pending. */
   sendWhenDurable(messages: readonly Message[]): void {
     if (this.#lastWrite !== null) this.#lastWrite.messages.push(...messages)
     else for (const message of messages) this.#replica.send(message)
   }
 
-  /** Ignores all batches that complete from now on. */
+  /** Ignores all write batches that complete from now on, because the replica is closed. */
   close(): void {
     this.#closed = true
   }

@@ -11,7 +11,7 @@ export class PendingReads {
     this.#reads.push({ index, run })
   }
 
-  /** Queues a read until this single voter has become leader and committed an entry in its term. */
+  /** Queues a read until this replica, the only voter, has become leader and committed an entry in its term. */
   untilEstablished(run: Run): void {
     this.#reads.push({ index: Number.POSITIVE_INFINITY, run })
   }

@@ -20,21 +20,23 @@ export type Proposal =
 
 type Queued = { type: 'commands'; batch: CommandBatch<unknown>; answer: BatchCallback<unknown> } | AdminOperation
 
-/** A queued split or merge step. */
+/** A step of a range split or merge that waits in the proposal queue. */
 interface AdminOperation {
   type: 'admin'
-  /** Builds the entry. Throws if it cannot be proposed now. */
+  /** Builds the log entry for the split or merge step. Throws if the step cannot be proposed now. */
   make: (nowMs: number) => Entry<unknown>
   answer: (error: Error | null) => void
 }
 
-/** An entry with this many commands (or `FULL_BYTES` bytes) gains little from waiting for more. */
+/**
+ * A log entry with this many commands (or `FULL_BYTES` bytes) is large enough that batching more commands gains little.
+ */
 const FULL_COMMANDS = 256
 const FULL_BYTES = 256 * 1024
 
 /**
- * The proposal queue of one range. It batches commands into entries and counts them against the limits until they
- * complete.
+ * The proposal queue of one range. It batches commands into log entries, and counts each command against the range's
+ * limits until the command completes.
  */
 export class Proposals {
   readonly #range: ErasedRange
@@ -43,11 +45,11 @@ export class Proposals {
   readonly #queue = new Fifo<Queued>()
   #commands = 0
   #bytes = 0
-  /** Totals for the queue: commands, bytes, and batches that want an early acknowledgement. */
+  /** The numbers of queued commands, of their bytes, and of queued batches that want an early acknowledgement. */
   #waiting = { commands: 0, bytes: 0, early: 0 }
   /**
-   * When the queued scheduled commands were found to be due, in ms since 1970. Their entry must not have an earlier
-   * timestamp.
+   * The time, in ms since 1970, at which the queued time-triggered commands were found to be due. Their log entry must
+   * not have an earlier timestamp.
    */
   #dueMs = Number.NEGATIVE_INFINITY
 
@@ -61,7 +63,7 @@ export class Proposals {
     return this.#queue.length
   }
 
-  /** Whether enough is queued to fill an entry. */
+  /** Whether enough commands are queued to fill a log entry. */
   get batchFull(): boolean {
     return this.#waiting.commands >= FULL_COMMANDS || this.#waiting.bytes >= FULL_BYTES
   }
@@ -71,12 +73,12 @@ export class Proposals {
     return this.#waiting.early > 0
   }
 
-  /** Commands and bytes that are queued or in flight. */
+  /** The number and total size of the commands that are queued or in flight. */
   get load(): { commands: number; bytes: number } {
     return { commands: this.#commands, bytes: this.#bytes }
   }
 
-  /** Queues a client batch. Returns an error if it is rejected, and otherwise null. */
+  /** Queues a client's batch of commands. Returns an error if the batch is rejected, and otherwise null. */
   push(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): BrokerError | null {
     const error = this.#range.check(batch.epochVersion, batch.keys)
     if (error !== null) return error
@@ -91,8 +93,8 @@ export class Proposals {
   }
 
   /**
-   * Queues the range's scheduled commands, ignoring the limits. They were due at `nowMs` and stay due even if the clock
-   * is set back.
+   * Queues the range's time-triggered commands, ignoring the queue limits. The commands were due at `nowMs` and stay
+   * due even if the clock is set back.
    */
   pushScheduled(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>, nowMs: number): void {
     this.#dueMs = Math.max(this.#dueMs, nowMs)
@@ -103,7 +105,7 @@ export class Proposals {
     this.#queue.push({ type: 'admin', make, answer })
   }
 
-  /** Builds the next entry from the queue. Returns null if the queue is empty. */
+  /** Builds the next log entry from the proposal queue. Returns null if the queue is empty. */
   next(nowMs: number): Proposal | null {
     while (this.#queue.length > 0) {
       const proposal = this.#queue.peek()!.type === 'admin' ? this.#nextAdminEntry(nowMs) : this.#nextCommands(nowMs)
@@ -112,7 +114,7 @@ export class Proposals {
     return null
   }
 
-  /** Sends the responses for an applied proposal. The replica's watcher may delay them. */
+  /** Sends the client responses for an applied proposal. A lease watcher on the replica may delay them. */
   answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
     if (watcher?.answers === undefined || proposal.type === 'admin') return this.#answer(proposal, outcome)

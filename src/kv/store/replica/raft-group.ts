@@ -26,7 +26,7 @@ export interface RaftGroupOptions {
   config: ConfState
   /** The lowest replica id that has never been used. */
   nextReplica: number
-  /** See {@link RaftOptions.emptiedFor}. */
+  /** The log position of the snapshot for which this replica's data was cleared; see {@link RaftOptions.emptiedFor}. */
   emptiedFor?: { index: number; term: number } | null
   /** Index of the last entry applied. */
   applied: number
@@ -39,8 +39,8 @@ const NO_WRITES: Write[] = []
 const SENDING_LOG_FACTOR = 4
 
 /**
- * Entries that all replicas have are compacted once they exceed {@link StoreLimits.logBytesGroup} divided by this (256
- * KiB by default).
+ * Log entries that all replicas have are compacted once their size exceeds {@link StoreLimits.logBytesGroup} divided by
+ * this number (256 KiB by default).
  */
 const SPARE_PART = 64
 
@@ -55,14 +55,17 @@ export class RaftGroup {
   readonly replica: number
   readonly log: RangeLog
   nextReplica: number
-  /** Set whenever a message arrives. The stale replica check clears it. */
+  /** Set whenever a Raft message arrives for this replica. The periodic check for stale replicas clears the flag. */
   heard = false
   /** Receives the group's leadership and commit events. */
   watcher: ReplicaWatcher | null = null
   readonly #raft: RaftNode
   readonly #stores = new Map<number, string>()
   readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
-  /** For a single replica: the Ready returned by {@link take} whose entries {@link write} has yet to append. */
+  /**
+   * In a group with one replica, the Raft output returned by {@link take} whose log entries {@link write} has yet to
+   * append.
+   */
   #unwritten: Ready | null = null
   #config: ConfState
   #contexts = 0
@@ -71,12 +74,12 @@ export class RaftGroup {
   #leader: number | null = null
   #established = false
   /**
-   * The highest index that all replicas are known to have. The next field is the highest such index announced to
+   * The highest log index that all replicas are known to have. The next field is the highest such index announced to
    * followers.
    */
   #replicatedIndex = 0
   #announcedIndex = 0
-  /** The reasons why the group must not quiesce. */
+  /** The reasons why this Raft group must keep sending heartbeats while it is idle. */
   readonly #awake = new Set<string>()
 
   constructor(options: RaftGroupOptions) {
@@ -133,7 +136,7 @@ export class RaftGroup {
     return this.#raft.quiescent
   }
 
-  /** The leader's store, or null if unknown. */
+  /** The id of the store that leads the range, or null if no leader is known. */
   get leaderStore(): string | null {
     return this.#leader === null ? null : (this.#stores.get(this.#leader) ?? null)
   }
@@ -143,18 +146,21 @@ export class RaftGroup {
   }
 
   /**
-   * Records the stores of replicas. Entries are never deleted, because a removed replica may still have to be told of
-   * its removal.
+   * Records which store holds each replica. These records are never deleted, because a removed replica may still have
+   * to be notified of its removal.
    */
   learnPlaces(places: readonly { replica: number; store: string }[]): void {
     for (const { replica, store } of places) {
       this.#stores.set(replica, store)
-      // Every replica tracks the used ids, because any of them may become leader.
+      // Every replica tracks which replica ids have been used, because any replica may become leader and assign new
+      // ones.
       this.nextReplica = Math.max(this.nextReplica, replica + 1)
     }
   }
 
-  /** Records an incoming message and its sender's store, which an uninitialized replica may not know yet. */
+  /**
+   * Records that a Raft message arrived, and the store of its sender, which an uninitialized replica may not know yet.
+   */
   heardFrom(replica: number, store: string): void {
     this.heard = true
     if (!this.#stores.has(replica)) this.#stores.set(replica, store)
@@ -164,14 +170,20 @@ export class RaftGroup {
     this.#raft.step(input)
   }
 
-  /** Hints that `store` may be dead. If the leader is there, starts an early election and returns true. */
+  /**
+   * Reports that `store` may be dead. If the range's leader is on that store, starts an early election and returns
+   * true.
+   */
   suspect(store: string): boolean {
     if (this.#leader === null || this.leads || this.leaderStore !== store) return false
     this.#raft.step({ type: 'suspect', id: this.#leader })
     return true
   }
 
-  /** Campaigns immediately if this replica is the only voter and not yet leader. Returns true if it did. */
+  /**
+   * Starts an election immediately if this replica is the only voter and not yet leader. Returns true if an election
+   * was started.
+   */
   elect(): boolean {
     if (!this.singleVoter || this.#role !== 'follower') return false
     this.#raft.step({ type: 'campaign' })
@@ -227,8 +239,9 @@ export class RaftGroup {
   }
 
   /**
-   * Appends the log writes that {@link take} deferred. If the results of all those entries (up to `applied`) are in the
-   * same batch or an earlier one, the entries are not written at all, because no other replica needs them.
+   * Appends the Raft log writes that {@link take} deferred in a single-replica group. If the results of all those
+   * entries (up to `applied`) are in the same write batch or an earlier one, the entries are not written at all,
+   * because no other replica needs them.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return
@@ -239,7 +252,8 @@ export class RaftGroup {
   }
 
   /**
-   * Must be called for each committed entry, in order. The first entry of a leader's own term establishes that leader.
+   * Must be called for each committed log entry, in order. A leader counts as established once an entry of its own term
+   * has committed.
    */
   committed(entry: Entry): void {
     if (!this.#established && this.leads && entry.term === this.#term) {
@@ -265,7 +279,7 @@ export class RaftGroup {
     const { log } = this
     const { logBytesGroup, logBytesMax } = limits
     log.resultsPersisted(persistedIndex)
-    // Compact in bulk, not after every entry.
+    // Compact the Raft log in bulk, not after every entry.
     if (log.bytes <= logBytesGroup / SPARE_PART) return NO_WRITES
     if (this.leads) this.learnReplicatedIndex(this.neededFrom(persistedIndex))
     const spare = Math.min(persistedIndex, this.#replicatedIndex)
@@ -280,7 +294,10 @@ export class RaftGroup {
     this.#replicatedIndex = Math.max(this.#replicatedIndex, index)
   }
 
-  /** Returns the index that a leader should announce for {@link learnReplicatedIndex}, or 0 if there is nothing new. */
+  /**
+   * Returns the log index that all replicas have, for the leader to announce to its followers, or 0 if there is nothing
+   * new to announce.
+   */
   takeReplicatedIndex(): number {
     const index = Math.min(this.#replicatedIndex, this.log.firstIndex() - 1)
     if (!this.leads || index <= this.#announcedIndex) return 0
@@ -290,7 +307,8 @@ export class RaftGroup {
   /** Returns the highest index, at most `persistedIndex`, up to which no follower needs the log. */
   neededFrom(persistedIndex: number): number {
     let index = persistedIndex
-    // Keep the entries after a snapshot in flight. Otherwise its recipient could need one snapshot after another.
+    // Keep the log entries that follow a snapshot being sent. Otherwise its recipient could need one snapshot after
+    // another.
     for (const { state, match, snapshotIndex } of this.#raft.peers()) {
       index = Math.min(index, state === 'snapshot' ? snapshotIndex : match)
     }
@@ -322,16 +340,16 @@ export class RaftGroup {
   }
 
   /**
-   * Marks the log as committed up to `index`. A merge commit proves this for the right range, as all its replicas have
-   * those entries.
+   * Marks the Raft log as committed up to `index`. A committed merge proves this for the right-hand range, because all
+   * its replicas have those entries.
    */
   learnCommitted(index: number, term: number): void {
     this.#raft.step({ type: 'committed', index, term })
   }
 
   /**
-   * Prevents or allows quiescing. A group must keep sending heartbeats during a merge, so that a leader failure is
-   * detected, and while leases are outstanding, because heartbeats renew them.
+   * Controls whether an idle Raft group may stop its heartbeats. Heartbeats must continue during a merge, so that a
+   * leader failure is detected, and while leases are outstanding, because heartbeats renew them.
    */
   keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
     if (held === this.#awake.has(why)) return

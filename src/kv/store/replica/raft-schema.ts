@@ -45,7 +45,7 @@ export function indexOf(key: Uint8Array): number | null {
   return Number(new DataView(key.buffer, key.byteOffset, key.byteLength).getBigUint64(at))
 }
 
-/** The range that a key of family `raft` belongs to. */
+/** Returns the id of the range that a key in the column family `raft` belongs to. */
 export function rangeOfKey(key: Uint8Array): string {
   return Buffer.from(key.subarray(0, Math.max(0, key.indexOf(0)))).toString()
 }
@@ -194,7 +194,7 @@ export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
 /** The `meta` record of an uninitialized replica, which is waiting for a snapshot. */
 export interface UninitializedRecord {
   replica: number
-  /** See {@link RaftOptions.emptiedFor}. */
+  /** The log position of the snapshot for which this replica's data was cleared; see {@link RaftOptions.emptiedFor}. */
   emptiedFor: { index: number; term: number } | null
   /** The descriptor received from another store, or the one known when the replica was cleared. */
   descriptor: RangeDescriptor
@@ -220,7 +220,7 @@ export function decodeUninitialized(bytes: Uint8Array): UninitializedRecord {
   return { replica, emptiedFor: emptiedFor.index === 0 ? null : emptiedFor, descriptor }
 }
 
-/** Encodes the payload of a `config` entry: the stores of the replicas that it adds. */
+/** Encodes the payload of a Raft configuration entry, which lists the stores of the replicas that the entry adds. */
 export function encodePlaces(places: readonly Place[]): Uint8Array {
   const writer = createEntryWriter(64)
   writer.varint(places.length)
@@ -231,7 +231,10 @@ export function encodePlaces(places: readonly Place[]): Uint8Array {
   return writer.view()
 }
 
-/** Decodes the payload of a `config` entry. It is empty in the entry that leaves a joint configuration. */
+/**
+ * Decodes the payload of a Raft configuration entry. The payload is empty in the entry that leaves a joint
+ * configuration.
+ */
 export function decodePlaces(bytes: Uint8Array): Place[] {
   if (bytes.length === 0) return []
   const reader = createEntryReader(bytes)

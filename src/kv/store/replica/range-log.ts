@@ -25,7 +25,7 @@ import {
 const CACHE_BYTES_MAX = 4 * 1024 * 1024
 
 interface TermRun {
-  /** First index of the entries of `term`. */
+  /** The index of the first log entry with this term. */
   from: number
   term: number
 }
@@ -41,22 +41,25 @@ export class RangeLog implements LogStorage {
   readonly #engine: Engine
   readonly #range: string
   readonly #stateKey: Uint8Array
-  /** The last entry removed by compaction. */
+  /** The index and term of the last log entry removed by compaction. */
   #compacted: { index: number; term: number }
   #lastIndex: number
-  /** The terms in the log, sorted by first index. The first element covers `#compacted.index`. */
+  /**
+   * The Raft terms that occur in the log, sorted by their first index. The first element is the term of the last
+   * compacted entry.
+   */
   #terms: TermRun[]
   #bytes = 0
   /** The size of each retained entry, oldest first. */
   #sizes: number[] = []
   #cache: Entry[] = []
   #cacheBytes = 0
-  /** Entries up to this one exist only in memory and will never be written; see {@link settle}. */
+  /** Log entries up to this position exist only in memory and will never be written to disk; see {@link settle}. */
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
-   * If true (the range has other replicas), entries stay cached until their results are written. Otherwise they are
-   * evicted on first read.
+   * If true (the range has other replicas), log entries stay cached until their results are written to disk. Otherwise
+   * each entry is evicted from the cache when it is first read.
    */
   cached = false
 
@@ -91,7 +94,7 @@ export class RangeLog implements LogStorage {
     return this.#state
   }
 
-  /** Total size of the retained entries. */
+  /** The total size of the retained log entries, in bytes. */
   get bytes(): number {
     return this.#bytes
   }
@@ -103,7 +106,10 @@ export class RangeLog implements LogStorage {
     return bytes
   }
 
-  /** Supplies the metadata for {@link LogStorage.snapshot}. Set by the replica. */
+  /**
+   * Returns the log position and configuration of the snapshot that Raft can send. The replica that owns this log sets
+   * the function.
+   */
   snapshotMeta: () => SnapshotMeta | null = () => null
 
   firstIndex(): number {
@@ -164,8 +170,8 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Called when the results of entries up to `index` are in the engine. Evicts those entries from the cache, where each
-   * keeps its whole network frame alive, and drops memory-only entries from the log.
+   * Called when the results of the log entries up to `index` are in the storage engine. Evicts those entries from the
+   * cache, where each one keeps its whole network frame alive, and drops memory-only entries from the log.
    */
   resultsPersisted(index: number): void {
     if (this.cached) this.#evictUpTo(index)
@@ -177,7 +183,7 @@ export class RangeLog implements LogStorage {
     this.#compactedTo(to)
   }
 
-  /** Drops the oldest entries, at most up to `index`, until no more than `keptBytes` remain. */
+  /** Compacts the log: drops the oldest entries, at most up to `index`, until no more than `keptBytes` remain. */
   compact(index: number, keptBytes: number): Write[] {
     const writes: Write[] = []
     let to = this.#compacted.index
@@ -229,7 +235,10 @@ export class RangeLog implements LogStorage {
     cursor.close()
   }
 
-  /** Appends entries to the in-memory view. Returns the deletions for the entries that they replace. */
+  /**
+   * Appends entries to the in-memory view of the log. Returns the writes that delete the conflicting entries which they
+   * replace.
+   */
   #extend(entries: readonly Entry[]): Write[] {
     const first = entries[0]?.index ?? Number.POSITIVE_INFINITY
     const writes = first <= this.#lastIndex ? this.#truncate(first) : []
@@ -286,7 +295,8 @@ export class RangeLog implements LogStorage {
   #addToCache(entry: Entry): void {
     this.#cache.push(entry)
     this.#cacheBytes += entryBytes(entry)
-    // Never evict for a single replica: the cache may hold the only copy of an unapplied entry (see `settle`).
+    // A single-replica range never evicts by size, because the cache may hold the only copy of an unapplied log entry
+    // (see `settle`).
     while (this.cached && this.#cacheBytes > CACHE_BYTES_MAX && this.#cache.length > 1) {
       this.#cacheBytes -= entryBytes(this.#cache.shift()!)
     }

@@ -7,17 +7,17 @@ import type { RaftGroup } from './raft-group.ts'
 export interface ReplicaHandle {
   readonly id: string
   readonly service: ServiceName
-  /** The last locally known descriptor. */
+  /** The latest range descriptor that this replica knows. */
   readonly descriptor: RangeDescriptor
   readonly group: RaftGroup
   readonly halted: string | null
   /** Whether the replica has commands to propose or a commit index to broadcast with the next batch. */
   readonly waits: boolean
-  /** Whether enough commands are queued to build the next entry while a batch is still in flight. */
+  /** Whether enough commands are queued to build the next log entry while a write batch is still in flight. */
   readonly batchFull: boolean
-  /** When scheduled commands are next due, in ms since 1970; Infinity if none are known. */
+  /** When the range's time-triggered commands are next due, in ms since 1970; Infinity if none are known. */
   readonly dueMs: number
-  /** Time of the last applied entry; 0 if there is none. */
+  /** The timestamp of the last applied log entry; 0 if there is none. */
   readonly appliedMs: number
   /** Processes Raft's output and adds its writes to the batch. If `proposes` is set, proposes queued commands first. */
   advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void

@@ -21,9 +21,10 @@ import type { ReplicaHandle } from './replica-handle.ts'
 import { ScheduledCommands } from './scheduled-commands.ts'
 
 /**
- * Maximum uncommitted entries per group. Each entry costs every replica a frame, a write and a response, about as much
- * as 30 commands. So normally only one is in flight while the next accumulates. This limit applies when a full entry is
- * queued or a client wants an early acknowledgement (bench: `cluster offline-acks`).
+ * Maximum uncommitted log entries per Raft group. Each entry costs every replica a network frame, a write and a
+ * response, about as much as 30 commands. So normally only one entry is in flight while the next accumulates. This
+ * higher limit applies when a full entry is queued or a client wants an early acknowledgement (bench: `cluster
+ * offline-acks`).
  */
 const ENTRIES_IN_FLIGHT_MAX = 4
 
@@ -38,7 +39,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly queries: Queries
   readonly applier: Applier
   readonly merger: Merger = new Merger(this)
-  /** The left replica of a merge, to be woken after each step of this replica. */
+  /** During a merge, the replica of the left-hand range, which is woken whenever this replica advances. */
   awaitedBy: ReplicaHandle | null = null
   readonly #context: StoreContext
   readonly #coprocessor: ErasedCoprocessor
@@ -108,7 +109,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     return this.#proposals.batchFull && this.#mayPropose
   }
 
-  /** Commands and bytes that are queued or in flight. */
+  /** The number and total size of the commands that are queued or in flight. */
   get load(): { commands: number; bytes: number } {
     return this.#proposals.load
   }
@@ -136,8 +137,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * Starts a linearizable read. Returns true if the caller may read immediately; otherwise `run` is called when it may,
-   * or with an error.
+   * Starts a linearizable read. Returns true if the caller may read immediately. Otherwise `run` is called later, when
+   * the read may proceed or has failed.
    */
   read(run: (error: BrokerError | null) => void): boolean {
     const { group } = this
@@ -160,13 +161,13 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     if (this.group.elect()) this.#drainReady(nowMs, writeBatch, false)
     this.applier.complete(writeBatch)
     this.#reads.run(this.range.applied.index, this.group.established, this.range.halted !== null)
-    // Never compact a frozen range's log: the merge relies on every replica keeping it.
+    // Never compact the log of a range that is frozen for a merge: the merge relies on every replica keeping that log.
     if (this.range.merge.frozen === null)
       writeBatch.raft.push(...this.group.compact(this.persistedAppliedIndex, this.#context.limits))
     if (this.awaitedBy !== null) this.#context.runQueue.wake(this.awaitedBy)
   }
 
-  /** Proposes a configuration change. `answer` is called when it commits or fails. */
+  /** Proposes a Raft configuration change. `answer` is called when the change commits or fails. */
   change(change: ConfigChange, places: readonly Place[], answer: (error: BrokerError | null) => void): void {
     const error = this.#refusal() ?? this.merger.changeRefusal()
     if (error !== null) return answer(error)
@@ -187,7 +188,10 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     })
   }
 
-  /** The published descriptor and all later ones. A merge followed by a split may be waiting to be written. */
+  /**
+   * The range descriptor that clients see, and all newer applied ones. There can be several, because a merge followed
+   * by a split may be waiting to be written.
+   */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])
   }
@@ -223,7 +227,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // Apply one entry while the previous one is written. Two in the same iteration would only share a batch.
+    // The only voter may apply one full entry while the previous one is being written. Proposing two in the same loop
+    // iteration gains nothing, because they would share one write batch.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
@@ -244,7 +249,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#context.runQueue.wake(this)
   }
 
-  /** Proposes the next entry. Returns false if the queue is empty. */
+  /** Proposes the next log entry to Raft. Returns false if the proposal queue is empty. */
   #propose(nowMs: number): boolean {
     const proposal = this.#proposals.next(nowMs)
     if (proposal === null) return false

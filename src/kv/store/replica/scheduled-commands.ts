@@ -3,11 +3,11 @@ import type { ErasedRange } from '../erased-types.ts'
 import type { RaftGroup } from './raft-group.ts'
 
 /**
- * Minimum interval between polls for the next deadline, and so the maximum added delay. A poll reads the disk, which is
- * too costly for every entry.
+ * Minimum interval between polls for a range's next deadline, and so the maximum delay added to a deadline. A poll
+ * reads the disk, which is too costly to do after every log entry.
  */
 const POLL_MS = 20
-/** Delay before rejected commands are retried. */
+/** Delay before time-triggered commands are proposed again after a rejection. */
 const RETRY_MS = 100
 
 /** Tracks when a range's scheduled commands, such as expiry and wills, are due while this replica leads. */
@@ -16,12 +16,15 @@ export class ScheduledCommands {
   dueMs = Number.POSITIVE_INFINITY
   readonly #range: ErasedRange
   readonly #group: RaftGroup
-  /** Set if the coprocessor reported a past deadline but returned no commands. */
+  /** Set if the service reported a deadline in the past but returned no commands to run. */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
-  /** Set if `dueMs` is only the time of the next poll, not a real deadline. */
+  /** Set if `dueMs` is only the time of the next poll for deadlines, not a real deadline. */
   #pollPending = false
-  /** Set after commands were proposed, because more may be due. */
+  /**
+   * Set after time-triggered commands were proposed. The next deadline is then polled as soon as an entry is applied,
+   * because more commands may be due.
+   */
   #inFlight = false
   #takenMs = 0
 
@@ -30,23 +33,29 @@ export class ScheduledCommands {
     this.#group = group
   }
 
-  /** Also true if the clock was set back since the last poll, which makes the cached deadline unreliable. */
+  /**
+   * Whether time-triggered commands may be due. Also true if the clock was set back since the last poll, which makes
+   * the cached deadline unreliable.
+   */
   isDue(nowMs: number): boolean {
     return this.dueMs <= nowMs || nowMs < this.#polledMs
   }
 
-  /** Polls the coprocessor for its next deadline. */
+  /** Polls the service's state machine for its next deadline. */
   schedule(nowMs: number): void {
     this.#polledMs = nowMs
     this.#pollPending = false
     const dueMs = this.#group.leads ? this.#range.nextDueMs() : null
     this.dueMs = dueMs ?? Number.POSITIVE_INFINITY
-    // Avoid a busy loop if the coprocessor reports a past deadline but has nothing to do.
+    // Avoid a busy loop if the service reports a deadline in the past but has no commands to run.
     if (this.#idle && this.dueMs <= nowMs) this.dueMs = nowMs + 1_000
     this.#idle = false
   }
 
-  /** Schedules a rate-limited poll after an entry, which may have added an earlier deadline. */
+  /**
+   * Schedules a rate-limited poll for the next deadline after a log entry was applied, because the entry may have added
+   * an earlier one.
+   */
   scheduleSoon(nowMs: number): void {
     const pollsNow = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS
     this.#inFlight = false
@@ -63,8 +72,8 @@ export class ScheduledCommands {
   }
 
   /**
-   * Completion callback that schedules a retry after an error. Proposals are rejected during a leadership transfer,
-   * which may then fail.
+   * Called when proposed time-triggered commands complete; schedules a retry if they failed. For example, proposals are
+   * rejected during a leadership transfer, and this replica stays leader if the transfer fails.
    */
   readonly onCompleted = (error: Error | null): void => {
     if (error !== null && this.#group.leads) this.dueMs = Math.min(this.dueMs, this.#takenMs + RETRY_MS)
@@ -87,7 +96,8 @@ export class ScheduledCommands {
     this.#inFlight = true
     this.#takenMs = nowMs
     const run = { stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }
-    // Use the latest applied descriptor: the commands were read under it and will be checked against it.
+    // Use the latest applied range descriptor: the due commands were read under that descriptor and will be checked
+    // against it.
     const { id, epoch } = this.#range.latest
     return { range: id, epochVersion: epoch.version, run, keys: [], commands, bytes: 0, early: false }
   }

@@ -26,7 +26,7 @@ export class UninitializedReplica implements ReplicaHandle {
   readonly id: string
   readonly service: ServiceName
   readonly group: RaftGroup
-  /** The descriptor received from another store, or the one known when the replica was cleared. */
+  /** The range descriptor received from another store, or the one known when the replica's data was cleared. */
   readonly descriptor: RangeDescriptor
   readonly halted = null
   readonly waits = false
@@ -52,7 +52,8 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // The batch may erase this range's previous replica at its end, which must not erase the new term and vote.
+    // The end of this write batch may erase the range's previous replica. The new term and vote are then written after
+    // that deletion, so that they survive it.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)

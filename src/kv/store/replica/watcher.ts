@@ -3,28 +3,41 @@ import type { Entry } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 
 /**
- * A held-back response to commands that are committed and applied. Exactly one of the two methods must be called, once.
+ * A delayed client response to commands that are committed and applied. Exactly one of the two methods must be called,
+ * once.
  */
 export interface HeldResponse {
   release(): void
-  /** Fails the request. The client will retry it, so its commands must be idempotent. */
+  /** Fails the client's request. The client will retry the request, so its commands must be idempotent. */
   giveUp(error: BrokerError): void
 }
 
 /** Receives one replica's Raft events, in order and before any later message is processed. */
 export interface ReplicaWatcher {
-  /** The leader may have changed, or this leader has committed its first entry. The group has the current state. */
+  /**
+   * Called when the range's leader may have changed, or this leader has committed its first entry. Read the current
+   * state from the Raft group.
+   */
   ledBy(): void
-  /** An entry was committed. No message with the new commit index has been sent yet. */
+  /** Called when a log entry is committed, before any message with the new commit index is sent. */
   committed?(entry: Entry): void
-  /** `child` was split off, and its local replica is already being watched. Called before {@link applied}. */
+  /**
+   * Called when the range `child` has been split off, before {@link applied}. The child's local replica already has its
+   * own watcher.
+   */
   split?(child: RangeDescriptor): void
-  /** `right` was merged into this range, and its local replica was closed. Called before {@link applied}. */
+  /**
+   * Called when the range `right` has been merged into this range, before {@link applied}. The local replica of `right`
+   * is already closed.
+   */
   merged?(right: RangeDescriptor): void
-  /** The service's observer has been notified of all entries up to `index`. */
+  /** Called once the service's observer has been notified of all log entries up to `index`. */
   applied(index: number): void
-  /** Takes control of when the responses for entry `index` are sent. If omitted, they are sent immediately. */
+  /**
+   * Lets the watcher delay the client responses for the log entry at `index`. If this method is omitted, responses are
+   * sent immediately.
+   */
   answers?(index: number, held: HeldResponse): void
-  /** The replica was closed. */
+  /** Called when the replica has been closed. */
   closed(): void
 }

@@ -9,31 +9,37 @@ export type Packet =
   | { type: 'stranger'; range: string; replica: ReplicaId }
   /** Carries a range's descriptor, so that the recipient can create its replica. */
   | { type: 'introduction'; descriptor: RangeDescriptor }
-  /** The replica was permanently removed from the group. */
+  /** Tells the recipient that its replica was permanently removed from the Raft group. */
   | { type: 'gone'; range: string; replica: ReplicaId }
   /** The range was merged into the range `into`, as of that range's boundary version `version`. */
   | { type: 'merged'; range: string; into: string; version: number }
   | MergeRequest
   | MergeResponse
-  /** The leader's rolling hash after the entry at `index`. */
+  /**
+   * Carries the leader's checksum of the range's writes up to the log entry at `index`, for followers to compare with
+   * theirs.
+   */
   | { type: 'audit'; range: string; index: number; hash: number }
   /** The sender's replica is halted or destroyed, and must be replaced. */
   | { type: 'damaged'; range: string; replica: ReplicaId }
-  /** The leader reports that every replica has the log up to `index`, so it can be compacted. */
+  /** The leader reports that every replica has the log up to `index`, so followers can compact their logs that far. */
   | { type: 'everywhere'; range: string; index: number }
   /**
-   * A snapshot stream message. Reordering aborts the stream. `toSender` is set on messages to the store that sends the
-   * snapshot.
+   * Carries one message of a snapshot transfer. Reordering aborts the transfer. `toSender` is set on messages addressed
+   * to the store that sends the snapshot.
    */
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 
-/** A request from the left range's leader to freeze or thaw the right range. It is repeated until answered. */
+/**
+ * During a merge, a request from the left-hand range's leader to freeze or unfreeze the right-hand range. The request
+ * is repeated until it is answered.
+ */
 export interface MergeRequest {
   type: 'merge-ask'
-  /** The id of the right range. */
+  /** The id of the right-hand range of the merge. */
   range: string
   left: string
-  /** The right range's boundary version. The request applies only to this version. */
+  /** The right-hand range's boundary version. The merge request applies only to this version. */
   version: number
   /** The stores that hold the replicas of both ranges. */
   stores: readonly string[]
@@ -42,7 +48,7 @@ export interface MergeRequest {
 
 export interface MergeResponse {
   type: 'merge-answer'
-  /** The id of the left range. */
+  /** The id of the left-hand range of the merge. */
   range: string
   right: string
   version: number

@@ -25,9 +25,9 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * Delivers a buffered vote request to a newly opened replica. After a split, the parent's leader creates the child
-   * first and campaigns immediately. Dropping its request would leave the child without a leader for an election
-   * timeout.
+   * Delivers a buffered vote request to a newly opened replica. After a split, the original range's leader creates the
+   * new range first and campaigns immediately. Dropping its vote request would leave the new range without a leader for
+   * an election timeout.
    */
   opened(localReplica: ReplicaHandle): void {
     this.#context.runQueue.wake(localReplica)
@@ -97,7 +97,8 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * Replaces a damaged replica. A halted leader does not, because the whole group may be halted for the same reason.
+   * On the leader, removes a replica that reports itself as damaged. A leader that is halted itself does nothing,
+   * because the whole group may be halted for the same reason.
    */
   #onDamaged(from: string, range: string, replica: ReplicaId): void {
     const localReplica = this.#registry.initializedReplica(range)
@@ -113,13 +114,14 @@ export class RaftRouter implements ReplicaOpenListener {
   #onMessageDuringInstall(store: string, range: string, message: Message, snapshotTerm: number): void {
     const { type, from: to, to: from, term } = message
     if (type === 'vote-request') {
-      // The leader, which is sending the snapshot, may be dead. Then this replica's vote matters more than the
-      // snapshot.
+      // An election means that the leader, which is sending the snapshot, may be dead. If so, this replica's vote
+      // matters more than finishing the snapshot.
       this.#bufferVote(store, range, message)
       this.#context.snapshots.abortIfSenderSilent(range)
     }
     if (type !== 'heartbeat' || term < snapshotTerm) return
-    // Use round 0, so that a replica without state never counts towards confirming a read or a lease.
+    // Acknowledge the heartbeat with round number 0, so that a replica without state never counts towards the quorum
+    // for a read or a lease.
     this.#outbox.send(store, { type: 'raft', range, message: { type: 'heartbeat-answer', from, to, term, round: 0 } })
   }
 
