@@ -5,7 +5,7 @@ import { StateFile } from '../cluster/underlay/shell/state-file.ts'
 import type { Config } from '../config/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { MemoryEngine } from '../kv/engine/memory/engine.ts'
-import { aloneHere } from '../kv/store/lifecycle/bootstrap.ts'
+import { unreplicatedRanges } from '../kv/store/lifecycle/bootstrap.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 
 type DiskEngine = 'rocksdb' | 'lmdb'
@@ -62,7 +62,7 @@ export async function openServedEngine(options: Config['store'], context: NodeCo
     }
   }
   const engine = await openEngine({ ...options, acceptLoss: true }, context)
-  const alone = aloneHere(engine, context.hostId)
+  const alone = unreplicatedRanges(engine, context.hostId)
   if (!options.acceptLoss && alone.length > 0) {
     await engine.close()
     throw refused ?? lossRefusal(path, alone)

@@ -184,7 +184,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   })
   const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
   const parts = { ...options, dist, table, inbox, redeliver }
-  const joined = options.others === undefined ? null : joinFrontEnds(options.others, parts)
+  const joined = options.others === undefined ? null : connectMqttServers(options.others, parts)
   const router = new Router({
     dist,
     inbox,
@@ -244,7 +244,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   }
 }
 
-interface JoinedFrontEnds extends MetricSource {
+interface ConnectedMqttServers extends MetricSource {
   routing: Pick<RouterParts, 'others' | 'receipts'>
   parts: Partial<Pick<MqttParts, 'clients'>>
   stop(): void
@@ -253,7 +253,7 @@ interface JoinedFrontEnds extends MetricSource {
 /**
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
-function joinFrontEnds(
+function connectMqttServers(
   { peers, incarnation: run, watchAlive, hasClients, led }: RemoteMqttServers,
   {
     dist,
@@ -270,7 +270,7 @@ function joinFrontEnds(
     table: LocalTable
     redeliver: Router['redeliver']
   },
-): JoinedFrontEnds {
+): ConnectedMqttServers {
   const matchOf = (tenant: TenantId, topic: string) => dist.match(tenant, topic)
   const deliveries = new Forwarder({
     peers,

@@ -5,13 +5,13 @@ import { existsSync, readFileSync } from 'node:fs'
  * builds between two releases.
  */
 export function version(): string {
-  let folder = new URL('./', import.meta.url)
+  let directory = new URL('./', import.meta.url)
   let build = ''
-  while (!existsSync(new URL('package.json', folder))) {
-    const id = new URL('build-id', folder)
+  while (!existsSync(new URL('package.json', directory))) {
+    const id = new URL('build-id', directory)
     if (existsSync(id)) build = `+${readFileSync(id, 'utf8').trim()}`
-    folder = new URL('../', folder)
+    directory = new URL('../', directory)
   }
-  const { version } = JSON.parse(readFileSync(new URL('package.json', folder), 'utf8')) as { version: string }
+  const { version } = JSON.parse(readFileSync(new URL('package.json', directory), 'utf8')) as { version: string }
   return version + build
 }

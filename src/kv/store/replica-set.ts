@@ -13,9 +13,9 @@ import type { ErasedCoprocessor } from './erased-types.ts'
 import {
   beginRanges,
   FIRST_TERM,
-  hadFirst,
-  hasLost,
-  hasOthers,
+  hadInitialRanges,
+  hasLostWrites,
+  hasOtherVoters,
   type InitialRanges,
   loadRange,
   loadRanges,
@@ -112,7 +112,7 @@ export class ReplicaSet implements ReplicaOwner {
     const { service } = this.coprocessor
     const { ranges, uninitialized, damaged } = loadRanges(engine, service, storeId, meta, raft)
     const isEmpty = ranges.length === 0 && uninitialized.length === 0 && damaged.length === 0
-    const begins = isEmpty && !hadFirst(engine, service, splits.length + 1)
+    const begins = isEmpty && !hadInitialRanges(engine, service, splits.length + 1)
     if (begins) ranges.push(...beginRanges(engine, service, { splits, stores }, meta, raft))
     const lossy = this.#context.lossy && !begins
     if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeTombstone(0, null) })
@@ -125,7 +125,7 @@ export class ReplicaSet implements ReplicaOwner {
           replica: storedConfig(engine, each.descriptor).next - 1,
           absorption: null,
         })
-      } else if (lossy && hasOthers(each.descriptor, storeId)) damaged.push({ ...each, reason: LOSS })
+      } else if (lossy && hasOtherVoters(each.descriptor, storeId)) damaged.push({ ...each, reason: LOSS })
       else this.#openRange(each)
     }
     for (const { descriptor, reason } of damaged) {
@@ -183,7 +183,7 @@ export class ReplicaSet implements ReplicaOwner {
     const proof = { into: descriptor.id, version: descriptor.epoch.version }
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
-    if (own.role === 'voter' && (this.#context.lossy || hasLost(engine))) {
+    if (own.role === 'voter' && (this.#context.lossy || hasLostWrites(engine))) {
       // A voter must once have had state on this store. That state is missing, so it was among the writes that the disk
       // lost.
       this.#dropUntrusted(descriptor, own.replica, LOSS)

@@ -40,8 +40,8 @@ const NEUTRAL = new Set([KERNEL_LOCK_FILE, LOCK_FILE, LOG_FILE, `${LOG_FILE}.1`,
  * Opens and locks the data directory, creating it if needed. `flockmq.json` marks a directory as FlockMQ's. A directory
  * with other content and without that file is rejected and left untouched.
  */
-export function openDataDirectory(folder: string): DataDirectory {
-  const path = prepareDataDirectory(folder)
+export function openDataDirectory(directory: string): DataDirectory {
+  const path = prepareDataDirectory(directory)
   const lock = acquireLock(path)
   try {
     return { path, hostId: readFormat(path) ?? writeFormat(path), lock }
@@ -55,8 +55,8 @@ export function openDataDirectory(folder: string): DataDirectory {
  * Opens and locks an existing data directory, for offline commands. If root runs the command, new files are handed to
  * the directory's owner on release, because the node could not read them otherwise.
  */
-export function openExistingDataDirectory(folder: string): DataDirectory {
-  const path = resolve(folder)
+export function openExistingDataDirectory(directory: string): DataDirectory {
+  const path = resolve(directory)
   if (!existsSync(join(path, FORMAT_FILE))) {
     throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no ${FORMAT_FILE}`)
   }
@@ -81,8 +81,8 @@ function restoreOwner(path: string): void {
 /**
  * Creates the data directory if needed and checks that it is FlockMQ's, without locking it. Returns its absolute path.
  */
-export function prepareDataDirectory(folder: string): string {
-  const path = resolve(folder)
+export function prepareDataDirectory(directory: string): string {
+  const path = resolve(directory)
   let names: string[]
   try {
     makeDirectory(path)

@@ -66,24 +66,24 @@ const YOUNG_MS = 5_000
  * Takes the data directory for this process: first the kernel lock, then the pid file. The pid file tells commands where the
  * node is, and excludes the processes that take no kernel lock. It is created with O_EXCL, and replaced if it is stale.
  */
-export function acquireLock(folder: string): DirectoryLock {
-  let fd = takeKernelLock(folder)
+export function acquireLock(directory: string): DirectoryLock {
+  let fd = takeKernelLock(directory)
   const own: LockHolder = { pid: process.pid, mark: processStartTime(process.pid) ?? '', api: '' }
   if (fd !== null) own.namespace = pidNamespace()
   const unlock = () => {
     if (fd === null) return
-    rmSync(join(folder, KERNEL_LOCK_FILE), { force: true })
+    rmSync(join(directory, KERNEL_LOCK_FILE), { force: true })
     closeSync(fd)
     fd = null
   }
   const removePidFile = () => {
-    const holder = readFile(folder, LOCK_FILE)
+    const holder = readFile(directory, LOCK_FILE)
     const isOwn = holder?.pid === own.pid && holder.mark === own.mark && holder.namespace === own.namespace
-    if (isOwn) unlinkSync(join(folder, LOCK_FILE))
+    if (isOwn) unlinkSync(join(directory, LOCK_FILE))
   }
   try {
-    if (isEngineLocked(folder)) throw inUse(folder)
-    if (!createExclusive(folder, LOCK_FILE, own)) replaceStale(folder, own)
+    if (isEngineLocked(directory)) throw inUse(directory)
+    if (!createExclusive(directory, LOCK_FILE, own)) replaceStale(directory, own)
   } catch (error) {
     unlock()
     throw error
@@ -93,7 +93,7 @@ export function acquireLock(folder: string): DirectoryLock {
     removePidFile,
     publish: (api) => {
       own.api = api
-      const file = join(folder, LOCK_FILE)
+      const file = join(directory, LOCK_FILE)
       writeFileSync(`${file}.new`, format(own), { mode: 0o644 })
       renameSync(`${file}.new`, file)
     },
@@ -108,16 +108,16 @@ export function acquireLock(folder: string): DirectoryLock {
  * The process that holds the data directory, or null if none does. Throws if the holder is in another container or on another
  * machine: its pid and its loopback address would name something else here.
  */
-export function findHolder(folder: string): LockHolder | null {
-  const locked = isLocked(join(folder, KERNEL_LOCK_FILE), 'shared')
-  const holder = readFile(folder, LOCK_FILE)
+export function findHolder(directory: string): LockHolder | null {
+  const locked = isLocked(join(directory, KERNEL_LOCK_FILE), 'shared')
+  const holder = readFile(directory, LOCK_FILE)
   const isVisible = holder !== null && isAlive(holder)
   if (isVisible && (locked || holder.namespace === undefined)) return holder
-  if (holder === null || !(locked || isEngineLocked(folder))) return null
+  if (holder === null || !(locked || isEngineLocked(directory))) return null
   if (isVisible) return holder
   throw new BrokerError(
     'CONFLICT',
-    `The data directory "${folder}" is in use by a process in another container or on another machine; ` +
+    `The data directory "${directory}" is in use by a process in another container or on another machine; ` +
       'run this command there, or reach that node with --api',
   )
 }
@@ -132,10 +132,10 @@ export function isAlive(holder: LockHolder): boolean {
  * Takes the kernel lock on the data directory. Returns the locked file descriptor, or null if file locks are not
  * supported.
  */
-function takeKernelLock(folder: string): number | null {
-  const path = join(folder, KERNEL_LOCK_FILE)
+function takeKernelLock(directory: string): number | null {
+  const path = join(directory, KERNEL_LOCK_FILE)
   for (let attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
-    const fd = openLockFile(folder, path)
+    const fd = openLockFile(directory, path)
     const result = tryLock(fd, 'exclusive')
     // The previous holder deletes the file before it unlocks it, and a lock on a deleted file excludes no other process.
     if (result === 'locked' && statSync(path, { throwIfNoEntry: false })?.ino === fstatSync(fd).ino) return fd
@@ -143,21 +143,21 @@ function takeKernelLock(folder: string): number | null {
     if (result === 'unsupported') return null
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOCK_RETRY_MS)
   }
-  throw inUse(folder)
+  throw inUse(directory)
 }
 
-function openLockFile(folder: string, path: string): number {
+function openLockFile(directory: string, path: string): number {
   let fd: number
   try {
     fd = openSync(path, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o644)
   } catch (error) {
-    throw dataDirectoryError(folder, error)
+    throw dataDirectoryError(directory, error)
   }
   if (process.getuid?.() !== 0) return fd
   try {
     // Give the lock file to the directory's owner, so that the node's user can still open it if a command run by root
     // is killed.
-    const { uid, gid } = statSync(folder)
+    const { uid, gid } = statSync(directory)
     fchownSync(fd, uid, gid)
   } catch {
     // Changing the owner fails for root without CAP_CHOWN, or on a file system without owners. The lock works
@@ -166,59 +166,59 @@ function openLockFile(folder: string, path: string): number {
   return fd
 }
 
-function isEngineLocked(folder: string): boolean {
-  return ENGINE_LOCK_FILES.some((file) => isLocked(join(folder, file), 'exclusive'))
+function isEngineLocked(directory: string): boolean {
+  return ENGINE_LOCK_FILES.some((file) => isLocked(join(directory, file), 'exclusive'))
 }
 
-function inUse(folder: string): BrokerError {
-  const holder = readFile(folder, LOCK_FILE)
+function inUse(directory: string): BrokerError {
+  const holder = readFile(directory, LOCK_FILE)
   const who =
     holder !== null && isAlive(holder)
       ? `process ${holder.pid}`
       : 'a process in another container or on another machine'
   return new BrokerError(
     'CONFLICT',
-    `Cannot use the data directory "${folder}": it is in use by ${who}; stop that process, or choose another directory with --data`,
+    `Cannot use the data directory "${directory}": it is in use by ${who}; stop that process, or choose another directory with --data`,
   )
 }
 
 /** Only one process at a time may remove a stale pid file, or the second would remove the first one's new file. */
-function replaceStale(folder: string, own: LockHolder): void {
-  refuseIfHeld(folder, own)
-  if (!createExclusive(folder, TAKEOVER_FILE, own)) {
-    const other = readFile(folder, TAKEOVER_FILE)
-    if (other && !isAlive(other)) unlinkSync(join(folder, TAKEOVER_FILE))
+function replaceStale(directory: string, own: LockHolder): void {
+  refuseIfHeld(directory, own)
+  if (!createExclusive(directory, TAKEOVER_FILE, own)) {
+    const other = readFile(directory, TAKEOVER_FILE)
+    if (other && !isAlive(other)) unlinkSync(join(directory, TAKEOVER_FILE))
     throw new BrokerError(
       'CONFLICT',
-      `Cannot use the data directory "${folder}": another flockmq is starting on it; try again`,
+      `Cannot use the data directory "${directory}": another flockmq is starting on it; try again`,
     )
   }
   try {
-    refuseIfHeld(folder, own)
-    unlinkSync(join(folder, LOCK_FILE))
-    if (!createExclusive(folder, LOCK_FILE, own)) refuseIfHeld(folder, own)
+    refuseIfHeld(directory, own)
+    unlinkSync(join(directory, LOCK_FILE))
+    if (!createExclusive(directory, LOCK_FILE, own)) refuseIfHeld(directory, own)
   } finally {
-    unlinkSync(join(folder, TAKEOVER_FILE))
+    unlinkSync(join(directory, TAKEOVER_FILE))
   }
 }
 
-function refuseIfHeld(folder: string, own: LockHolder): void {
-  const holder = readFile(folder, LOCK_FILE)
+function refuseIfHeld(directory: string, own: LockHolder): void {
+  const holder = readFile(directory, LOCK_FILE)
   // The process in the pid file used the kernel lock, which this process now holds, so that process has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
-  if (holder && isAlive(holder)) throw inUse(folder)
-  const age = holder === null ? ageMs(join(folder, LOCK_FILE)) : Number.POSITIVE_INFINITY
+  if (holder && isAlive(holder)) throw inUse(directory)
+  const age = holder === null ? ageMs(join(directory, LOCK_FILE)) : Number.POSITIVE_INFINITY
   if (age < YOUNG_MS) {
     throw new BrokerError(
       'CONFLICT',
-      `Cannot use the data directory "${folder}": another flockmq is starting on it; try again`,
+      `Cannot use the data directory "${directory}": another flockmq is starting on it; try again`,
     )
   }
 }
 
-function createExclusive(folder: string, name: string, holder: LockHolder): boolean {
+function createExclusive(directory: string, name: string, holder: LockHolder): boolean {
   try {
-    const handle = openSync(join(folder, name), 'wx', 0o644)
+    const handle = openSync(join(directory, name), 'wx', 0o644)
     try {
       writeSync(handle, format(holder))
     } finally {
@@ -227,7 +227,7 @@ function createExclusive(folder: string, name: string, holder: LockHolder): bool
     return true
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
-    throw dataDirectoryError(folder, error)
+    throw dataDirectoryError(directory, error)
   }
 }
 
@@ -236,10 +236,10 @@ function format(holder: LockHolder): string {
   return `${holder.pid}\n${holder.mark}\n${holder.api}\n${holder.namespace ?? ''}\n`
 }
 
-function readFile(folder: string, name: string): LockHolder | null {
+function readFile(directory: string, name: string): LockHolder | null {
   let text: string
   try {
-    text = readFileSync(join(folder, name), 'utf8')
+    text = readFileSync(join(directory, name), 'utf8')
   } catch {
     return null
   }

@@ -32,8 +32,8 @@ export class StaleReplicaCheck {
       if (group.singleReplica) continue
       any = true
       if (group.leads && group.quiescent) this.#sendDescriptor(replica.descriptor)
-      const silent = !group.leads && !group.heard
-      group.heard = false
+      const silent = !group.leads && !group.receivedMessage
+      group.receivedMessage = false
       if (silent) this.#queryPeers(replica, replica.descriptor.replicas)
     }
     return any

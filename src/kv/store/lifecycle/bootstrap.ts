@@ -87,7 +87,7 @@ export function loadRanges(
     try {
       ranges.push(withLog(engine, descriptor, storedApplied(engine, descriptor), meta, raft))
     } catch (error) {
-      if (!hasOthers(descriptor, storeId)) throw error
+      if (!hasOtherVoters(descriptor, storeId)) throw error
       damaged.push({ descriptor, reason: (error as Error).message })
     }
   }
@@ -96,14 +96,14 @@ export function loadRanges(
 }
 
 /** Returns the stored ranges that have no voter on another store, and so could not be rebuilt. */
-export function aloneHere(engine: Engine, storeId: string): string[] {
+export function unreplicatedRanges(engine: Engine, storeId: string): string[] {
   const alone: string[] = []
   for (const service of SERVICE_NAMES) {
     const prefix = servicePrefix(service)
     const cursor = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
     while (cursor.next()) {
       const { kind, range } = recordOf(cursor.key, service)
-      if (kind === 'd' && !hasOthers(decodeDescriptor(new Uint8Array(cursor.value)), storeId)) alone.push(range)
+      if (kind === 'd' && !hasOtherVoters(decodeDescriptor(new Uint8Array(cursor.value)), storeId)) alone.push(range)
     }
     cursor.close()
   }
@@ -111,7 +111,7 @@ export function aloneHere(engine: Engine, storeId: string): string[] {
 }
 
 /** Whether another store has a voter, so that the local replica can be dropped and rebuilt. */
-export function hasOthers({ replicas }: RangeDescriptor, storeId: string): boolean {
+export function hasOtherVoters({ replicas }: RangeDescriptor, storeId: string): boolean {
   return replicas.some(({ store, role }) => role === 'voter' && store !== storeId)
 }
 
@@ -130,7 +130,7 @@ export function storedTombstone(engine: Engine, range: string): ReplicaTombstone
 }
 
 /** Whether this disk has ever lost writes, which may have included whole replicas. */
-export function hasLost(engine: Engine): boolean {
+export function hasLostWrites(engine: Engine): boolean {
   return engine.get('raft', LOSS_KEY) !== undefined
 }
 
@@ -138,7 +138,7 @@ export function hasLost(engine: Engine): boolean {
  * Whether a replica of any of the service's initial ranges was destroyed on this store. Bootstrapping again would then
  * reuse a replica id, which could vote twice.
  */
-export function hadFirst(engine: Engine, service: ServiceName, count: number): boolean {
+export function hadInitialRanges(engine: Engine, service: ServiceName, count: number): boolean {
   return Array.from({ length: count }, (_, i) => firstName(service, i)).some(
     (id) => storedTombstone(engine, id) !== null,
   )

@@ -42,7 +42,7 @@ interface RangeRecords {
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
   /** Whether the replica is waiting for a snapshot. Verification then ignores any partial state that it has. */
-  isNewcomer: boolean
+  isUninitialized: boolean
   marks: Map<string, Mark>
   answers: { key: Uint8Array; stream: string; last: number }[]
 }
@@ -59,21 +59,21 @@ export function verifyStore(
   const records = readMeta(engine, verifiers, report.family('meta', ''))
   const verified: VerifiedRange[] = []
   for (const service of Object.keys(verifiers) as ServiceName[]) {
-    const own = [...records.values()].filter((record) => record.service === service && !record.isNewcomer)
+    const own = [...records.values()].filter((record) => record.service === service && !record.isUninitialized)
     for (const record of own) checkRecords(record, report.family('meta', record.id))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
     const reader = engineReader(engine, service)
     // In a replicated cluster a store may hold only some of the ranges.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
-    checkTiles(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
+    checkCoverage(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
     for (const { id, descriptor, applied } of ranges) {
       verifiers[service](new BoundedReader(reader, descriptor), descriptor, report.family(service, id))
       verified.push({ descriptor, applied })
     }
   }
   const applied = new Map(verified.map((each) => [each.descriptor.id, each.applied.index]))
-  const newcomers = [...records.values()].filter(({ isNewcomer }) => isNewcomer).map(({ id }) => id)
-  verifyLogs(engine, applied, new Set(newcomers), report.family('raft', ''))
+  const uninitialized = [...records.values()].filter(({ isUninitialized }) => isUninitialized).map(({ id }) => id)
+  verifyLogs(engine, applied, new Set(uninitialized), report.family('raft', ''))
   return verified
 }
 
@@ -87,7 +87,15 @@ function readMeta(engine: Engine, known: object, report: VerifyReport): Map<stri
     const name = `${service}\0${range}`
     let record = records.get(name)
     if (record === undefined) {
-      record = { service, id: range, descriptor: null, applied: null, isNewcomer: false, marks: new Map(), answers: [] }
+      record = {
+        service,
+        id: range,
+        descriptor: null,
+        applied: null,
+        isUninitialized: false,
+        marks: new Map(),
+        answers: [],
+      }
       records.set(name, record)
     }
     readRecord(record, key, value, kind, rest)
@@ -111,7 +119,7 @@ function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, ki
       return
     case 'n':
       decodeUninitialized(value)
-      record.isNewcomer = true
+      record.isUninitialized = true
       return
     case 'i':
       return
@@ -159,11 +167,11 @@ function checkRecords({ service, id, descriptor, applied, marks, answers }: Rang
 }
 
 function countUninitialized(records: ReadonlyMap<string, RangeRecords>, service: ServiceName): number {
-  return [...records.values()].filter((record) => record.service === service && record.isNewcomer).length
+  return [...records.values()].filter((record) => record.service === service && record.isUninitialized).length
 }
 
 /** Checks that a service's ranges do not overlap and, if `all` is set, that they cover the whole key space. */
-function checkTiles(ranges: readonly VerifiedRange[], reader: Reader, all: boolean, report: VerifyReport): void {
+function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: boolean, report: VerifyReport): void {
   const first = ranges[0]
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {

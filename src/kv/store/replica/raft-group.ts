@@ -56,7 +56,7 @@ export class RaftGroup {
   readonly log: RangeLog
   nextReplica: number
   /** Set whenever a Raft message arrives for this replica. The periodic check for stale replicas clears the flag. */
-  heard = false
+  receivedMessage = false
   /** Receives the group's leadership and commit events. */
   watcher: ReplicaWatcher | null = null
   readonly #raft: RaftNode
@@ -161,8 +161,8 @@ export class RaftGroup {
   /**
    * Records that a Raft message arrived, and the store of its sender, which an uninitialized replica may not know yet.
    */
-  heardFrom(replica: number, store: string): void {
-    this.heard = true
+  noteMessageFrom(replica: number, store: string): void {
+    this.receivedMessage = true
     if (!this.#stores.has(replica)) this.#stores.set(replica, store)
   }
 

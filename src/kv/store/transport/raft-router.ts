@@ -84,7 +84,7 @@ export class RaftRouter implements ReplicaOpenListener {
     }
     if (localReplica.group.isGone(message.from))
       return this.#outbox.send(from, { type: 'gone', range, replica: message.from })
-    localReplica.group.heardFrom(message.from, from)
+    localReplica.group.noteMessageFrom(message.from, from)
     localReplica.group.step({ type: 'message', message })
     this.#context.runQueue.wake(localReplica)
   }
