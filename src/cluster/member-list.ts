@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { HostId } from '../base/ids.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
-import type { HostRecord, HostState, HostView, UnderlayDriver } from './underlay/index.ts'
+import type { HostView, MemberRecord, MemberState, UnderlayDriver } from './underlay/index.ts'
 
 /** A cluster member, as seen by the local node. */
 export interface Member {
@@ -11,7 +11,7 @@ export interface Member {
   address: string
   /** The node's RPC address, or null if it advertises none. */
   rpc: string | null
-  state: HostState
+  state: MemberState
   /** True if the state is `dead` because the node was stopped cleanly. Absent in responses from older releases. */
   stopped?: boolean
   /** When the node entered this state, as observed by the local node (ISO 8601). */
@@ -67,8 +67,8 @@ export class MemberDirectory {
 }
 
 function memberOf(
-  host: HostRecord & Pick<HostView, 'stopped'>,
-  state: HostState,
+  host: MemberRecord & Pick<HostView, 'stopped'>,
+  state: MemberState,
   sinceMs: number,
   self: boolean,
 ): Member {

@@ -1,5 +1,5 @@
 import type { HostId } from '../base/ids.ts'
-import type { HostRecord, Metadata, UnderlayPort } from './underlay/index.ts'
+import type { MemberRecord, Metadata, UnderlayPort } from './underlay/index.ts'
 import { addressOf, endpointOf } from './underlay/shell/addresses.ts'
 
 /** The facts that a node advertises about itself in its gossip metadata. */
@@ -30,7 +30,7 @@ export function metadataOf({ name, version, zone, roles, rpc }: NodeIdentity): M
 }
 
 /** Decodes a node's gossip metadata. Nodes of other versions may omit entries, so each has a default. */
-export function identityOf({ metadata, id }: HostRecord): NodeIdentity {
+export function identityOf({ metadata, id }: MemberRecord): NodeIdentity {
   return {
     name: metadata.get('name') ?? id,
     version: metadata.get('version') ?? '',
@@ -41,7 +41,7 @@ export function identityOf({ metadata, id }: HostRecord): NodeIdentity {
 }
 
 /** Returns the nodes that are alive or suspect, including the local node. */
-export function livingHosts(underlay: Pick<UnderlayPort, 'self' | 'members'>): HostRecord[] {
+export function liveMembers(underlay: Pick<UnderlayPort, 'self' | 'members'>): MemberRecord[] {
   const others = underlay.members().filter(({ state }) => state === 'alive' || state === 'suspect')
   return [underlay.self, ...others]
 }
@@ -53,7 +53,7 @@ export function hasStopped(underlay: Pick<UnderlayPort, 'member'>, id: HostId): 
 }
 
 /** Returns the `host:port` of a node's RPC listener, or null if it advertises none. */
-export function rpcAddressOf(host: HostRecord): string | null {
+export function rpcAddressOf(host: MemberRecord): string | null {
   const rpc = host.metadata.get('rpc') ?? ''
   if (!/^\d+$/.test(rpc)) return rpc === '' ? null : rpc
   return addressOf(endpointOf(host.address).host, Number(rpc))

@@ -1,5 +1,5 @@
 import type { Clock } from '../base/clock.ts'
-import { livingHosts } from '../cluster/member-metadata.ts'
+import { liveMembers } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
 
 const POLL_MS = 10
@@ -20,7 +20,7 @@ export async function waitForAdmission(
   const startedMs = clock.monotonic()
   // There is no verdict to wait for outside a cluster, or in one that never had another member.
   while (!ranges.registered && underlay.cluster?.lonely === false) {
-    const msMax = livingHosts(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
+    const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= msMax) return
     await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
   }

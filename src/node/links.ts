@@ -53,7 +53,7 @@ export function syncPeersWithMembership(underlay: UnderlayPort, peers: Peers): (
   const ends = [
     underlay.on((notice) => applyNotice(peers, notice)),
     peers.watchLinks((node, _kind, state) => {
-      if (state === 'waiting') underlay.doubt(node)
+      if (state === 'waiting') underlay.probeNext(node)
     }),
   ]
   return () => {

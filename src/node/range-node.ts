@@ -7,7 +7,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { identityOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
-import type { HostRecord, HostState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
+import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
 import type { Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
@@ -166,7 +166,7 @@ export class RangeNode implements MetricSource {
   }
 
   /** This node, and the members in one of `states` that are not rejected for their clock. */
-  #membersIn(...states: HostState[]): ReadonlySet<string> {
+  #membersIn(...states: MemberState[]): ReadonlySet<string> {
     const { underlay, peers } = this.#options.cluster
     const near = underlay.members().filter(({ id, state }) => states.includes(state) && !peers.clocks.apart.has(id))
     return new Set([underlay.self.id, ...near.map(({ id }) => id)])
@@ -419,7 +419,7 @@ export class RangeNode implements MetricSource {
 }
 
 /** The roles of a node's store. Every node with a stateful role can also hold the `cluster` metadata range. */
-function rolesOf(host: HostRecord): readonly string[] {
+function rolesOf(host: MemberRecord): readonly string[] {
   const { roles } = identityOf(host)
   return isStateful(roles) ? [...roles, 'cluster'] : roles
 }

@@ -1,5 +1,5 @@
 import type { HostId } from '../base/ids.ts'
-import { identityOf, livingHosts } from '../cluster/member-metadata.ts'
+import { identityOf, liveMembers } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
 import type { PeerClocks } from './index.ts'
 
@@ -15,7 +15,7 @@ export function watchAlive(
 ): () => void {
   let lastReported: string | null = null
   const report = () => {
-    const living = livingHosts(underlay).filter(
+    const living = liveMembers(underlay).filter(
       (host) => identityOf(host).roles.includes(role) && !clocks.apart.has(host.id),
     )
     const nodes = living.map(({ id }) => id).sort()

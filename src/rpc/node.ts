@@ -63,7 +63,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     links: LINK_OPTIONS,
     pendingMax: 100_000,
     streamsMax: 64,
-    strangersMax: 256,
+    unauthenticatedMax: 256,
     sessionsMax: 1_024,
   })
   const { host, port } = options
@@ -79,7 +79,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
       [grpc.REFLECTION, grpc.reflectionMethods()],
     ]),
     connectionsMax: 2_048,
-    strangersMax: 1_024,
+    unauthenticatedMax: 1_024,
   })
   return {
     peers,

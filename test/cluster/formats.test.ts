@@ -15,11 +15,11 @@ import { expectFrozen, frozen } from '../formats.ts'
 
 // The message formats of both layers are frozen in their own wire tests.
 
-const envelope = await Keyring.derive(['secret'])
+const keyring = await Keyring.derive(['secret'])
 /** The nonce is random, so only decryption can be compared. */
 frozen<Uint8Array>(
   'an encrypted packet',
-  { encode: null, decode: (sealed) => envelope.open(sealed, 'datagram') },
+  { encode: null, decode: (sealed) => keyring.open(sealed, 'datagram') },
   { sealed: [Buffer.from('packet'), '81cc7bc9c7b241d5f1ab0ea400e99b3378e1a515ef2a6782c6c81af37f0b9e42955f5d'] },
 )
 frozen<Uint8Array>(

@@ -25,7 +25,7 @@ function world(members: HostView[] = []) {
         notice = null
       }
     },
-    doubt: (node: HostId) => told.push(`doubt ${node}`),
+    probeNext: (node: HostId) => told.push(`probe ${node}`),
   } as unknown as UnderlayPort
   const peers = {
     join: ({ node, address }) => told.push(`join ${node} ${address}`),
@@ -78,7 +78,7 @@ test('a broken link triggers a probe, until the sync is stopped', () => {
   for (const state of ['connecting', 'open', 'refused', 'idle'] as const) link('a', state)
   expect(told()).toEqual([])
   link('a', 'waiting')
-  expect(told()).toEqual(['doubt a'])
+  expect(told()).toEqual(['probe a'])
   end()
   link('a', 'waiting')
   hear({ type: 'left', host: host('a', 'left') })

@@ -4,7 +4,7 @@ import { formatMembers } from '../../src/cli/commands/members.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import { identityOf, metadataOf, rpcAddressOf } from '../../src/cluster/member-metadata.ts'
 import { metadataBytes } from '../../src/cluster/underlay/core/index.ts'
-import type { Address, HostRecord } from '../../src/cluster/underlay/index.ts'
+import type { Address, MemberRecord } from '../../src/cluster/underlay/index.ts'
 import { METADATA_BYTES_MAX } from '../../src/cluster/underlay/index.ts'
 
 const NOW = Date.parse('2026-01-02T03:04:05Z')
@@ -53,7 +53,7 @@ test.each([
   expect(formatMembers({ cluster: { name: 'c', id: 'i' }, members }, NOW)).toContain(` ${text} `)
 })
 
-const record = (metadata: ReadonlyMap<string, string>, address = '10.0.0.1:7946'): HostRecord => {
+const record = (metadata: ReadonlyMap<string, string>, address = '10.0.0.1:7946'): MemberRecord => {
   return { id: 'h' as HostId, incarnation: 1, life: 1, address: address as Address, metadata }
 }
 

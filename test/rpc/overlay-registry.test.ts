@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { HostId } from '../../src/base/ids.ts'
 import type { Agent, AgentMember, Overlay } from '../../src/cluster/overlay/index.ts'
-import type { HostRecord, Metadata, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
+import type { MemberRecord, Metadata, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
 import type { ServiceInstance } from '../../src/rpc/index.ts'
 import { OverlayRegistry } from '../../src/rpc/registry/overlay-registry.ts'
 
@@ -41,10 +41,10 @@ function world() {
       },
     }) as unknown as Agent
   const addresses: Record<string, string> = { n1: '10.0.0.1:7946', n2: '10.0.0.2:7946' }
-  const record = (node: string): HostRecord | null =>
+  const record = (node: string): MemberRecord | null =>
     addresses[node] === undefined
       ? null
-      : ({ id: node, address: addresses[node], metadata: new Map([['rpc', '7947']]) } as unknown as HostRecord)
+      : ({ id: node, address: addresses[node], metadata: new Map([['rpc', '7947']]) } as unknown as MemberRecord)
   let listener: (notice: UnderlayNotice) => void = () => {}
   const underlay = {
     self: record('n1')!,

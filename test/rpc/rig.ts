@@ -49,7 +49,7 @@ export interface TestNodeOptions {
   log?: Logger
   pendingMax?: number
   streamsMax?: number
-  strangersMax?: number
+  unauthenticatedMax?: number
   defer?: (callback: () => void) => void
 }
 
@@ -81,7 +81,7 @@ export async function startNode(name: string, options: TestNodeOptions = {}): Pr
     links: { raft: { ...LINK_OPTIONS.raft, ...options.links }, deliveries: link, bulk: link },
     pendingMax: options.pendingMax ?? 10_000,
     streamsMax: options.streamsMax ?? 64,
-    strangersMax: options.strangersMax ?? 64,
+    unauthenticatedMax: options.unauthenticatedMax ?? 64,
     sessionsMax: 256,
   })
   const server = await GrpcServer.listen({
@@ -91,7 +91,7 @@ export async function startNode(name: string, options: TestNodeOptions = {}): Pr
     accept: (wire) => peers.accept(wire),
     methods: new Map(),
     connectionsMax: 256,
-    strangersMax: 64,
+    unauthenticatedMax: 64,
   })
   const { port } = server
   const node: TestNode = {

@@ -141,7 +141,7 @@ export class Node {
         clock: process.clock(),
         random,
       },
-      { writeNow: save, writeSoon: save, settled: async () => {} },
+      { writeNow: save, writeInBackground: save, settled: async () => {} },
     )
     const incarnation = this.gossip.nextIncarnation(machine.gossipState)
     this.gossip.run({
@@ -171,7 +171,7 @@ export class Node {
       links: LINK_OPTIONS,
       pendingMax: 100_000,
       streamsMax: 64,
-      strangersMax: 256,
+      unauthenticatedMax: 256,
       sessionsMax: 1_024,
     })
     this.#endListening = wires.listen(machine.rpcAddress, (wire) => guarded(this.peers.accept(wire), process))

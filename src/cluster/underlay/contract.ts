@@ -3,7 +3,7 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { ClusterIdentity, HostRecord, HostView, Metadata, SwimOptions, UnderlayEvent } from './core/index.ts'
+import type { ClusterIdentity, HostView, MemberRecord, Metadata, SwimOptions, UnderlayEvent } from './core/index.ts'
 
 /**
  * The membership events that listeners receive. Application payloads are excluded, because they are delivered through
@@ -17,7 +17,7 @@ export type UnderlayNotice = Exclude<UnderlayEvent, { type: 'payload' }>
  */
 export interface UnderlayPort {
   /** This node's member record. */
-  readonly self: HostRecord
+  readonly self: MemberRecord
   /**
    * The identity of this node's cluster. Null before the node has joined a cluster, and while it switches to another.
    */
@@ -44,7 +44,7 @@ export interface UnderlayPort {
    */
   onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void
   /** Reports that a higher layer has lost its connection to a node, which is then probed next. */
-  doubt(host: HostId): void
+  probeNext(host: HostId): void
 }
 
 export interface UnderlayDriverOptions {

@@ -42,8 +42,8 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     const ip = await listenIp(this.#options.host, this.#options.resolve ?? resolveName)
     checkExposure(ip, this.#options)
     const saved = checkState(this.#state.read(), this.#options)
-    const envelope = await Keyring.derive(this.#options.secrets)
-    await this.#refuseDuplicate(saved, seeds, ip, envelope)
+    const keyring = await Keyring.derive(this.#options.secrets)
+    await this.#refuseDuplicate(saved, seeds, ip, keyring)
     const incarnation = this.nextIncarnation(saved)
     const metadata = (await prepare?.(incarnation)) ?? this.#options.metadata
     assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
@@ -55,13 +55,13 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
         address: await resolver.first(),
         metadata,
         connect: (handlers) => {
-          this.#transport = new Transport({ clock, counters: this.#counters, sockets, envelope, handlers })
+          this.#transport = new Transport({ clock, counters: this.#counters, sockets, keyring, handlers })
           return this.#transport
         },
         lookup: () => this.#lookup(resolver),
         freshClusterId: () => randomUUID() as string as ClusterId,
       }
-      this.run(run, () => this.#logListening(ip, envelope.encrypts))
+      this.run(run, () => this.#logListening(ip, keyring.encrypts))
     } catch (error) {
       sockets.udp.close()
       sockets.tcp.close()
@@ -77,10 +77,10 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     checkSecrets(secrets)
     const transport = this.#transport
     assert(this.core !== null && transport !== null, 'Secrets can only be changed while the underlay is running')
-    const before = transport.envelope
+    const before = transport.keyring
     if (secrets.length > 0 !== before.encrypts)
       throw new BrokerError('CONFIG_INVALID', 'cluster.secret cannot be set or removed while the node runs')
-    transport.envelope = await Keyring.derive(secrets, before)
+    transport.keyring = await Keyring.derive(secrets, before)
   }
 
   collect(sink: MetricSink): void {
@@ -88,15 +88,15 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
   }
 
   /** Throws if this data directory is a copy of one that a running member uses. */
-  async #refuseDuplicate(saved: SavedState, seeds: readonly Endpoint[], ip: string, envelope: Keyring): Promise<void> {
+  async #refuseDuplicate(saved: SavedState, seeds: readonly Endpoint[], ip: string, keyring: Keyring): Promise<void> {
     if (saved.cluster === null || saved.peers.length + seeds.length === 0) return
     const { clusterName, hostId, clock, random, port } = this.#options
     const sockets = await bindSockets(ip, port)
     const resolver = new AddressResolver(this.#options, seeds, sockets)
-    // A name server may be slow, so the seeds are only looked up if no peer is known.
+    // DNS may be slow, so the duplicate id check only resolves the seeds if no peer address is remembered.
     const [ownAddress, contacts] = await Promise.all([
       resolver.first(),
-      saved.peers.length > 0 ? saved.peers : resolver.seedsSoon(),
+      saved.peers.length > 0 ? saved.peers : resolver.seedsWithTimeout(),
     ]).catch((error) => {
       sockets.udp.close()
       sockets.tcp.close()
@@ -110,7 +110,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
       ownAddress,
       contacts,
       sockets,
-      envelope,
+      keyring,
       counters: this.#counters,
       clock,
     })

@@ -6,11 +6,11 @@ import {
   type Address,
   type ClusterId,
   type ClusterIdentity,
-  type HostRecord,
   type HostView,
   type Input,
   LAN,
   METADATA_BYTES_MAX,
+  type MemberRecord,
   type Metadata,
   metadataBytes,
   type Persistent,
@@ -45,7 +45,7 @@ export type UnderlayLoopOptions = Pick<
 >
 
 /** Where the membership state is persisted: a file, or a simulated disk. */
-export type StateStore = Pick<StateFile, 'writeNow' | 'writeSoon' | 'settled'>
+export type StateStore = Pick<StateFile, 'writeNow' | 'writeInBackground' | 'settled'>
 
 /** Sends gossip packets, over sockets or a simulated network. */
 export type GossipTransport = Pick<Transport, 'send' | 'exchange' | 'answer' | 'close'>
@@ -85,7 +85,7 @@ export class UnderlayLoop implements UnderlayPort {
   #receiver: ((from: HostId, payload: Uint8Array) => void) | null = null
   #running: Running | null = null
   #saved: SavedState | null = null
-  #lastSelf: HostRecord | null = null
+  #lastSelf: MemberRecord | null = null
   #events: Ready['events'] = []
   #dispatching = false
   #lookingUp = false
@@ -142,7 +142,7 @@ export class UnderlayLoop implements UnderlayPort {
     await this.#state.settled()
   }
 
-  get self(): HostRecord {
+  get self(): MemberRecord {
     const self = this.#running?.core.self ?? this.#lastSelf
     assert(self !== null, 'The underlay has no member record before it has started')
     return self
@@ -189,11 +189,11 @@ export class UnderlayLoop implements UnderlayPort {
     this.#step({ type: 'update', metadata })
   }
 
-  doubt(host: HostId): void {
-    this.#step({ type: 'doubt', host })
+  probeNext(host: HostId): void {
+    this.#step({ type: 'probe-next', host })
   }
 
-  /** Reports whether the node holds user data. A cluster with user data is never dissolved into an older one. */
+  /** Reports whether the node holds user data. A node with user data never abandons its cluster for another. */
   setUserData(present: boolean): void {
     this.#step({ type: 'user-data', present })
   }
@@ -339,7 +339,7 @@ export class UnderlayLoop implements UnderlayPort {
     this.#saved = state
     if (now) return this.#state.writeNow(state)
     const { log, statePath } = this.#options
-    this.#state.writeSoon(state, (error) =>
+    this.#state.writeInBackground(state, (error) =>
       log.warn({ err: error }, `Cannot write "${statePath}": the node may take longer to rejoin after a restart`),
     )
   }

@@ -2,7 +2,7 @@ import { unreachable } from '../../base/assert.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { HostRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import {
   type Action,
   balance,
@@ -34,8 +34,8 @@ export interface BalanceControllerOptions {
   leaderless(): Leaderless
   rules(): Rules
   meta(): MetaState
-  zoneOf(host: HostRecord): string
-  rolesOf(host: HostRecord): readonly string[]
+  zoneOf(host: MemberRecord): string
+  rolesOf(host: MemberRecord): readonly string[]
   /** Returns the range's size and the key that splits it in half. */
   sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
   storeReport(): StoreStateReport
@@ -144,7 +144,7 @@ export class BalanceController {
    */
   clusterState(self: string | null): ClusterState {
     const { underlay, storeReports, clock } = this.#options
-    const hosts: { record: HostRecord; state: string; ageMs: number }[] = [
+    const hosts: { record: MemberRecord; state: string; ageMs: number }[] = [
       { record: underlay.self, state: 'alive', ageMs: 0 },
       ...underlay.members().map((host) => ({
         record: host,
@@ -186,7 +186,7 @@ export class BalanceController {
     })
   }
 
-  #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
+  #storeView({ record, state, ageMs }: { record: MemberRecord; state: string; ageMs: number }): StoreView {
     const { storeReports, underlay, zoneOf, rolesOf, storeReport, meta, hasClockSkew } = this.#options
     const alive = state === 'alive' || state === 'suspect'
     const report = record.id === underlay.self.id ? storeReport() : storeReports.store(record.id)

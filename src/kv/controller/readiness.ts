@@ -3,10 +3,10 @@ import { type Health, type HealthReason, healthFrom } from '../../base/health.ts
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { identityOf, livingHosts } from '../../cluster/member-metadata.ts'
+import { identityOf, liveMembers } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import type { HostRecord, HostView, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { HostView, MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { MetaState } from '../meta/index.ts'
 import type { Store } from '../store/store.ts'
@@ -92,7 +92,7 @@ export class Readiness implements MetricSource {
     }
     const availability = this.#availability()
     const impairing = [...store.health().filter((reason) => !isStoreFailure(reason)), ...availability.problems()]
-    const living = livingHosts(this.#options.underlay).map(identityOf)
+    const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
       // In a new cluster, a service's ranges stay on the founding node until a node with the service's role joins.
@@ -160,12 +160,12 @@ export class Readiness implements MetricSource {
     })
   }
 
-  #ownView(others: readonly HostRecord[]): NodeView {
+  #ownView(others: readonly MemberRecord[]): NodeView {
     const { underlay, peers, store } = this.#options
     const view = this.#viewOf(underlay.self, true, this.#report())
     view.diskFull = store.health().some(({ part }) => part === 'disk')
     // A starting node counts a peer as connected only once a link to that peer has actually opened.
-    const isOpen = ({ id }: HostRecord) => LINK_KINDS.some((kind) => peers.linkState(id, kind) === 'open')
+    const isOpen = ({ id }: MemberRecord) => LINK_KINDS.some((kind) => peers.linkState(id, kind) === 'open')
     if (this.#starting && !others.some(isOpen)) view.failedLinks = new Set(others.map(({ id }) => id))
     return view
   }
@@ -177,7 +177,7 @@ export class Readiness implements MetricSource {
     return this.#viewOf(host, up, decodeReport(this.#options.keys.get(host.id, REPORT)))
   }
 
-  #viewOf(host: HostRecord, up: boolean, report: NodeReport): NodeView {
+  #viewOf(host: MemberRecord, up: boolean, report: NodeReport): NodeView {
     const { name, roles } = identityOf(host)
     const store = this.#options.storeReports.store(host.id)
     return {

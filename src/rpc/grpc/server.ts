@@ -33,7 +33,7 @@ export interface GrpcServerOptions {
   /** Maximum concurrent connections. Further ones are closed immediately. */
   connectionsMax: number
   /** Maximum unauthenticated connections. Above it, an old one is closed. */
-  strangersMax: number
+  unauthenticatedMax: number
 }
 
 const STREAMS_MAX = 64
@@ -71,9 +71,9 @@ export class GrpcServer {
   readonly #linked = new WeakSet<ServerHttp2Session>()
 
   private constructor(options: GrpcServerOptions, listener: Listener) {
-    const { tls, accept, methods, connectionsMax, strangersMax } = options
+    const { tls, accept, methods, connectionsMax, unauthenticatedMax } = options
     this.#listener = listener
-    this.#unauthenticated = new UnauthenticatedConnections(strangersMax)
+    this.#unauthenticated = new UnauthenticatedConnections(unauthenticatedMax)
     // Disable the logging of grpc-js, which would print data from unauthenticated peers.
     setLogVerbosity(logVerbosity.NONE)
     this.#server.addService(

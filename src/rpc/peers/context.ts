@@ -31,7 +31,7 @@ export interface PeersOptions {
   /** Maximum streams that one peer may have open on a link to this node. */
   streamsMax: number
   /** Maximum unauthenticated connections. */
-  strangersMax: number
+  unauthenticatedMax: number
   /** Maximum link sessions accepted from peers. */
   sessionsMax: number
 }

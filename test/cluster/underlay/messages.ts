@@ -1,8 +1,8 @@
 import type { HostId } from '../../../src/base/ids.ts'
-import type { Address, HostRecord } from '../../../src/cluster/underlay/core/index.ts'
+import type { Address, MemberRecord } from '../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../src/cluster/underlay/core/message.ts'
 
-export const record = (metadata: Record<string, string> = {}): HostRecord => ({
+export const record = (metadata: Record<string, string> = {}): MemberRecord => ({
   id: 'h2' as HostId,
   incarnation: 3,
   life: 2 ** 52 + 1,

@@ -26,7 +26,7 @@ const CLUSTER = 'c1' as ClusterId
  * every deadline on the way.
  *
  * Commands: `start h2 h3` (the known members), `at 1500`, `hear h2: ping #100 h1`, `request h2: push-pull`, `exchanged
- * 1: ack #1 h2`, `exchanged 1 failed`, `asleep until 5000`, `lag 2000`, `doubt h2`, `update zone=b`, `update at h9`,
+ * 1: ack #1 h2`, `exchanged 1 failed`, `asleep until 5000`, `lag 2000`, `probe-next h2`, `update zone=b`, `update at h9`,
  * `send h2 100`, `leave`, `leave forever`, `seeds h5 h6`, `members`, `health`.
  *
  * After `answering h2 h4`, those nodes ack every ping, and nack every ping-req for a node that does not answer. These
@@ -156,8 +156,8 @@ function interpreter(): (command: string) => string[] {
         return ['ok']
       case 'lag':
         return step({ type: 'lag', lagMs: Number(words[0]) })
-      case 'doubt':
-        return step({ type: 'doubt', host: words[0] as HostId })
+      case 'probe-next':
+        return step({ type: 'probe-next', host: words[0] as HostId })
       case 'update':
         if (words[0] === 'at') return step({ type: 'update', address: placeOf(words[1]!) })
         return step({ type: 'update', metadata: new Map(words.map((word) => word.split('=') as [string, string])) })

@@ -1,5 +1,5 @@
 import type { HostId } from '../../../src/base/ids.ts'
-import type { Address, HostRecord, HostState } from '../../../src/cluster/underlay/core/index.ts'
+import type { Address, MemberRecord, MemberState } from '../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../src/cluster/underlay/core/message.ts'
 import { addressOf } from './sim-cluster.ts'
 
@@ -37,7 +37,7 @@ export class Text {
       case 'state': {
         const { id, incarnation } = subjectOf(rest[1]!)
         const record = { ...recordOf(rest.slice(1)), incarnation: Number(after(rest, 'said') ?? incarnation), id }
-        return { type, state: rest[0] as HostState, incarnation, ageSeconds: Number(after(rest, 'age') ?? 0), record }
+        return { type, state: rest[0] as MemberState, incarnation, ageSeconds: Number(after(rest, 'age') ?? 0), record }
       }
       case 'payload':
         return { type, bytes: new Uint8Array(Number(rest[0])) }
@@ -97,7 +97,7 @@ export class Text {
   }
 }
 
-export function showRecord(record: HostRecord): string {
+export function showRecord(record: MemberRecord): string {
   const index = record.id.replace(/^h/, '')
   const parts = [`${record.id}@${record.incarnation}`]
   if (record.address !== addressOf(Number(index))) parts.push(`at ${place(record.address)}`)
@@ -125,7 +125,7 @@ function subjectOf(text: string): { id: HostId; incarnation: number } {
   return { id: idOf(id), incarnation: Number(incarnation) }
 }
 
-function recordOf(words: string[]): HostRecord {
+function recordOf(words: string[]): MemberRecord {
   const { id, incarnation } = subjectOf(words[0]!)
   const metadata = new Map(
     words.filter((word) => word.includes('=')).map((word) => word.split('=') as [string, string]),

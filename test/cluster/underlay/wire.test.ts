@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { HostId } from '../../../src/base/ids.ts'
-import type { Address, ClusterId, HostRecord } from '../../../src/cluster/underlay/core/index.ts'
+import type { Address, ClusterId, MemberRecord } from '../../../src/cluster/underlay/core/index.ts'
 import { KNOWN_MAX, type Message, type Packet } from '../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../src/cluster/underlay/core/wire.ts'
 import { expectFrozen } from '../../formats.ts'
@@ -53,7 +53,7 @@ describe('bytes', () => {
 
   test('the largest record fits into the smallest datagram', () => {
     const long = 'x'.repeat(64)
-    const largest: HostRecord = {
+    const largest: MemberRecord = {
       id: long as HostId,
       incarnation: 2 ** 47,
       life: Number.MAX_SAFE_INTEGER,

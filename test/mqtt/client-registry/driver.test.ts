@@ -84,7 +84,7 @@ function cluster(seed = 1) {
       links: { raft: LINK, deliveries: LINK, bulk: LINK },
       pendingMax: 1_000,
       streamsMax: 16,
-      strangersMax: 64,
+      unauthenticatedMax: 64,
       sessionsMax: 64,
     })
     wires.listen(name, (wire) => peers.accept(wire))

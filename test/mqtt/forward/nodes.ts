@@ -146,7 +146,7 @@ export class DeliveryNode {
       links: { raft: LINK, deliveries: { ...LINK, ...nodes.link }, bulk: LINK },
       pendingMax: 10_000,
       streamsMax: 16,
-      strangersMax: 64,
+      unauthenticatedMax: 64,
       sessionsMax: 64,
     })
     this.#end = wires.listen(node, (wire) => this.peers.accept(wire))

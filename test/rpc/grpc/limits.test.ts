@@ -30,7 +30,7 @@ async function listen(connectionsMax = 64): Promise<{ server: GrpcServer; packet
     accept: () => events,
     methods: new Map([[REFLECTION, reflectionMethods(3)]]),
     connectionsMax,
-    strangersMax: connectionsMax,
+    unauthenticatedMax: connectionsMax,
   })
   closers.push(() => server.close())
   return { server, packets, ends }

@@ -246,7 +246,7 @@ describe('unauthenticated peers', () => {
   })
 
   test('that stay silent are disconnected, and their number is limited', async () => {
-    const b = await startNode('b', { links: { handshakeMsMax: 100 }, strangersMax: 3 })
+    const b = await startNode('b', { links: { handshakeMsMax: 100 }, unauthenticatedMax: 3 })
     let closed = 0
     let refused = 0
     const headers = { ':method': 'POST', ':path': '/flockmq.link.v1.Link/Connect', 'content-type': 'application/grpc' }

@@ -37,7 +37,7 @@ function acceptor(authenticator: Authenticator = honest, incarnation = 1): Accep
     incarnation,
     authenticator,
     admits: () => true,
-    strangersMax: 10,
+    unauthenticatedMax: 10,
     sessionsMax: 10,
   })
 }

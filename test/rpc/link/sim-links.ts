@@ -79,7 +79,7 @@ export class SimNode {
       incarnation,
       authenticator: this.#secret,
       admits: () => true,
-      strangersMax: 64,
+      unauthenticatedMax: 64,
       sessionsMax: 64,
     })
   }

@@ -36,7 +36,7 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
       links: LINK_OPTIONS,
       pendingMax: 10,
       streamsMax: 10,
-      strangersMax: 10,
+      unauthenticatedMax: 10,
       sessionsMax: 10,
     })
     wires.listen(name, (wire) => peers.accept(wire))

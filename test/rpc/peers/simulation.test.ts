@@ -53,7 +53,7 @@ class NodeProcess {
       links: { raft: FAST, deliveries: FAST, bulk: FAST },
       pendingMax: 1_000,
       streamsMax: 16,
-      strangersMax: 64,
+      unauthenticatedMax: 64,
       sessionsMax: 64,
     })
     this.#end = wires.listen(this.id, (wire) => this.peers.accept(wire))

@@ -13,7 +13,7 @@ export type Command =
   /** Changes this node's address or metadata. Omitted fields keep their values. */
   | { type: 'update'; address?: Address; metadata?: Metadata }
   /** A higher layer has lost its connection to the given member, so the failure detector probes that member next. */
-  | { type: 'doubt'; host: HostId }
+  | { type: 'probe-next'; host: HostId }
   /**
    * Sends a payload of at most 65,535 bytes to the overlay on another node. Dropped if that node is dead or has left.
    */

@@ -3,11 +3,11 @@ export type * from './effects.ts'
 export {
   type Address,
   type ClusterId,
-  type HostRecord,
-  type HostState,
   type HostView,
   isAddress,
   METADATA_BYTES_MAX,
+  type MemberRecord,
+  type MemberState,
   type Metadata,
   metadataBytes,
   shownState,

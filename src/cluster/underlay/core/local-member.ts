@@ -1,6 +1,6 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Context } from './context.ts'
-import { type Address, type HostRecord, INCARNATION_MAX, type Metadata } from './member.ts'
+import { type Address, INCARNATION_MAX, type MemberRecord, type Metadata } from './member.ts'
 
 /**
  * A ping to a process that may have our node id. Only a reply proves a duplicate, because the original packet may
@@ -20,12 +20,12 @@ interface Challenge {
  * started later stops.
  */
 export class LocalMember {
-  record: HostRecord
+  record: MemberRecord
   readonly #context: Context
   #challenge: Challenge | null = null
   #challengedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(record: HostRecord, context: Context) {
+  constructor(record: MemberRecord, context: Context) {
     this.record = record
     this.#context = context
     context.gossip.put({ type: 'alive', record })

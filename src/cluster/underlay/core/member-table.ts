@@ -1,6 +1,6 @@
 import type { HostId } from '../../../base/ids.ts'
 import { type Context, choose } from './context.ts'
-import { type Address, type HostRecord, type HostState, type HostView, overrides, sameMetadata } from './member.ts'
+import { type Address, type HostView, type MemberRecord, type MemberState, overrides, sameMetadata } from './member.ts'
 import type { Accusation } from './message.ts'
 import { Suspicion } from './suspicion.ts'
 import { retransmitLimit, suspicionRange } from './timeouts.ts'
@@ -8,8 +8,8 @@ import { retransmitLimit, suspicionRange } from './timeouts.ts'
 /** The local view of another node. */
 export interface Member {
   readonly id: HostId
-  record: HostRecord
-  state: HostState
+  record: MemberRecord
+  state: MemberState
   /**
    * The incarnation at which the member's current state was reported. Never lower than the incarnation in the member's
    * own record.
@@ -85,7 +85,7 @@ export class MemberTable {
   }
 
   /** Applies an `alive` message. Returns true if it changed the table. */
-  alive(record: HostRecord, now: number): boolean {
+  alive(record: MemberRecord, now: number): boolean {
     const member = this.#members.get(record.id)
     if (member === undefined) return this.#insert(record, now) !== null
     if (record.incarnation <= member.record.incarnation) return false
@@ -165,7 +165,7 @@ export class MemberTable {
   }
 
   /** Adds a member that we never saw alive but that a peer's table lists as dead or left. */
-  remember(record: HostRecord, state: 'dead' | 'left', incarnation: number, sinceMs: number, now: number): void {
+  remember(record: MemberRecord, state: 'dead' | 'left', incarnation: number, sinceMs: number, now: number): void {
     if (now - sinceMs >= this.#context.options.deadKeepMs) return
     const member = this.#add(record, now)
     if (member === null) return
@@ -190,7 +190,7 @@ export class MemberTable {
     return { type: member.state, id: member.id, incarnation: member.incarnation, by }
   }
 
-  #insert(record: HostRecord, now: number): Member | null {
+  #insert(record: MemberRecord, now: number): Member | null {
     const member = this.#add(record, now)
     if (member === null) return null
     this.#context.gossip.put({ type: 'alive', record })
@@ -198,7 +198,7 @@ export class MemberTable {
     return member
   }
 
-  #add(record: HostRecord, now: number): Member | null {
+  #add(record: MemberRecord, now: number): Member | null {
     if (this.#members.size + 1 >= this.#context.options.membersMax && !this.#evict()) {
       this.#context.counters.membersRefused++
       return null
@@ -237,7 +237,7 @@ export class MemberTable {
     this.#context.outbox.events.push({ type: 'forgotten', host: viewOf(member) })
   }
 
-  #enter(member: Member, state: HostState, incarnation: number, now: number): void {
+  #enter(member: Member, state: MemberState, incarnation: number, now: number): void {
     if (member.state !== state) member.sinceMs = now
     member.state = state
     member.incarnation = incarnation

@@ -20,15 +20,15 @@ export const METADATA_BYTES_MAX = 512
 /** The highest incarnation on the wire. It is never reached, because each refutation or change adds only 1. */
 export const INCARNATION_MAX = 2 ** 47
 
-export type HostState = 'alive' | 'suspect' | 'dead' | 'left'
+export type MemberState = 'alive' | 'suspect' | 'dead' | 'left'
 
 /** The member state that operators see. It adds `stopped` for a clean stop, which SWIM itself treats as dead. */
-export function shownState({ state, stopped }: { state: HostState; stopped?: boolean }): HostState | 'stopped' {
+export function shownState({ state, stopped }: { state: MemberState; stopped?: boolean }): MemberState | 'stopped' {
   return state === 'dead' && stopped === true ? 'stopped' : state
 }
 
 /** A node's description of itself. Only that node creates its records, each with a higher incarnation. */
-export interface HostRecord {
+export interface MemberRecord {
   readonly id: HostId
   readonly incarnation: number
   /**
@@ -41,8 +41,8 @@ export interface HostRecord {
 }
 
 /** A member's record together with its state in the local view. */
-export interface HostView extends HostRecord {
-  readonly state: HostState
+export interface HostView extends MemberRecord {
+  readonly state: MemberState
   /**
    * The incarnation at which the member's current state was reported. It is higher than the incarnation in the member's
    * record if this node missed an update of the record.
@@ -67,15 +67,15 @@ export function lifeOf(startedMs: number, salt: number): number {
 /**
  * Precedence of states at equal incarnation. Only the node itself can return to `alive`, by raising its incarnation.
  */
-const RANK: Readonly<Record<HostState, number>> = { alive: 0, suspect: 1, dead: 2, left: 3 }
+const RANK: Readonly<Record<MemberState, number>> = { alive: 0, suspect: 1, dead: 2, left: 3 }
 
 /**
  * True if state `a` supersedes state `b`. This is a total order, so views converge regardless of message order. Source:
  * SWIM 4.2.
  */
 export function overrides(
-  a: { incarnation: number; state: HostState },
-  b: { incarnation: number; state: HostState },
+  a: { incarnation: number; state: MemberState },
+  b: { incarnation: number; state: MemberState },
 ): boolean {
   if (a.incarnation !== b.incarnation) return a.incarnation > b.incarnation
   return RANK[a.state] > RANK[b.state]

@@ -1,5 +1,5 @@
 import type { HostId } from '../../../base/ids.ts'
-import type { Address, ClusterId, HostRecord, HostState } from './member.ts'
+import type { Address, ClusterId, MemberRecord, MemberState } from './member.ts'
 
 /** The messages of the membership protocol. They are the same over UDP and TCP. */
 export type Message =
@@ -48,7 +48,7 @@ export interface Nack {
 
 export interface Alive {
   type: 'alive'
-  record: HostRecord
+  record: MemberRecord
 }
 
 export interface Accusation {
@@ -73,8 +73,8 @@ export interface PushPull {
 
 export interface StateMessage {
   type: 'state'
-  record: HostRecord
-  state: HostState
+  record: MemberRecord
+  state: MemberState
   incarnation: number
   /** How long the member has been in this state. */
   ageSeconds: number

@@ -5,7 +5,7 @@ import { type Context, choose } from './context.ts'
 import type { UnderlayCounters } from './counters.ts'
 import { LocalHealth } from './local-health.ts'
 import { LocalMember } from './local-member.ts'
-import { type Address, type ClusterId, type HostRecord, type HostView, overrides } from './member.ts'
+import { type Address, type ClusterId, type HostView, type MemberRecord, overrides } from './member.ts'
 import { isAliveOrSuspect, type Member, MemberTable, viewOf } from './member-table.ts'
 import type { Accusation, Message, Packet, StateMessage } from './message.ts'
 import type { SwimOptions } from './options.ts'
@@ -21,7 +21,7 @@ export interface SwimSetup {
   counters: UnderlayCounters
   clusterName: string
   clusterId: ClusterId
-  self: HostRecord
+  self: MemberRecord
 }
 
 const EXCHANGES_MAX = 16
@@ -158,7 +158,7 @@ export class Swim {
       case 'update':
         this.own.change(input.address ?? this.own.record.address, input.metadata ?? this.own.record.metadata)
         break
-      case 'doubt':
+      case 'probe-next':
         this.#prober.probeNext(input.host)
         break
       case 'send':
@@ -397,7 +397,7 @@ export class Swim {
     }
   }
 
-  #alive(record: HostRecord, by: HostId, now: number): Message | null {
+  #alive(record: MemberRecord, by: HostId, now: number): Message | null {
     if (record.id !== this.own.id) {
       this.#table.alive(record, now)
       return null

@@ -7,10 +7,10 @@ import type { Command, Datagram, Exchange, ExchangeResponse, UnderlayEvent } fro
 import {
   type Address,
   type ClusterId,
-  type HostRecord,
-  type HostState,
   type HostView,
   lifeOf,
+  type MemberRecord,
+  type MemberState,
   type Metadata,
 } from './member.ts'
 import { viewOf } from './member-table.ts'
@@ -105,7 +105,7 @@ export class Underlay {
   readonly #options: UnderlayOptions
   readonly #life: number
   readonly #forming: ClusterBootstrap
-  #record: HostRecord
+  #record: MemberRecord
   #swim: Swim | null = null
   #events: UnderlayEvent[] = []
   #datagrams: Datagram[] = []
@@ -145,7 +145,7 @@ export class Underlay {
   }
 
   /** This node's member record. */
-  get self(): HostRecord {
+  get self(): MemberRecord {
     return this.#swim?.own.record ?? this.#record
   }
 
@@ -175,7 +175,7 @@ export class Underlay {
   }
 
   /** Returns a member's state, or null if it is unknown. */
-  stateOf(id: HostId): HostState | null {
+  stateOf(id: HostId): MemberState | null {
     return this.#swim?.find(id)?.state ?? null
   }
 
@@ -412,7 +412,7 @@ export class Underlay {
    * node sees all others as dead, and so are previously persisted addresses. Only members that left are dropped.
    */
   #peersNow(): Address[] {
-    const addresses = (accept: (state: HostState) => boolean) =>
+    const addresses = (accept: (state: MemberState) => boolean) =>
       this.members()
         .filter((member) => accept(member.state))
         .map((member) => member.address)

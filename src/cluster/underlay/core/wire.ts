@@ -19,7 +19,7 @@ import { assert } from '../../../base/assert.ts'
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
 import type { HostId } from '../../../base/ids.ts'
 import { readAddress, readMetadata, readName, writeMetadata, writeName } from './bytes.ts'
-import { type Address, type ClusterId, type HostRecord, type HostState, INCARNATION_MAX } from './member.ts'
+import { type Address, type ClusterId, INCARNATION_MAX, type MemberRecord, type MemberState } from './member.ts'
 import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
 
 export const WIRE_VERSION = 1
@@ -43,7 +43,7 @@ const TYPE = {
   payload: 12,
 } as const satisfies Record<Message['type'], number>
 
-const STATES: readonly HostState[] = ['alive', 'suspect', 'dead', 'left']
+const STATES: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left']
 
 /** Why a packet could not be decoded. */
 export type WireFault = 'oversized' | 'version' | 'malformed'
@@ -225,7 +225,7 @@ function readHello(body: BinaryReader): Message {
   return { type: 'hello', address, seq, echo, supports, expect, sees, digest, formedAtMs, fresh, wantsReply, known }
 }
 
-function writeRecord(writer: BinaryWriter, record: HostRecord): void {
+function writeRecord(writer: BinaryWriter, record: MemberRecord): void {
   writeName(writer, record.id)
   writer.u48(record.incarnation)
   writer.u64(record.life)
@@ -233,7 +233,7 @@ function writeRecord(writer: BinaryWriter, record: HostRecord): void {
   writeMetadata(writer, record.metadata)
 }
 
-function readRecord(body: BinaryReader): HostRecord {
+function readRecord(body: BinaryReader): MemberRecord {
   const id = readName(body, 1) as HostId
   const incarnation = readIncarnation(body)
   const life = body.u64()

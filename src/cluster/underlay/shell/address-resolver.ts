@@ -36,7 +36,7 @@ export class AddressResolver {
     const endpoint = advertise === null ? null : parseEndpoint(advertise, this.#sockets.port)
     if (advertise !== null && endpoint === null)
       throw new BrokerError('CONFIG_INVALID', `cluster.advertise "${advertise}" must be host, host:port or [ip6]:port`)
-    return this.#own(endpoint, () => this.seedsSoon())
+    return this.#own(endpoint, () => this.seedsWithTimeout())
   }
 
   async lookup(): Promise<Lookup> {
@@ -51,7 +51,7 @@ export class AddressResolver {
   }
 
   /** Resolves the seed addresses, or returns an empty list if the DNS lookup takes too long. */
-  async seedsSoon(): Promise<readonly Address[]> {
+  async seedsWithTimeout(): Promise<readonly Address[]> {
     let cancel = () => {}
     const timeout = new Promise<null>((resolve) => {
       cancel = this.#options.clock.after(FIRST_LOOKUP_MS, () => resolve(null))

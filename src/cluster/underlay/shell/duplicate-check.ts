@@ -36,14 +36,14 @@ export interface DuplicateCheck {
   contacts: readonly Address[]
   /** The sockets to send the pings from. They are closed when the check ends. */
   sockets: Sockets
-  envelope: Keyring
+  keyring: Keyring
   counters: ShellCounters
   clock: Clock
 }
 
 /** Resolves with the address of a running node that has this node's id, or with null if none is found. */
 export async function findDuplicate(check: DuplicateCheck): Promise<Address | null> {
-  const { clusterName, clusterId, hostId, life, ownAddress, sockets, envelope, counters, clock } = check
+  const { clusterName, clusterId, hostId, life, ownAddress, sockets, keyring, counters, clock } = check
   const pings: Message[] = [{ type: 'ping', seq: 1, target: hostId }]
   const bytes = joinPacket(encodeHeader({ clusterName, clusterId, sender: hostId, life }), pings.map(encodeMessage))
   const addresses = new Set(check.contacts.filter((address) => address !== ownAddress))
@@ -72,7 +72,7 @@ export async function findDuplicate(check: DuplicateCheck): Promise<Address | nu
     clock,
     counters,
     sockets,
-    envelope,
+    keyring,
     handlers: {
       datagram: (from, received) => {
         const packet = decodePacket(received, DATAGRAM_BYTES_MAX)

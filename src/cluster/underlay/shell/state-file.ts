@@ -67,7 +67,7 @@ export class StateFile {
   }
 
   /** Writes the state in the background. Writes happen in order, and one that has been superseded is skipped. */
-  writeSoon(state: SavedState, failed: (error: Error) => void): void {
+  writeInBackground(state: SavedState, failed: (error: Error) => void): void {
     const version = ++this.#version
     this.#writing = this.#writing.then(() => this.#writeBehind(state, version)).catch(failed)
   }

@@ -25,7 +25,7 @@ export interface TransportOptions {
   clock: Clock
   counters: ShellCounters
   sockets: Sockets
-  envelope: Keyring
+  keyring: Keyring
   handlers: TransportHandlers
 }
 
@@ -35,7 +35,7 @@ export interface TransportOptions {
  */
 export class Transport {
   /** The gossip encryption keys. Replaced when the cluster secrets change. */
-  envelope: Keyring
+  keyring: Keyring
   readonly #counters: ShellCounters
   readonly #sockets: Sockets
   readonly #handlers: TransportHandlers
@@ -43,8 +43,8 @@ export class Transport {
   readonly #client: ExchangeClient
   #closed = false
 
-  constructor({ clock, counters, sockets, envelope, handlers }: TransportOptions) {
-    this.envelope = envelope
+  constructor({ clock, counters, sockets, keyring, handlers }: TransportOptions) {
+    this.keyring = keyring
     this.#counters = counters
     this.#sockets = sockets
     this.#handlers = handlers
@@ -63,7 +63,7 @@ export class Transport {
     }
     // Addresses from packets are only checked loosely, so this one may not be a valid IP address.
     if (isIP(endpoint.host) === 0) failed()
-    else sendDatagram(this.#sockets, endpoint, this.envelope.seal(bytes, 'datagram'), failed)
+    else sendDatagram(this.#sockets, endpoint, this.keyring.seal(bytes, 'datagram'), failed)
   }
 
   exchange({ exchange, to, bytes, answered, timeoutMs }: Exchange): void {
@@ -74,7 +74,7 @@ export class Transport {
       this.#handlers.exchanged(exchange, opened)
     }
     const endpoint = endpointOf(to)
-    const sealed = this.envelope.seal(bytes, 'request')
+    const sealed = this.keyring.seal(bytes, 'request')
     const outgoing = { to: endpoint, bytes: sealed, answered, timeoutMs }
     if (isIP(endpoint.host) !== 0 && this.#client.begin(outgoing, ended)) return
     this.#counters.exchangesRefused++
@@ -83,7 +83,7 @@ export class Transport {
   }
 
   answer({ request, bytes }: ExchangeResponse): void {
-    this.#server.answer(request, bytes === null ? null : this.envelope.seal(bytes, 'answer'))
+    this.#server.answer(request, bytes === null ? null : this.keyring.seal(bytes, 'answer'))
   }
 
   async close(): Promise<void> {
@@ -117,7 +117,7 @@ export class Transport {
   }
 
   #open(bytes: Buffer, kind: PacketKind, from: string): Uint8Array | null {
-    const opened = this.envelope.open(bytes, kind)
+    const opened = this.keyring.open(bytes, kind)
     if (typeof opened !== 'string') return opened
     this.#counters[opened]++
     this.#handlers.refused(opened, from)

@@ -35,7 +35,7 @@ export interface AcceptorOptions {
   /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
   admits: (node: HostId) => boolean
   /** Maximum unauthenticated connections. Above it, the oldest is refused. */
-  strangersMax: number
+  unauthenticatedMax: number
   /** Maximum number of sessions. Only authenticated peers can create one. */
   sessionsMax: number
 }
@@ -186,7 +186,7 @@ export class Acceptor {
     // Evict the oldest rather than refuse the newest. A real node authenticates quickly, while idle connections would
     // otherwise hold all slots.
     const oldest = this.#handshakes.keys().next()
-    if (this.#handshakes.size >= this.#options.strangersMax) this.#refuse(oldest.value!, 'busy')
+    if (this.#handshakes.size >= this.#options.unauthenticatedMax) this.#refuse(oldest.value!, 'busy')
     const deadlineMs = nowMs + this.#options.links.bulk.handshakeMsMax
     this.#handshakes.set(connection, {
       phase: 'silent',

@@ -1,16 +1,16 @@
 import type { HostId } from '../../../../src/base/ids.ts'
 import type {
   Address,
-  HostRecord,
-  HostState,
   HostView,
+  MemberRecord,
+  MemberState,
   UnderlayNotice,
   UnderlayPort,
 } from '../../../../src/cluster/underlay/index.ts'
 
 /** An underlay whose membership the test controls. Payloads are passed directly to the other fakes. */
 export class FakeUnderlay implements UnderlayPort {
-  readonly self: HostRecord
+  readonly self: MemberRecord
   readonly cluster = null
   readonly sent: { to: HostId; payload: Uint8Array }[] = []
   peers = new Map<HostId, FakeUnderlay>()
@@ -53,12 +53,12 @@ export class FakeUnderlay implements UnderlayPort {
   }
 
   setMetadata(): void {}
-  doubt(): void {}
+  probeNext(): void {}
 
   /** Sets a member's state and emits the notice. */
   sees(
     id: string,
-    state: HostState,
+    state: MemberState,
     type: 'joined' | 'alive' | 'suspect' | 'dead' | 'left' | 'restarted',
     life = 1,
   ): void {
@@ -70,6 +70,6 @@ export class FakeUnderlay implements UnderlayPort {
   }
 }
 
-function recordOf(id: string, life: number): HostRecord {
+function recordOf(id: string, life: number): MemberRecord {
   return { id: id as HostId, incarnation: 1, life, address: '127.0.0.1:1' as Address, metadata: new Map() }
 }

@@ -27,7 +27,7 @@ test('synchronous and background writes can be read back', async () => {
   expect(file.read()).toBeNull()
   file.writeNow(state(1))
   expect(new StateFile(path).read()).toEqual(state(1))
-  file.writeSoon(state(2), failed)
+  file.writeInBackground(state(2), failed)
   await file.settled()
   expect(new StateFile(path).read()).toEqual(state(2))
   file.writeNow({ ...state(3), cluster: null, peers: [], left: true })
@@ -37,7 +37,7 @@ test('synchronous and background writes can be read back', async () => {
 test('a background write never overwrites a later synchronous one', async () => {
   const file = new StateFile(path)
   for (let incarnation = 1; incarnation <= 50; incarnation++) {
-    file.writeSoon(state(incarnation), failed)
+    file.writeInBackground(state(incarnation), failed)
     if (incarnation % 3 === 0) await new Promise((resolve) => setImmediate(resolve))
     if (incarnation % 10 === 0) {
       file.writeNow(state(incarnation))
@@ -59,11 +59,11 @@ test('a crash during a write leaves the old state', () => {
   expect(existsSync(`${path}.now`)).toBe(false)
 })
 
-test('a missing directory makes writeNow throw and writeSoon report an error', async () => {
+test('a missing directory makes writeNow throw and writeInBackground report an error', async () => {
   const file = new StateFile(join(directory, 'gone', 'cluster.json'))
   expect(() => file.writeNow(state(1))).toThrow('Cannot write')
   let error: Error | null = null
-  file.writeSoon(state(1), (cause) => {
+  file.writeInBackground(state(1), (cause) => {
     error = cause
   })
   await file.settled()

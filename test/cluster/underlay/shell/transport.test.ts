@@ -33,7 +33,7 @@ async function startTransport(ip = '127.0.0.1', secrets: string[] = []): Promise
     clock: systemClock,
     counters,
     sockets,
-    envelope: await Keyring.derive(secrets),
+    keyring: await Keyring.derive(secrets),
     handlers: {
       datagram: (from, bytes) => received.push(`datagram ${text(bytes)} from ${from}`),
       request: (request, bytes, from) => {
