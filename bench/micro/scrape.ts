@@ -28,7 +28,7 @@ function busyTenants(): TenantTraffic {
     traffic.unsubscribes[0] = traffic.unsubscribes[1] = 1 + i
     traffic.subscribed('transient', 1)
     traffic.subscribed('persistent', 1)
-    traffic.answers.observe(0.001)
+    traffic.publishLatency.observe(0.001)
     traffic.acknowledgements.observe(0.001)
   }
   return tenants

@@ -2,7 +2,7 @@ import { getHeapSpaceStatistics } from 'node:v8'
 import { measureMemory } from 'node:vm'
 import type { Clock } from '../base/clock.ts'
 
-/** Minimum time between two garbage collections that the guard requests. */
+/** Minimum time between two garbage collections that are requested because the heap is over its limit. */
 const COLLECT_INTERVAL_MS = 10_000
 
 /**
@@ -22,7 +22,10 @@ export class MemoryGuard {
     this.#clock = clock
   }
 
-  /** Returns which limit is exceeded, or null. An infinite limit is not measured, which keeps simulations deterministic. */
+  /**
+   * Returns which memory limit the process exceeds, or null. An infinite limit is not measured, which keeps simulations
+   * deterministic.
+   */
   check(residentBytesMax: number): string | null {
     this.heapFull = Number.isFinite(this.#heapBytesMax) && oldGenerationBytes() > this.#heapBytesMax
     if (this.heapFull) {
@@ -33,7 +36,7 @@ export class MemoryGuard {
     try {
       return process.memoryUsage.rss() > residentBytesMax ? 'its memory is above mqtt.limits.processBytesMax' : null
     } catch {
-      // Reading the resident size opens a file.
+      // Reading the process's resident memory size opens a file, so it fails when no file descriptor is left.
       return 'it has no file descriptor left'
     }
   }

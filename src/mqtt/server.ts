@@ -35,7 +35,7 @@ import { AclRevocation } from './subscriptions/acl-revocation.ts'
 
 /** Interval between checks of the keep-alive and CONNECT deadlines. */
 const TICK_MS = 250
-/** Ticks between retries of route removals that failed. */
+/** Number of timer ticks between retries of removing subscriptions from the routing table after that has failed. */
 const ROUTE_RETRY_TICKS = 20
 /** Load shedding skips connections that buffer fewer bytes than this, because closing them frees too little. */
 const SHED_BYTES_MIN = 16_384
@@ -57,7 +57,10 @@ export class MqttServer implements MetricSource {
   readonly sessions: OpenSessions
   readonly #aclRevocation: AclRevocation
   readonly #admission: Admission
-  /** Null if no listener uses TLS, or if TLS offload is disabled. */
+  /**
+   * Manages the child processes that take over TLS connections. Null if no listener uses TLS, or if TLS offload is
+   * disabled.
+   */
   readonly #offload: Offload | null
   #listeners: Listener[] = []
   #listenerMetrics: ListenerMetrics | null = null
@@ -66,7 +69,9 @@ export class MqttServer implements MetricSource {
   #stopped = false
   /** Bytes buffered for all clients, as of the last tick. */
   #heldBytes = 0
-  /** Counts ticks. It tells one round of memory accounting from the next. */
+  /**
+   * Counts timer ticks, so that the per-tenant memory accounting can tell one pass over the connections from the next.
+   */
   #round = 0
   readonly #memory: MemoryGuard
   /** Why new connections are being refused, or null if they are accepted. */
@@ -189,7 +194,8 @@ export class MqttServer implements MetricSource {
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
     this.#overload = this.#memory.check(ownBytesMax)
-    // Queued messages are also objects on the heap, which can be much smaller than the memory that `heldBytesMax` assumes.
+    // When the JavaScript heap is full, the budget for client buffers shrinks. Queued messages are also objects on the
+    // heap, which can be much smaller than the memory that `heldBytesMax` assumes.
     const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
     if (heldBytes <= budget) return
     this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'
@@ -303,8 +309,8 @@ export function checkMqttOptions(options: MqttOptions): void {
 
 /**
  * A quota refusal marked as temporary: other clients may disconnect at any time, and the clients of a crashed node stay
- * counted for a few seconds while they reconnect draining.
+ * counted for a few seconds while they reconnect to other nodes.
  */
 function temporaryQuotaRefusal(reason: string): Refusal {
-  return { reasonCode: REASON.QUOTA_EXCEEDED, reason, passes: true }
+  return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }
 }

@@ -53,7 +53,7 @@ export interface MqttServices {
   limits: ConnectionLimits
   /** Generates a unique client id for a client that sent an empty one. */
   assignClientId(): string
-  /** Generates the id of a session attachment. Ids are never reused, even after a restart. */
+  /** Generates the id under which a connection owns its stored session. Ids are never reused, even after a restart. */
   nextConnectionId(): string
   /** Runs a callback in the next event loop turn. */
   defer(callback: () => void): void

@@ -33,7 +33,7 @@ import type { Resumable } from './read-scheduler.ts'
 import { ThrottledWriter } from './throttled-writer.ts'
 import { WriteBuffer } from './write-buffer.ts'
 
-/** Packets parsed between two checks of the turn's time budget. */
+/** Number of packets parsed between two checks of the parsing time that is left in the current event loop turn. */
 const PACKETS_PER_CHECK = 64
 
 /**
@@ -43,8 +43,8 @@ const PACKETS_PER_CHECK = 64
 const REQUESTS_MAX = 1_000
 
 /**
- * A client counts as slow when its unsent output reaches this fraction of the limit, because the next message may be
- * dropped.
+ * A client counts as a slow consumer when its unsent output reaches this fraction of its limit, because the next
+ * message for it may be dropped.
  */
 const SLOW_SHARE = 0.9
 
@@ -104,7 +104,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   #deliveries: DeliveryHandler | null = null
   #readBytes = 0
   #open = false
-  /** Number of {@link pause} calls without a matching {@link resume}. Nothing is read while it is above 0. */
+  /** Number of outstanding requests to pause reading from the client. Nothing is read while it is above 0. */
   #pauses = 0
   #parsing = false
   #pendingSubscribes = 0
@@ -315,8 +315,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     const nowMs = this.#services.clock.monotonic()
     this.#client.onActivity(nowMs)
     const { lease } = this.#services.inbox
-    // The process may have stalled past its lease. Close the connections that depend on the lease before handling
-    // input.
+    // If the process was stalled, this node's lease on its stored sessions may have expired. Close the connections that
+    // depend on that lease before handling any input.
     if (nowMs >= lease.untilMs) lease.check(nowMs)
     if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
@@ -324,7 +324,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     const { readScheduler } = this.#services
     readScheduler.begin()
     // A CONNECT costs as much as dozens of messages and CONNECTs come in bursts, so they are scheduled separately.
-    if (this.#open ? readScheduler.congested : readScheduler.crowded(nowMs)) {
+    if (this.#open ? readScheduler.congested : readScheduler.mustDeferConnect(nowMs)) {
       this.#reader.retain()
       this.pause()
       return readScheduler.later(this)
@@ -341,8 +341,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Checks the first byte. A peer that speaks another protocol, such as HTTP, is rejected without waiting for a
-   * complete packet.
+   * Checks that the first byte from a client can start a CONNECT packet. A peer that speaks another protocol, such as
+   * HTTP, is rejected without waiting for a complete packet.
    */
   #mayBeConnect(chunk: Buffer): boolean {
     this.#hasInput = true
@@ -386,10 +386,13 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#parsing = false
     this.#inbound?.endRun()
     if (this.#pauses > 0) reader.retain()
-    this.#services.flushQueue.relieve()
+    this.#services.flushQueue.flushIfFull()
   }
 
-  /** Charges `publishes` to the rate limit. Returns how many packets may be parsed before the next check. */
+  /**
+   * Counts `publishes` against the client's publish rate limit. Returns how many packets may be parsed before the limit
+   * must be checked again.
+   */
   #chargeRate(publishes: number): number {
     if (this.#rateLimiter === null) return PACKETS_PER_CHECK
     const left = this.#rateLimiter.published(publishes)

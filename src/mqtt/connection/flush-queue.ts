@@ -1,13 +1,19 @@
 /** The part of a connection's write buffer that the flush queue needs. */
 export interface Flushable {
-  /** True while the buffer is in the flush queue. Only the queue sets it. */
+  /** True while this write buffer is waiting in the flush queue. Only the flush queue sets it. */
   queued: boolean
   flush(): void
 }
 
-/** When all write buffers together exceed this size, they are flushed without waiting for the end of the turn. */
+/**
+ * When the write buffers of all connections together exceed this size, they are flushed without waiting for the end of
+ * the event loop turn.
+ */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
-/** With at most this many reads per turn the event loop counts as idle, and low latency is preferred to batching. */
+/**
+ * With at most this many socket reads per turn, the event loop counts as idle, and output is written after each read
+ * for low latency instead of being batched.
+ */
 const QUIET_READS = 3
 
 /**
@@ -16,10 +22,11 @@ const QUIET_READS = 3
  * of each read.
  */
 export class FlushQueue {
-  /** Total bytes in all write buffers. The buffers keep it up to date. */
+  /** Total bytes in the write buffers of all connections. Each buffer updates this total itself. */
   pendingBytes = 0
   /**
-   * Allocated lazily: V8 grows an empty array to 17 slots on the first push, and under low load only one slot is used.
+   * The write buffers that wait to be flushed. Allocated lazily: V8 grows an empty array to 17 slots on the first push,
+   * and under low load only one slot is used.
    */
   #dirty: Flushable[] | null = null
   #scheduled = false
@@ -29,7 +36,7 @@ export class FlushQueue {
   readonly #defer: (callback: () => void) => void
   readonly #onTurn = () => this.#turn()
 
-  /** @param defer runs a callback after the reads of this turn, like `setImmediate` */
+  /** @param defer runs a callback after the socket reads of the current event loop turn, like `setImmediate` */
   constructor(defer: (callback: () => void) => void) {
     this.#defer = defer
   }
@@ -41,7 +48,10 @@ export class FlushQueue {
     if (!this.#scheduled) this.#schedule()
   }
 
-  /** Called after a connection has handled one read. */
+  /**
+   * Called after a connection has handled one socket read. Flushes all write buffers immediately if the load is low or
+   * they are too full.
+   */
   readEnded(): void {
     this.#reads++
     if (!this.#counting) {
@@ -51,8 +61,8 @@ export class FlushQueue {
     if (this.#quiet || this.pendingBytes > BUFFERED_BYTES_MAX) this.flush()
   }
 
-  /** Flushes early if a single read has produced too much output. */
-  relieve(): void {
+  /** Flushes all write buffers early if handling a single socket read has produced too much output. */
+  flushIfFull(): void {
     if (this.pendingBytes > BUFFERED_BYTES_MAX) this.flush()
   }
 

@@ -35,7 +35,10 @@ export class ClientRateLimiter {
     this.#bytes = allow(settings.readBytesPerSecondMax)
   }
 
-  /** Charges `count` publishes. Returns how many more are allowed now, or Infinity if there is no limit. */
+  /**
+   * Counts `count` publishes against the client's rate limit. Returns how many more are allowed now, or Infinity if
+   * there is no limit.
+   */
   published(count: number): number {
     if (this.#publishes === null) return Number.POSITIVE_INFINITY
     this.#publishes.spend(count)

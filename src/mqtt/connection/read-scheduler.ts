@@ -1,13 +1,13 @@
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * A new connection is handled immediately only if the current turn is younger than this, which is less than a CONNECT
- * takes.
+ * A new connection is handled immediately only if the current event loop turn has run for less than this many
+ * milliseconds, which is less than one CONNECT takes.
  */
 const FRESH_MS = 0.1
 /**
- * Queued new connections get this fraction of the time that other work took in the turn, and at least one of them
- * always runs. A connection burst therefore lengthens turns only proportionally, and is spread over many turns.
+ * In each event loop turn, queued new connections get this fraction of the time that other work took, and at least one
+ * of them always runs. A connection burst therefore lengthens turns only proportionally, and is spread over many turns.
  */
 const OPENING_SHARE = 0.25
 const OPENING_MS_MAX = 1
@@ -25,13 +25,13 @@ export class ReadScheduler {
   readonly #monotonic: () => number
   readonly #defer: (callback: () => void) => void
   #startMs = 0
-  /** When the last queued new connection finished its step. */
+  /** Monotonic time at which the scheduler last finished running a queued new connection. */
   #openedAtMs = 0
   #running = false
   readonly #waiting = new TenantFairQueue<Resumable>()
   readonly #opening = new TenantFairQueue<Resumable>()
   readonly #onTurn = () => this.#next()
-  /** Number of times a connection was deferred. */
+  /** Number of times that reading from a connection was postponed to a later event loop turn. */
   deferrals = 0
 
   constructor(limitMs: number, monotonic: () => number, defer: (callback: () => void) => void) {
@@ -40,7 +40,10 @@ export class ReadScheduler {
     this.#defer = defer
   }
 
-  /** Called when input arrives. The first call in a turn starts the turn's clock. */
+  /**
+   * Called when input arrives on a socket. The first call in an event loop turn starts measuring that turn's parsing
+   * time.
+   */
   begin(): void {
     if (this.#running) return
     this.#running = true
@@ -48,22 +51,22 @@ export class ReadScheduler {
     this.#defer(this.#onTurn)
   }
 
-  /** True if the turn's time budget is used up. Called every few dozen packets. */
+  /** True if the parsing time allowed for the current event loop turn is used up. Called every few dozen packets. */
   exhausted(nowMs = this.#monotonic()): boolean {
     return nowMs - this.#startMs > this.#limitMs
   }
 
-  /** True if open connections are already waiting, so new input must queue behind them. */
+  /** True if established connections are already waiting for parsing time, so new input must queue behind them. */
   get congested(): boolean {
     return this.#waiting.count > 0
   }
 
-  /** True if a connection that is still connecting has to wait for a later turn. */
-  crowded(nowMs = this.#monotonic()): boolean {
+  /** True if a client that has not completed its CONNECT must wait for a later event loop turn. */
+  mustDeferConnect(nowMs = this.#monotonic()): boolean {
     return this.#opening.count > 0 || nowMs - this.#startMs > FRESH_MS
   }
 
-  /** Resumes `connection` in a later turn. */
+  /** Queues a paused connection, so that it resumes parsing in a later event loop turn. */
   later(connection: Resumable): void {
     this.begin()
     this.deferrals++
@@ -71,10 +74,10 @@ export class ReadScheduler {
     lane.push(connection)
   }
 
-  /** Calls `accept` for a new socket, now or in a later turn. */
+  /** Calls `accept` for a new socket, immediately or in a later event loop turn if the current one is busy. */
   open(accept: () => void): void {
     this.begin()
-    if (this.crowded()) this.later({ tenant: '', isConnecting: true, resume: accept })
+    if (this.mustDeferConnect()) this.later({ tenant: '', isConnecting: true, resume: accept })
     else accept()
   }
 
@@ -95,20 +98,20 @@ export class ReadScheduler {
       const next = this.#opening.take()
       next.resume()
       this.#openedAtMs = this.#monotonic()
-      if (next.alone === true || this.#openedAtMs > untilMs) return
+      if (next.continuesAsync === true || this.#openedAtMs > untilMs) return
     }
   }
 }
 
 export interface Resumable {
-  /** Empty until the client has authenticated. */
+  /** The tenant of the connection. Empty until the client has authenticated. */
   readonly tenant: string
-  /** True while the connection is still connecting. */
+  /** True until the connection's CONNECT has been accepted. */
   readonly isConnecting?: boolean
   /**
-   * Set if `resume` continues in promise callbacks, whose time cannot be measured. No further new connection runs in
-   * that turn.
+   * Set if resuming this connection continues in promise callbacks, whose time the scheduler cannot measure. No further
+   * new connection then runs in the same event loop turn.
    */
-  readonly alone?: true
+  readonly continuesAsync?: true
   resume(): void
 }

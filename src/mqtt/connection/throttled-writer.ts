@@ -11,7 +11,7 @@ export class ThrottledWriter implements Sink {
   readonly #sink: Sink
   readonly #clock: Clock
   readonly #bucket: TokenBucket
-  /** Called after buffered bytes were passed to the transport. */
+  /** Called after bytes that the rate limit had held back were written to the socket. */
   readonly #drained: () => void
   readonly #held = new Fifo<Buffer>()
   #heldBytes = 0

@@ -14,7 +14,7 @@ import type { FlushQueue } from './flush-queue.ts'
 export interface Sink {
   /** Writes bytes. The caller must not modify them until `writableBytes` is 0. */
   write(buffer: Buffer): boolean
-  /** Bytes that the kernel has not taken yet. */
+  /** Bytes that were written to the socket but that the kernel has not accepted yet. */
   readonly writableBytes: number
 }
 
@@ -50,31 +50,35 @@ const small = new SlabPool(SMALL_BYTES)
 const large = new SlabPool(LARGE_BYTES)
 
 export class WriteBuffer {
-  /** The current slab. Callers write into the range that {@link reserve} returned. */
+  /**
+   * The pooled buffer that output is currently appended to. Callers write into the range that {@link reserve} returned.
+   */
   buffer: Buffer | null = null
-  /** Bytes the transport still holds, as of the last flush or drain. */
+  /** Bytes that the socket had not yet sent to the client, as of the last flush or drain event. */
   unsentBytes = 0
   /** Bytes handed to the transport since the connection was accepted. */
   writtenBytes = 0
-  /** Bytes buffered here since the last flush. */
+  /** Bytes appended to this write buffer since the last flush. */
   pendingBytes = 0
-  /** The counters to which written bytes are added. */
+  /** The tenant's traffic counters, to which the bytes written to the client are added. */
   traffic: Pick<TrafficCounters, 'bytesWritten'>
-  /** Called after a flush or a drain. Set only while something waits for buffer space. */
+  /**
+   * Called after this write buffer was flushed or the socket drained. Set only while a sender waits for buffer space.
+   */
   onRoom: (() => void) | null = null
-  /** The transport, or a rate limiter that wraps it. */
+  /** Where output is written: the client's transport, or a rate limiter that wraps it. */
   sink: Sink
   readonly #queue: FlushQueue
-  /** True while this buffer is in the flush queue. Only the queue sets it. */
+  /** True while this write buffer is waiting in the flush queue. Only the flush queue sets it. */
   queued = false
   #length = 0
   #shared: Buffer | null = null
   #full: Buffer[] | null = null
   #closed = false
-  /** Nothing is written while this is set. */
+  /** While true, output is buffered and nothing is written to the socket. */
   #suspended = false
   #corks = 0
-  /** Writes since the transport's buffer was last empty. */
+  /** Number of small writes since the socket's send buffer was last empty. */
   #writesWaiting = 0
   /** True if the last write did not complete synchronously, which is always the case with TLS. */
   #waited = false
@@ -91,9 +95,9 @@ export class WriteBuffer {
   }
 
   /**
-   * True if `size` more bytes would exceed `max`. Only bytes that the transport could not send count against the
-   * client: output waiting for the end of the turn is flushed first, and an empty buffer accepts one packet of any
-   * size.
+   * True if `size` more bytes of output would exceed the limit `max`. Only bytes that the socket could not send count
+   * against the client: output waiting for the end of the event loop turn is flushed first, and an empty buffer accepts
+   * one packet of any size.
    */
   isFull(size: number, max: number): boolean {
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
@@ -104,7 +108,7 @@ export class WriteBuffer {
     return this.unsentBytes > 0 && this.unsentBytes + this.pendingBytes + size > max
   }
 
-  /** Copies `source[start, end)`. */
+  /** Appends a copy of the bytes of `source` from `start` up to `end` to the client's output. */
   append(source: Buffer, start: number, end: number): void {
     const size = end - start
     const at = this.reserve(size)
@@ -115,7 +119,10 @@ export class WriteBuffer {
     } else source.copy(this.buffer!, at, start, end)
   }
 
-  /** Appends an immutable encoded packet. It is not copied as long as it is the only packet of the turn. */
+  /**
+   * Appends an immutable encoded packet that several subscribers share. The packet is not copied as long as it is this
+   * client's only output in the current event loop turn.
+   */
   appendShared(packet: Buffer): void {
     if (this.pendingBytes !== 0 || this.#closed) return this.append(packet, 0, packet.length)
     this.#shared = packet
@@ -134,7 +141,7 @@ export class WriteBuffer {
     return at
   }
 
-  /** Returns the unused end of the last reservation. */
+  /** Gives back the last `bytes` of the space that {@link reserve} returned, if the packet turned out shorter. */
   shrink(bytes: number): void {
     this.#length -= bytes
     this.pendingBytes -= bytes
@@ -185,9 +192,13 @@ export class WriteBuffer {
     if (!isSuspended && !this.queued) this.#queue.add(this)
   }
 
-  /** Drops what a suspended output has buffered, so that a final DISCONNECT can be sent without it. */
+  /**
+   * If writing to the client is suspended, drops the buffered output and lifts the suspension, so that only a final
+   * DISCONNECT is sent.
+   */
   discardSuspended(): void {
-    // A DISCONNECT must not be sent without the CONNACK.
+    // If the client's CONNACK is still buffered, writing stays suspended, because a DISCONNECT must not be sent without
+    // a CONNACK.
     if (!this.#suspended || (this.writtenBytes === 0 && this.pendingBytes > 0)) return
     this.#suspended = false
     this.#queue.pendingBytes -= this.pendingBytes
@@ -230,15 +241,15 @@ export class WriteBuffer {
     }
     const slab = this.buffer!
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
-    // This write will be queued, so copy it: keeping a whole slab for each small packet would use a hundred times its
-    // size.
+    // If the socket will queue this write, pass it a copy: keeping a whole pooled buffer for each small packet would
+    // use a hundred times the packet's size.
     const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
     sink.write(copied ? Buffer.from(bytes) : bytes)
     this.unsentBytes = sink.writableBytes
     this.#waited = this.unsentBytes > 0
     this.buffer = null
     this.#length = 0
-    // The slab is free if its bytes were copied or sent. Otherwise the transport owns it.
+    // The buffer can return to the pool if its bytes were copied or already sent. Otherwise the socket still uses it.
     if (copied || this.unsentBytes === 0) release(slab)
   }
 

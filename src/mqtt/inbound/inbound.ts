@@ -41,19 +41,26 @@ import { type PublishOrder, Qos2Inbound } from './qos2-inbound.ts'
 import { refusalStore } from './refusal-store.ts'
 import { RefusedPublishes } from './refused-publishes.ts'
 
-/** Maximum size of a run of packets that goes to another node, so that it fits in an RPC frame with other messages. */
+/**
+ * Maximum size of a batch of consecutive QoS 0 packets that is forwarded to another node, so that it fits in an RPC
+ * frame with other messages.
+ */
 const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 /**
- * When pending publishes on this node exceed this many times the per-client byte limit, the per-client limit is
- * reduced.
+ * When the unacknowledged publishes of all clients on this node exceed this multiple of the per-client byte limit, the
+ * per-client limit is reduced.
  */
 const NODE_BACKLOG_FACTOR = 4
 
-/** After a wait for the match lease has timed out, the client's next publishes fail immediately for this long. */
+/**
+ * After a wait for the match lease (this node's proof that its routing table is current) has timed out, the client's
+ * next publishes fail immediately for this long.
+ */
 const NO_LEASE_MS = 1_000
 
-// Shared by all connections, which is safe because each packet is handled synchronously.
+// These objects are reused for every PUBLISH of every connection, which is safe because each packet is handled
+// synchronously.
 const view = new PublishView()
 const publication = new Publication()
 
@@ -85,14 +92,17 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** True while reads are paused because too many of the client's publishes are unacknowledged. */
   #pausedForAcks = false
   #hasForwarded = false
-  /** Created on the first QoS 2 publish of a persistent session. */
+  /** Handles the QoS 2 publishes of a persistent session. Created on the first one. */
   #qos2: Qos2Inbound | null = null
   #pendingBytes = 0
-  /** Allocated when the first publish fails. */
+  /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
-  /** The last failure to get the match lease. */
+  /**
+   * The last failure to confirm that this node's routing table is current (the match lease), and until when new
+   * publishes fail with the same error.
+   */
   #noLease: { error: Error; untilMs: number } | null = null
-  /** Null stands for a topic name that was refused. */
+  /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
   readonly #aliases: InboundAliases<TopicSlot | null> | null
   #authorizer: PublishAuthorizer | null = null
   /** The ACL version for which the {@link PublishAuthorizer} was created. */
@@ -100,7 +110,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   #lastSlot: TopicSlot | null = null
   /** Maximum in-flight publishes from this client. */
   readonly #inFlightMax: number
-  /** Null if no plugin rewrites user properties. */
+  /** The plugin that rewrites the user properties of published messages, or null if there is none. */
   readonly #userProperties: UserPropertiesPlugin | null
 
   // The current run: consecutive QoS 0 packets that go unchanged to the same subscribers, as [start, end) of one
@@ -112,7 +122,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   #runEnd = 0
   #runCount = 0
 
-  /** The client's session must already be open. */
+  /** Creates the publish handler of a client whose session is already open. */
   constructor(client: Publisher, link: PublisherLink, services: InboundServices) {
     this.#client = client
     this.#link = link
@@ -154,7 +164,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     })
   }
 
-  /** True once pending publishes have fallen to half their limits, so that paused reads may resume. */
+  /**
+   * True once the client's unacknowledged publishes have fallen to half their count and byte limits, so that paused
+   * reads may resume.
+   */
   get #mayResumeReads(): boolean {
     return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax / 2
   }
@@ -180,7 +193,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (failure !== 0) return this.#client.fail(failure, 'Malformed PUBLISH packet')
     const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
     if (slot === null) return
-    // The topic was just matched against the routes, which is slow if thousands of filters match.
+    // A topic without cached recipients was just matched against all subscriptions, which is slow if thousands of
+    // filters match, so other clients may need a turn.
     if (slot.entry.derived === null) this.#link.yieldIfExhausted()
     if (!this.#isAcceptable(slot)) return
     if (view.qos > 0) {
@@ -195,7 +209,8 @@ export class Inbound implements PublishHandler, PublishOrder {
       const allowed = this.#authorizer.check(slot.entry.topic, view.qos as QoS, view.retain)
       if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     }
-    // Checked only for a topic that has not been routed yet, which keeps it off the hot path.
+    // A starting node may not have loaded the subscriptions yet. This is checked only for a topic that has not been
+    // routed before, which keeps it off the hot path.
     if (slot.entry.derived === null && view.qos === 0 && this.#services.dist.isStarting?.(this.#client.tenant)) {
       return this.#awaitFirstRoutes(slot)
     }
@@ -211,8 +226,8 @@ export class Inbound implements PublishHandler, PublishOrder {
       const others = version === 5 ? fanout.plain3 : fanout.plain5
       const size = view.end - view.frameStart
       const remote = fanout.remotes.length > 0
-      // A message with an expiry is not forwarded as raw bytes, because its interval must be reduced by the time it
-      // waits on a link.
+      // A message with an expiry interval is not forwarded to other nodes as raw bytes, because the interval must be
+      // reduced by the time that the message waits to be sent.
       const asIs = view.topicAlias === 0 && (!remote || view.messageExpirySeconds < 0) && this.#userProperties === null
       if (others.length === 0 && asIs && size <= fanout.packetBytesMax) {
         const joins = this.#runFanout === fanout && this.#runEnd === view.frameStart && this.#runBuffer === view.buffer
@@ -249,7 +264,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#runCount = 1
   }
 
-  /** Delivers the current run of QoS 0 packets. Called at the end of a read and before any other packet is handled. */
+  /**
+   * Delivers the current batch of consecutive QoS 0 packets. Called at the end of a socket read and before any other
+   * packet is handled.
+   */
   endRun(): void {
     const fanout = this.#runFanout
     if (fanout === null) return
@@ -290,7 +308,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // A retransmitted QoS 2 publish may already have a publish number. Refusing it here would leave its packet id bound.
+    // A retransmitted QoS 2 publish of a persistent session may already have a deduplication number stored for its
+    // packet id. Refusing the publish here would leave that number bound to the id.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -303,7 +322,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (fanout.wide) this.#link.yieldIfExhausted()
     if (fanout.localOnly && !view.retain) {
       deliverLocal(publication, fanout)
-      this.#client.traffic.answers.observe(0)
+      this.#client.traffic.publishLatency.observe(0)
       this.#acks.ready(type, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
       this.#publishEventCallback(slot.entry.topic, publication.payloadBytes, qos)(null, fanout.targets.length)
       return
@@ -326,7 +345,7 @@ export class Inbound implements PublishHandler, PublishOrder {
       this.#pendingPublishes--
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes
-      traffic.answers.observe((this.#services.clock.monotonic() - readAtMs) / 1_000)
+      traffic.publishLatency.observe((this.#services.clock.monotonic() - readAtMs) / 1_000)
       const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       if (type === PACKET.PUBREC && reason >= 0x80) this.#received.delete(packetId)
       if (reason >= 0x80 && this.#blocksLaterPublishes(error!))
@@ -361,7 +380,7 @@ export class Inbound implements PublishHandler, PublishOrder {
       return false
     }
     if (this.#received.has(packetId)) {
-      this.#acks.ready(PACKET.PUBREC, packetId, 0) // [MQTT-4.3.3-10]: acknowledged again, not routed again
+      this.#acks.ready(PACKET.PUBREC, packetId, 0) // A duplicate QoS 2 PUBLISH is acknowledged again but not routed again [MQTT-4.3.3-10].
       return false
     }
     this.#received.add(packetId)
@@ -419,8 +438,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Routes a publish that left the hot path: it waited for its permission or the match lease, or follows a refused publish.
-   * @param hasLease the match lease was valid just now
+   * Routes a publish that could not be routed when it was read: it waited for authorization or for a current routing
+   * table, or it follows a refused publish.
+   * @param hasLease true if this node's routing table was just confirmed to be current (it holds the match lease)
    */
   #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
     const stored = message.qos > 0 ? (this.#refusals?.store(message.topic) ?? null) : null
@@ -461,7 +481,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax
     if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false
     if (this.#acks.waiting > 0) {
-      // Pause instead of disconnecting: MQTT 3.x has no Receive Maximum, and many MQTT 5 clients ignore it.
+      // Pause reads instead of disconnecting a client with too many unacknowledged publishes: MQTT 3.x has no Receive
+      // Maximum, and many MQTT 5 clients ignore it.
       reader.unread()
       if (!this.#pausedForAcks) this.#link.pause()
       this.#pausedForAcks = true
@@ -472,7 +493,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     return true
   }
 
-  /** Counts the current packet. Packets in a run are counted when the run ends. */
+  /**
+   * Adds the current PUBLISH to the tenant's traffic counters and quota usage. Batched QoS 0 packets are counted when
+   * their batch is delivered.
+   */
   #count(): void {
     const size = view.end - view.frameStart
     this.#client.traffic.receive(view.qos, 1, size)
@@ -517,7 +541,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const aliases = this.#aliases
     if (view.topicStart < view.topicEnd) {
       const slot = this.#findSlot()
-      // A refused topic also replaces the alias, so that it no longer maps to its old topic (MQTT 5.0 3.3.2.3.4).
+      // A refused topic name also replaces the topic alias sent with it, so that the alias no longer maps to its old
+      // topic (MQTT 5.0 3.3.2.3.4).
       if (aliases?.set(view.topicAlias, slot) || slot === null) return slot
     } else {
       const known = aliases?.get(view.topicAlias)
@@ -535,7 +560,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     return null
   }
 
-  /** Matches an aliased topic again after its routes have changed. */
+  /** Looks up the subscribers of a topic alias's topic again, after the subscriptions that match it have changed. */
   #renew(slot: TopicSlot): TopicSlot {
     const fresh = { ...slot, entry: this.#services.router.match(this.#client.tenant, slot.entry.topic) }
     this.#aliases!.set(view.topicAlias, fresh)
@@ -571,7 +596,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   #denyOrAwait(slot: TopicSlot, allowed: false | null | Promise<PublishDecision>): void {
     this.#count()
     if (allowed === false) return this.#deny(slot.entry.topic, view.qos as QoS, view.packetId)
-    // Copy the message and pause reads during the wait, so that no later packet overtakes it.
+    // Copy the message and pause reads while its authorization is pending, so that no later packet overtakes it.
     this.endRun()
     const { qos, packetId, dup } = view
     this.#fill(slot)
@@ -587,8 +612,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Holds a publish, with reads paused, until this node has the match lease. Without it, the node might miss a
-   * subscription that was already acknowledged.
+   * Holds a publish, with reads paused, until this node has the match lease, which proves that its routing table is
+   * current. Without the lease, the node might miss a subscription that was already acknowledged.
    */
   #awaitRoutes(slot: TopicSlot): void {
     const { packetId, dup } = view
@@ -636,12 +661,18 @@ export class Inbound implements PublishHandler, PublishOrder {
     return this.#refusals?.errorFor(packetId, topic, position) ?? null
   }
 
-  /** An MQTT 5 client that exceeds a quota may continue with messages that fit. */
+  /**
+   * Whether a failed publish makes the client's later publishes on its topic fail too. It does, except that an MQTT 5
+   * client that exceeds a quota may continue with messages that fit.
+   */
   #blocksLaterPublishes(error: Error): boolean {
     return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
   }
 
-  /** Holds a QoS 0 message until this node has loaded the routes. If that times out, it goes to the routes that are known. */
+  /**
+   * Holds a QoS 0 message until this starting node has loaded its routing table. If that times out, the message goes to
+   * the subscribers that are known so far.
+   */
   #awaitFirstRoutes(slot: TopicSlot): void {
     this.endRun()
     this.#count()
@@ -655,7 +686,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
-    // [MQTT-4.3.3-10]: this duplicate was already routed.
+    // A duplicate of a QoS 2 publish that was already routed is acknowledged instead of refused [MQTT-4.3.3-10].
     if (qos === 2 && this.#received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
     this.expectAck(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
   }
@@ -681,7 +712,7 @@ export class Inbound implements PublishHandler, PublishOrder {
       qos,
     })
     this.#services.events.drop('not-authorized', this.#client.tenant, this.#client.clientId, topic, qos)
-    // MQTT 3.1.1 3.3.5: an MQTT 3.x publisher gets a normal acknowledgement.
+    // An MQTT 3.x client gets a normal acknowledgement for a denied publish (MQTT 3.1.1 3.3.5).
     if (qos > 0) this.#acks.ready(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, REASON.NOT_AUTHORIZED)
   }
 

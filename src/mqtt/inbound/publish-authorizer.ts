@@ -1,16 +1,16 @@
 import type { QoS } from '../../base/message.ts'
 import type { Permissions, PublishDecision } from '../../plugin/index.ts'
 
-/** Maximum cached topics per connection and QoS. */
+/** Maximum number of authorized topics that are cached per connection and QoS. */
 const TOPICS_MAX = 128
 
 /**
- * Authorizes a client's publishes and caches the granted topics, so that a repeated topic is checked only once. The
- * owner replaces it when the ACL changes.
+ * Authorizes a client's publishes and caches the granted topics, so that a repeated topic is checked only once. A new
+ * instance replaces this one when the ACL changes.
  */
 export class PublishAuthorizer {
   readonly #permissions: Permissions
-  /** Granted topics, indexed by QoS. */
+  /** The topics to which the client was allowed to publish, indexed by QoS. */
   readonly #granted = [new Set<string>(), new Set<string>(), new Set<string>()] as const
 
   constructor(permissions: Permissions) {
@@ -20,11 +20,11 @@ export class PublishAuthorizer {
   check(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
     const granted = this.#granted[qos]
     if (!retain && granted.has(topic)) return true
-    const answer = this.#permissions.publish(topic, qos, retain)
-    if (answer === true && !retain) {
+    const decision = this.#permissions.publish(topic, qos, retain)
+    if (decision === true && !retain) {
       if (granted.size >= TOPICS_MAX) granted.clear()
       granted.add(topic)
     }
-    return answer
+    return decision
   }
 }

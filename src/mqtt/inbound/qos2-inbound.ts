@@ -24,7 +24,7 @@ export interface PublishOrder {
 
 /** A QoS 2 publish in progress. */
 interface PendingPublish {
-  /** Its position among the connection's publishes. */
+  /** The position of this publish in the order of the connection's publishes. */
   at: number
   packetId: number
   message: Message
@@ -32,7 +32,10 @@ interface PendingPublish {
 
 interface Failure extends PendingPublish {
   error: Error
-  /** True if the publish number stays bound to the packet id, so that a retransmission reuses it. */
+  /**
+   * True if the deduplication number of this failed publish stays bound to its packet id, so that a retransmission
+   * reuses the number.
+   */
   keepsNumber: boolean
 }
 
@@ -84,21 +87,23 @@ export class Qos2Inbound {
             message,
             { publisher: owner.inbox, ...assigned },
             (error, matched) => {
-              // Some subscribers may already have the message, so it keeps its number.
+              // Some subscribers may already have the message although routing failed, so it keeps its deduplication
+              // number for a retransmission.
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },
           )
         })
       },
-      // The number may have been committed, now or for an earlier transmission.
+      // Despite the error, a deduplication number may have been stored for this publish, now or for an earlier
+      // transmission, so it is kept.
       (error: Error) => fail(error, true),
     )
   }
 
   /**
-   * Records that a negative PUBREC is being sent. The client may never receive it and retransmit, so the number stays
-   * bound to the message's digest.
+   * Records that a negative PUBREC is being sent. The client may never receive it and retransmit, so the publish's
+   * deduplication number stays stored, together with a hash that identifies the message.
    */
   refusalSent(owner: SessionHandle, packetId: number): void {
     const failure = this.#failed.get(packetId)
@@ -107,7 +112,10 @@ export class Qos2Inbound {
     if (failure.keepsNumber) this.#services.inbox.refuse(owner, packetId, digestOf(failure.message)).catch(() => {})
   }
 
-  /** Fails all waiting publishes. Called after the connection closed and before its session is detached. */
+  /**
+   * Fails all QoS 2 publishes that are waiting to be routed. Called after the connection closed and before its session
+   * is detached.
+   */
   close(): void {
     const error = new BrokerError('CANCELLED', 'Cannot route a publish: the connection is closed')
     for (const refuse of [...this.#waiting]) refuse(error)
@@ -133,7 +141,10 @@ export class Qos2Inbound {
     return this.#client.version === 5 && this.#client.session.state === 'open'
   }
 
-  /** Calls `route` once this node has the match lease and no earlier publish has failed. Otherwise calls `refuse`. */
+  /**
+   * Calls `route` once this node's routing table is confirmed to be current and no earlier publish has failed.
+   * Otherwise calls `refuse`.
+   */
   #whenRoutable(publish: PendingPublish, refuse: (error: Error) => void, route: () => void): void {
     const before = this.#failedBefore(publish)
     if (before !== null) return refuse(before)

@@ -16,7 +16,7 @@ export function refusalStore(inbox: Pick<Inbox, 'receive' | 'release'>, owner: S
   }
 }
 
-/** The refusals that a session held when it was attached. */
+/** Returns the packet ids of the refused publishes that a stored session held when the client connected to it. */
 export function refusedPacketIds({ received }: Pick<Attached, 'received'>): number[] {
   return received.filter(({ packetId }) => packetId > OFFSET).map(({ packetId }) => packetId - OFFSET)
 }

@@ -24,52 +24,67 @@ interface Refusal {
   readonly packetId: number
   readonly topic: string
   readonly error: Error
-  /** Its place among the connection's publishes: its `AckOrder` ticket. */
+  /** The position of the refused publish in the order of the connection's publishes. */
   readonly position: number
-  /** It failed for a cause of its own rather than by rule 1, and its acknowledgement still waits behind earlier ones. */
+  /**
+   * True while new publishes on the topic must fail too: this publish failed for a cause of its own rather than because
+   * an earlier one did, and its negative acknowledgement is not sent yet.
+   */
   blocksNew: boolean
-  /** The session may hold it, so forgetting it takes a write. */
+  /** True if this refusal may be stored in the persistent session, so that forgetting it takes a write. */
   written: boolean
 }
 
 export class RefusedPublishes {
   readonly #store: RefusalStore | null
   readonly #receiveMaximum: number
-  /** By packet id, oldest first. */
+  /** All remembered refused publishes of the connection by packet id, oldest first. */
   readonly #all = new Map<number, Refusal>()
-  /** By topic: the refusals that no later publish may pass yet. */
+  /** For each topic, the refused publishes that no later publish on that topic may overtake yet. */
   readonly #blocking = new Map<string, Set<Refusal>>()
-  /** Packet ids that earlier connections stored, and that the client has not retransmitted so far. */
+  /**
+   * Packet ids of publishes that earlier connections of the session refused, and that the client has not retransmitted
+   * so far.
+   */
   readonly #inherited = new Set<number>()
   /** Packet ids of retransmissions that are being refused again. */
   readonly #retransmitted = new Set<number>()
 
-  /** @param store null if the client never retransmits after a negative acknowledgement */
+  /**
+   * @param store persists refused packet ids in the session; null if the client never retransmits after a negative
+   * acknowledgement
+   */
   constructor(store: RefusalStore | null, receiveMaximum: number) {
     this.#store = store
     this.#receiveMaximum = receiveMaximum
   }
 
-  /** Takes over the refusals that a resumed session holds. */
+  /** Takes over the packet ids of refused publishes that earlier connections stored in a resumed session. */
   inherit(packetIds: readonly number[]): void {
     for (const packetId of packetIds) this.#inherited.add(packetId)
   }
 
-  /** Notes a QoS 1 or 2 PUBLISH as it is read. */
+  /**
+   * Called for each QoS 1 or 2 PUBLISH as it is read. Forgets the earlier refusals that no longer affect the order of
+   * messages.
+   */
   read(packetId: number, topic: string, dup: boolean, position: number): void {
     this.#forgetReceived(packetId, dup, position)
     if (this.#store !== null || this.#blocksNew(topic)) return
     for (const refusal of this.#blocking.get(topic) ?? []) this.#forget(refusal)
   }
 
-  /** Whether the publish has to pass {@link store} and {@link errorFor} before it is routed. */
+  /**
+   * Whether an earlier refused publish affects this one, so that {@link store} and {@link errorFor} must be called
+   * before it is routed.
+   */
   affects(packetId: number, topic: string): boolean {
     return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
   }
 
   /**
-   * Stores the refusals on a topic, so that the next publish may pass them. Returns null if there is nothing to store. Never
-   * rejects: a refusal that could not be stored keeps blocking.
+   * Persists the refused publishes on a topic in the session, so that the next publish on it may be routed. Returns
+   * null if there is nothing to store. Never rejects: a refusal that could not be stored keeps blocking the topic.
    */
   store(topic: string): Promise<void> | null {
     const store = this.#store
@@ -95,7 +110,8 @@ export class RefusedPublishes {
 
   failed(packetId: number, topic: string, position: number, error: Error): void {
     const written = this.#retransmitted.delete(packetId)
-    // A failure by rule 1 does not block new publishes. Otherwise a steady publisher would never succeed again.
+    // A publish that failed only because an earlier one on its topic did must not block new publishes. Otherwise a
+    // steady publisher would never succeed again.
     const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
     const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
     const earlier = this.#all.get(packetId)
@@ -104,7 +120,7 @@ export class RefusedPublishes {
     if (!written) this.#blocking.set(topic, (this.#blocking.get(topic) ?? new Set()).add(refusal))
   }
 
-  /** The acknowledgement of this packet id has been written to the connection. */
+  /** Records that the PUBACK or PUBREC for this packet id has been written to the connection. */
   acknowledged(packetId: number): void {
     const refusal = this.#all.get(packetId)
     if (refusal !== undefined) refusal.blocksNew = false
@@ -115,7 +131,10 @@ export class RefusedPublishes {
     return false
   }
 
-  /** Forgets the refusals that, as this PUBLISH proves, the client has received. */
+  /**
+   * Forgets the refused publishes whose negative acknowledgement the client must have received, given that it has sent
+   * this PUBLISH.
+   */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)
     else if (this.#retransmitted.delete(packetId)) this.#remove(packetId)
@@ -143,7 +162,10 @@ export class RefusedPublishes {
     if (refusals?.delete(refusal) && refusals.size === 0) this.#blocking.delete(refusal.topic)
   }
 
-  /** If the write fails, the next connection inherits the packet id and removes it. */
+  /**
+   * Removes a refused packet id from the stored session. If the write fails, the session's next connection inherits the
+   * id and removes it.
+   */
   #remove(packetId: number): void {
     this.#store?.remove(packetId).catch(ignore)
   }

@@ -16,7 +16,10 @@ import { queueLimitsOf } from '../subscriptions/session-routes.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
 
-/** A successful attachment, with the subscriptions of the resumed session. */
+/**
+ * The result of successfully binding a connection to its session, with the stored subscriptions if the session was
+ * resumed.
+ */
 export interface AttachOutcome extends Attachment {
   subscriptions: readonly InboxSubscription[]
   /** Packet ids of publishes that earlier connections refused. See `mqtt/inbound/refused-publishes.ts`. */
@@ -46,15 +49,24 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
   suspend(isSuspended: boolean): void
 }
 
-/** Time to wait for the session's inbox range, which is briefly unavailable after a node start or a leader election. */
+/**
+ * Time to wait for the storage range that holds a client's session. A range is briefly unavailable after a node start
+ * or a leader election.
+ */
 const READY_MS = 4_000
 /** Timeout for looking up whether a client already has a stored session. */
 const HEAD_MS = 1_500
 
-/** Longest time that the packets of a new connection wait for the will of the previous one. */
+/**
+ * Longest time that the packets of a client's new connection wait until the will of its previous connection is
+ * published.
+ */
 const WILL_MS = 5_000
 
-/** The client disconnected while attaching, so this refusal is never sent. A later connection keeps the session. */
+/**
+ * The refusal for a client that disconnected while its session was being opened. It is never sent, and the stored
+ * session is left for a later connection.
+ */
 const CLIENT_LEFT: Refusal = {
   reasonCode: REASON.UNSPECIFIED_ERROR,
   reason: 'The client disconnected before CONNACK',
@@ -65,7 +77,9 @@ const TOO_MANY: Refusal = {
   reason: 'The tenant has reached its persistent session quota',
 }
 
-/** Inbox names that start with U+0001 are reserved for internal use. */
+/**
+ * The refusal for a client id that starts with U+0001. Stored sessions with such names are reserved for internal use.
+ */
 const RESERVED_CLIENT_ID: Refusal = {
   reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID,
   reason: 'A client id that starts with U+0001 cannot have a stored session',
@@ -95,10 +109,12 @@ export async function attach(
     const denial = await checkRedirectAndWill(services, client, agreement, connect)
     if (denial !== null) return denial
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
-    // This is the first wait for other nodes, so that a partitioned node refuses the client without further timeouts.
+    // Wait for the session's storage range before anything else that needs other nodes, so that a partitioned node
+    // refuses the client after one timeout instead of several.
     if (needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
-    // The quota check and the claim have no await between them, so concurrent CONNECTs cannot exceed the quota.
+    // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
+    // exceed the quota.
     const refusal = services.checkAdmission(client.tenant, agreement.clientId)
     if (refusal !== null) return refusal
     const older = services.localClients.claim(client.tenant, agreement.clientId, client)
@@ -109,7 +125,7 @@ export async function attach(
       return TAKEN_OVER
     return await attachSession(services, client, reads, { agreement, connect, startedMs })
   } catch (error) {
-    // Caused by the client, so not logged: it could fill the log by reconnecting.
+    // These errors are caused by the client and are not logged, because a client could fill the log by reconnecting.
     if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return RESERVED_CLIENT_ID
     if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
     services.log.warn(
@@ -174,7 +190,10 @@ async function checkRedirectAndWill(
   return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'Not authorized to publish to the will topic' }
 }
 
-/** `startedMs` is the monotonic time at which the CONNECT began waiting for other nodes. */
+/**
+ * Resumes, replaces or creates the client's stored session, if it needs one. `startedMs` is the monotonic time at which
+ * the CONNECT began waiting for other nodes.
+ */
 async function attachSession(
   services: AttachServices,
   client: AttachingClient,
@@ -215,7 +234,8 @@ async function attachSession(
         'This node lost contact with the session store (its lease expired): reconnect',
       ),
   }
-  // Reserve quota now: many clients may connect before the range reports the new session count.
+  // Count the session against the tenant's quota now, because many clients may connect before the store reports the new
+  // session count.
   persistentSessions.claim(1)
   const closed = new AbortController()
   client.abortOnClose(closed)
@@ -238,8 +258,8 @@ async function attachSession(
 }
 
 /**
- * The range leader publishes the will of the previous connection, possibly on another node. The client gets its CONNACK, but is
- * not read until then, so that its "online" message cannot overtake its "offline" will.
+ * Pauses reads until the will of the client's previous connection is published, which may happen on another node. The
+ * client gets its CONNACK meanwhile. This keeps its "online" message from overtaking its "offline" will.
  */
 function pauseForWill(services: AttachServices, client: AttachingClient, reads: ReadControl, key: InboxKey): void {
   if (client.session.state === 'closed') return
@@ -268,8 +288,9 @@ function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): bo
 }
 
 /**
- * A client with Clean Start is accepted even if its range is unavailable, and its old session is deleted later. Any other client
- * is refused then, because it would lose a session that it has asked to resume.
+ * Looks up whether the client has a stored session. If the store is unavailable, a client with Clean Start is still
+ * accepted, and its old session is deleted later. Any other client is refused, because it would lose a session that it
+ * has asked to resume.
  */
 async function hasSession(
   services: AttachServices,

@@ -1,10 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Inbox, InboxKey } from '../../inbox/index.ts'
 
-/** Maximum pending deletions. Beyond it, old sessions are left to expire. */
+/** Maximum number of old sessions that wait to be deleted after a Clean Start. Further ones are left to expire. */
 const PENDING_MAX = 10_000
 const RETRY_MS = 5_000
-/** Deletions attempted per retry. */
+/** Number of old sessions whose deletion is attempted in one retry round. */
 const SLICE = 64
 
 interface PendingDeletion {
@@ -43,7 +43,7 @@ export class DeferredCleanStarts {
     if (this.#pending.get(nameOf(key)) === pending) this.#pending.delete(nameOf(key))
   }
 
-  /** Whether {@link complete} has anything to do. */
+  /** Whether an old session of this client still waits to be deleted after a Clean Start. */
   isPending(key: InboxKey): boolean {
     return this.#pending.size > 0 && this.#pending.has(nameOf(key))
   }

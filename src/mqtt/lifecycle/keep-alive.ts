@@ -4,7 +4,10 @@ import type { Services } from '../services.ts'
 
 /** Minimum connections checked per event loop turn, which takes about 0.05 ms. */
 const SLICE = 128
-/** Target duration of a sweep. When turns are long, slices grow to meet it. */
+/**
+ * Target duration of one pass over all connections. When event loop turns are long, more connections are checked per
+ * turn to meet it.
+ */
 const SWEEP_MS = 200
 
 /** The part of a client's connection that the periodic sweep reads and checks. */
@@ -31,7 +34,10 @@ export class ConnectionSweep {
   #seen = 0
   #heldBytes = 0
 
-  /** @param round must differ for each sweep */
+  /**
+   * @param round identifies this pass over the connections in the tenants' memory accounting; it must differ for each
+   * pass
+   */
   constructor(connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>, services: SweepServices, round: number) {
     this.#services = services
     this.#rest = connections.slots()
@@ -40,7 +46,11 @@ export class ConnectionSweep {
     this.#beganMs = services.clock.monotonic()
   }
 
-  /** @param done receives the total of buffered bytes; called synchronously if one slice covers all connections */
+  /**
+   * Checks the next slice of connections, and schedules the rest for later event loop turns.
+   * @param done receives the total of bytes buffered for all clients; called synchronously if one slice covers all
+   * connections
+   */
   run(done: (heldBytes: number) => void): void {
     const due = (this.#size * (this.#services.clock.monotonic() - this.#beganMs)) / SWEEP_MS
     const until = Math.min(this.#size, Math.max(this.#seen + SLICE, due))

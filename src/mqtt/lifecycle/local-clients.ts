@@ -1,7 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Slot } from '../../base/slot-list.ts'
 
-/** The part of a connection that the registry needs. */
+/** The part of a connection that the node's table of connected clients needs. */
 export interface LocalClient {
   /** Closes the connection because a newer one has the same client id. Resolves once its session is detached. */
   takeOver(): Promise<void>

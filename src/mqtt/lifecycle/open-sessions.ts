@@ -15,9 +15,9 @@ export interface OpenSession {
   address: string
   listener: string
   protocol: 3 | 4 | 5
-  /** True if its subscriptions and queue are stored in the inbox service. */
+  /** True if the session's subscriptions and message queue are stored in the inbox service. */
   persistent: boolean
-  /** Milliseconds since the Unix epoch. */
+  /** When the client connected, in milliseconds since the Unix epoch. */
   connectedAtMs: number
   keepAliveSeconds: number
   expirySeconds: number
@@ -35,16 +35,16 @@ export interface OpenSession {
 }
 
 export interface OpenPage {
-  /** Sorted by client id, in `compareUtf8` order. */
+  /** The sessions of this page, sorted by the UTF-8 bytes of their client ids. */
   sessions: OpenSession[]
   /** Cursor for the next page: the last client id of this one. Null on the last page. */
   until: string | null
 }
 
 export interface TenantPage {
-  /** Sorted by name, in `compareUtf8` order. */
+  /** The tenants of this page, sorted by the UTF-8 bytes of their names. */
   tenants: { tenant: string; connections: number }[]
-  /** Cursor for the next page, as in {@link OpenPage}. */
+  /** Cursor for the next page: the last tenant name of this page. Null on the last page. */
   until: string | null
 }
 
@@ -122,7 +122,7 @@ export class OpenSessions {
     return { sessions, until: more ? texts.at(-1)! : null }
   }
 
-  /** Returns null if the client is not connected to this node. */
+  /** Describes a client's open session. Returns null if the client is not connected to this node. */
   find(tenant: TenantId, client: string): OpenSession | null {
     const driver = this.#open(tenant, client)
     return driver === null ? null : this.#describe(driver)
@@ -155,7 +155,10 @@ export class OpenSessions {
     return this.#open(tenant, client)?.subscriptionHandler?.subscribeOnBehalf(subscription) ?? null
   }
 
-  /** Resolves with whether the subscription existed, or null if the client is not connected to this node. */
+  /**
+   * Unsubscribes on a client's behalf. Resolves with whether the subscription existed, or null if the client is not
+   * connected to this node.
+   */
   async unsubscribe(tenant: TenantId, client: string, filter: string): Promise<boolean | null> {
     const driver = this.#open(tenant, client)
     if (driver === null) return null

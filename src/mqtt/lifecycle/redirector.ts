@@ -8,7 +8,7 @@ import type { Refusal } from '../session/effects.ts'
 export interface RedirectRequest {
   /** Maximum number of connections to close. */
   count: number
-  /** Stop early when only this many connections are left. */
+  /** Redirecting stops early when only this many connections are left on the node. */
   keep: number
   perSecond: number
   /** Target servers and how many clients each should get. Clients beyond the total get no server reference. */
@@ -24,9 +24,12 @@ interface Redirectable extends Pick<Client, 'tenant' | 'session' | 'disconnect'>
 type Connections = Iterable<Redirectable> & { readonly size: number }
 
 const TICK_MS = 100
-/** Interval between passes while draining, to catch connections that were still connecting. */
+/**
+ * While the node is draining, the interval between passes over its connections. Later passes catch clients that were
+ * still connecting.
+ */
 const PASS_MS = 1_000
-/** Connections scanned per tick, which takes about 1 ms. */
+/** Connections scanned per timer tick in the search for clients to redirect, which takes about 1 ms. */
 const SLICE = 16_384
 
 /**
@@ -44,7 +47,7 @@ export class Redirector {
   #tokens = 0
   #stopTimer: () => void = () => {}
   #moved = 0
-  /** Set while the node is draining, and null otherwise. */
+  /** The redirect rate and target servers while the node is draining, and null otherwise. */
   #draining: Pick<RedirectRequest, 'perSecond' | 'to'> | null = null
   #refused = 0
   /** Connections redirected since the process started. */
@@ -64,12 +67,15 @@ export class Redirector {
     return this.#movedTotal
   }
 
-  /** How many connections the current request may still close, and how many it has closed. */
+  /** How many connections the current redirect request may still close, and how many it has closed. */
   get progress(): { left: number; moved: number } {
     return { left: this.#request === null ? 0 : this.#request.count - this.#moved, moved: this.#moved }
   }
 
-  /** Starts a request, replacing the current one. Ignored while the node is draining. */
+  /**
+   * Starts redirecting clients to other nodes, replacing any current redirect request. Ignored while the node is
+   * draining.
+   */
   begin(request: RedirectRequest): void {
     if (this.#draining === null) this.#begin(request)
   }
@@ -143,8 +149,9 @@ export class Redirector {
   }
 
   /**
-   * Yields the connections that were accepted before the request began. Clients with an immediate will come last, and
-   * within each class MQTT 5 clients come first. Yields null when the scan should pause until the next tick.
+   * Yields the connections to redirect, which are those accepted before the request began. Clients whose will has no
+   * delay come last, and within each class MQTT 5 clients come first. Yields null when the scan should pause until the
+   * next timer tick.
    */
   *#candidatesInOrder(): Generator<Redirectable | null> {
     let seen = 0

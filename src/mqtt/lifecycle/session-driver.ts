@@ -69,7 +69,8 @@ export type DriverServices = Services<'assignClientId' | 'auth' | 'counters' | '
 /**
  * Takes one client from accept to close. It feeds inputs to the session state machine and performs its effects:
  * authenticate, attach, open and detach. It owns the connection, and creates the handlers for publishes, deliveries and
- * subscriptions when the session opens. Those see it only as a `Client`, whose getters are the only hot code here.
+ * subscriptions when the session opens. They see this class only through the `Client` interface, whose getters are
+ * called for every packet.
  */
 export class SessionDriver implements SessionHandler, AttachingClient {
   readonly socket: ConnectionInfo
@@ -94,7 +95,10 @@ export class SessionDriver implements SessionHandler, AttachingClient {
    * evaluated locally.
    */
   #will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
-  /** The stored subscriptions of a resumed session, kept from its attachment until it opens. */
+  /**
+   * The stored subscriptions of a resumed session. They are kept here from when they are loaded until the session
+   * opens.
+   */
   #resumed = NO_SUBSCRIPTIONS
   /** Identifies the enhanced authentication exchange in progress to the auth plugin. Null between exchanges. */
   #exchange: object | null = null
@@ -253,12 +257,13 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   step(input: Input): void {
     const session = this.#session
     const effects = session.step(input, this.#services.clock.monotonic())
-    // The session may have another owner by now, so only the DISCONNECT is sent.
+    // If output was suspended when the connection closed, another connection may own the session by now, so the
+    // buffered output is dropped and only the DISCONNECT is sent.
     if (session.state === 'closed') this.#connection.output.discardSuspended()
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
       else if (!this.#send(effect.packet) && session.state !== 'closed') {
-        return this.step({ type: 'unsendable', packet: effect.packet.type }) // the remaining effects depend on this packet
+        return this.step({ type: 'unsendable', packet: effect.packet.type }) // The packet is too large for the client. The remaining effects depend on it and are skipped.
       }
     }
   }
@@ -423,7 +428,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
         else this.step(TOO_FAST)
         this.#connection.resume()
       }
-      if (waited) readScheduler.later({ tenant: this.#tenant, isConnecting: true, alone: true, resume })
+      if (waited) readScheduler.later({ tenant: this.#tenant, isConnecting: true, continuesAsync: true, resume })
       else resume()
     }
     this.#connection.pause()
@@ -431,7 +436,10 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     waited = true
   }
 
-  /** @param generation the version of the ACL rules at the time the client authenticated */
+  /**
+   * Opens the session of an authenticated client, with reads paused, and passes the outcome to the state machine.
+   * @param generation the version of the ACL rules at the time the client authenticated
+   */
   #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
     const { will } = packet
     this.#willDelaySeconds = will && Math.min(will.properties.willDelayInterval ?? 0, agreement.expirySeconds)

@@ -63,7 +63,8 @@ export class ClientEvents {
     const { events } = this.#services
     const { tenant, clientId } = client
     const { reasonCode, initiator } = effect
-    // A fault of the broker must not get its clients banned. Overload and a full disk are reported as an exceeded quota.
+    // Disconnects caused by the broker do not count as flapping, so that its faults never get clients banned. These
+    // include an exceeded quota, because overload and a full disk are reported as one.
     const isFault = isTemporaryReason(reasonCode) || reasonCode === REASON.QUOTA_EXCEEDED
     const causedByBroker = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || this.#services.stopping()
     const abrupt = reasonCode !== REASON.SUCCESS && !causedByBroker
@@ -158,14 +159,20 @@ function describe({ socket, version, session }: ClientInfo) {
 export interface PublishedMessage {
   topic: string
   qos: number
-  /** Payload size. */
+  /** The size of the message's payload in bytes. */
   bytes: number
 }
 
-/** The reason code of a client's own DISCONNECT says nothing about what the broker did. */
+/**
+ * The disconnect reason in events when the broker did not close the connection. The reason code of a client's own
+ * DISCONNECT is not used, because it does not describe a decision of the broker.
+ */
 const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } as const
 
-/** Code 0x80 stands for a lost connection, unless the broker itself closed with it. */
+/**
+ * Adjusts an event's reason when the broker closed the connection. Reason code 0x80 normally means a lost connection,
+ * but from the broker it means an internal error.
+ */
 function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal' {
   return reason === 'connection-lost' ? 'internal' : reason
 }

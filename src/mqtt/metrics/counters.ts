@@ -13,7 +13,7 @@ export class Counters implements MetricSource {
   turnDeferrals: () => number = () => 0
   subscriptions: () => number = () => 0
   readonly #traffic: TenantTraffic
-  /** Counts by reason, using the reason names of the event catalogue. */
+  /** The numbers of refused and of ended connections, keyed by the reason names that events use. */
   readonly #refused = new Map<string, number>()
   readonly #disconnected = new Map<string, number>()
 
@@ -52,11 +52,11 @@ export class Counters implements MetricSource {
     sink.counter('flockmq_mqtt_received_bytes_total', 'Bytes read from clients', read)
     const written = traffic.sum((each) => each.bytesWritten)
     sink.counter('flockmq_mqtt_sent_bytes_total', 'Bytes written to clients', written)
-    const answers = traffic.merged((each) => each.answers)
+    const publishLatency = traffic.merged((each) => each.publishLatency)
     sink.histogram(
       'flockmq_mqtt_answer_seconds',
       'Time from receiving a QoS 1 or 2 PUBLISH until its PUBACK or PUBREC is ready',
-      answers,
+      publishLatency,
     )
     const acknowledgements = traffic.merged((each) => each.acknowledgements)
     const unacknowledgedHelp = 'Payload bytes of received publishes that are not acknowledged yet'

@@ -3,9 +3,12 @@ import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from
 import { OTHER_TENANTS } from '../../events/index.ts'
 import { ACK_LATENCY_BOUNDS, TrafficCounters } from './traffic-counters.ts'
 
-/** Tenants collected per step of a scrape, which takes about 0.1 ms. */
+/** Number of tenants whose metrics are collected in one step of a metrics scrape, which takes about 0.1 ms. */
 const PORTION = 8
-/** When the table is full, a tenant without clients is evicted after this many ticks (ten minutes). */
+/**
+ * When the table of per-tenant metrics is full, a tenant without clients is evicted after this many timer ticks (ten
+ * minutes).
+ */
 const IDLE_TICKS = 2_400
 
 /**
@@ -19,10 +22,10 @@ export class TenantTraffic implements MetricSource {
   readonly #evicted = new TrafficCounters()
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, TrafficCounters>()
-  /** Caches the last lookup, because consecutive messages usually belong to one tenant. */
+  /** Caches the last lookup of a tenant's counters, because consecutive messages usually belong to one tenant. */
   #lastTenant: string | null = null
   #last = this.unknownTenant
-  /** Authentication failures for tenants that have no label of their own. */
+  /** Number of authentication failures for tenants that have no metric label of their own. */
   #otherAuthFailures = 0
 
   constructor(tenantsMax = 1_000) {
@@ -30,8 +33,8 @@ export class TenantTraffic implements MetricSource {
   }
 
   /**
-   * Returns a tenant's counters. The object stays the same while the tenant has clients, unless the tenant shares the
-   * overflow label.
+   * Returns a tenant's traffic counters. The object stays the same while the tenant has clients, unless the tenant is
+   * counted under the shared label for tenants beyond the limit.
    */
   of(tenant: TenantId): TrafficCounters {
     if (tenant !== this.#lastTenant) {
@@ -71,10 +74,13 @@ export class TenantTraffic implements MetricSource {
     return merged
   }
 
-  /** Called after each sweep. Publishes the gauges that the sweep counted, and evicts idle tenants. */
+  /**
+   * Called after each periodic pass over all connections. Updates the gauges from the totals of that pass, and evicts
+   * the metrics of idle tenants.
+   */
   endTick(): void {
     const isFull = this.#byTenant.size >= this.#tenantsMax
-    // Clear the cache, so that the next lookup resets the tenant's idle count.
+    // Clear the cached lookup of a tenant's counters, so that the next lookup marks that tenant as active again.
     this.#lastTenant = null
     for (const [name, traffic] of this.#byTenant) {
       traffic.heldBytes = traffic.countedBytes
@@ -111,7 +117,10 @@ export class TenantTraffic implements MetricSource {
   }
 }
 
-/** Counters are omitted until they are above zero, because most tenants use only a few of them. */
+/**
+ * Reports the metrics of these tenants. Counters are omitted while they are zero, because most tenants use only a few
+ * of them.
+ */
 function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, TrafficCounters])[]): void {
   for (const [tenant, traffic] of tenants) {
     const labels = { tenant }
@@ -190,19 +199,19 @@ function collectMessages(sink: MetricSink, traffic: TrafficCounters, labels: { t
     traffic.resent,
     labels,
   )
-  const { answers, acknowledgements } = traffic
+  const { publishLatency, acknowledgements } = traffic
   count(
     sink,
     'flockmq_tenant_answers_total',
     'QoS 1 and 2 publishes that were acknowledged or refused.',
-    answers.count,
+    publishLatency.count,
     labels,
   )
   count(
     sink,
     'flockmq_tenant_answer_seconds_total',
     'Total time that publishers waited for PUBACK or PUBREC.',
-    answers.sum,
+    publishLatency.sum,
     labels,
   )
   const samples = 'Outgoing QoS 1 and 2 messages whose acknowledgement latency was sampled.'

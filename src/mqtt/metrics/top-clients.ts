@@ -31,7 +31,7 @@ export interface Busy {
 }
 
 export interface BusyQuery {
-  /** Null selects all tenants. */
+  /** The tenant whose clients are measured, or null for all tenants. */
   tenant: TenantId | null
   /** Maximum length of each result list. */
   limit: number
@@ -114,10 +114,13 @@ export function topBy<Item>(items: Item[], limit: number, weigh: (item: Item) =>
 
 export const byBytes = ({ bytesIn, bytesOut }: BusyClient) => bytesIn + bytesOut
 export const byMessages = ({ messagesIn, messagesOut }: BusyTenant) => messagesIn + messagesOut
-/** Ranks by dropped messages first, then by buffered bytes. */
+/** Ranks slow clients by dropped messages first, then by buffered bytes. */
 export const bySlowness = ({ lost, waitingBytes }: BusyClient) => lost * 1e9 + waitingBytes
 
-/** A smaller buffer is normal batching within a turn or two, and does not make a client slow. */
+/**
+ * Minimum buffered bytes for a client to count as slow. Less than this is normal batching of output over one or two
+ * event loop turns.
+ */
 const WAITING_BYTES_MIN = 16_384
 
 function isSlow({ lost, waitingBytes }: BusyClient): boolean {

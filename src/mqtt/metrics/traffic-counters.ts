@@ -9,7 +9,10 @@ import { Histogram } from '../../base/metrics.ts'
 /** Latency histogram bounds in seconds, from a purely local delivery to a publish that waited for a leader election. */
 export const ACK_LATENCY_BOUNDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
 
-/** Arrays are indexed by QoS, and byte counts cover whole packets, unless a field says otherwise. */
+/**
+ * The traffic counters of one tenant. Arrays are indexed by QoS, and byte counts cover whole packets, unless a field
+ * says otherwise.
+ */
 export class TrafficCounters {
   connections = 0
   connects = 0
@@ -24,7 +27,9 @@ export class TrafficCounters {
   /** PUBLISH packets sent to clients. */
   readonly sent = [0, 0, 0]
   readonly sentBytes = [0, 0, 0]
-  /** The part of `sent` that came from a queue or the retained store instead of directly from a publisher. */
+  /**
+   * Number of sent PUBLISH packets that came from a queue or the retained store instead of directly from a publisher.
+   */
   sentStored = 0
   sentStoredBytes = 0
   /** Messages retransmitted after a session resumed. */
@@ -45,16 +50,16 @@ export class TrafficCounters {
   readonly unsubscribes = [0, 0]
   /** Current subscriptions of clean sessions. */
   subscriptions = 0
-  /** Buffered bytes and in-flight messages, as of the last completed sweep. */
+  /** The tenant's buffered bytes and in-flight messages, as of the last completed pass over all connections. */
   heldBytes = 0
   inFlight = 0
-  /** Running totals of the same two values for the sweep in progress. */
+  /** Running totals of buffered bytes and in-flight messages for the pass over all connections that is in progress. */
   countedBytes = 0
   countedInFlight = 0
   /** Consecutive ticks in which the tenant had no client and no other activity. */
   quietTicks = 0
   /** Seconds from receiving a QoS 1 or 2 PUBLISH until its acknowledgement is ready. */
-  readonly answers = new Histogram(ACK_LATENCY_BOUNDS)
+  readonly publishLatency = new Histogram(ACK_LATENCY_BOUNDS)
   /**
    * Seconds from sending a QoS 1 or 2 PUBLISH until its PUBACK or PUBREC arrives. Each connection times one message at
    * a time.

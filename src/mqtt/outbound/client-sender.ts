@@ -144,7 +144,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return this.#retained
   }
 
-  /** Announces a pending SUBSCRIBE to the retained stream. The caller must call `settled` on the result afterwards. */
+  /**
+   * Notifies the sender of retained messages that a SUBSCRIBE is in progress, and returns it. The caller must call its
+   * `settled` method when the SUBSCRIBE is finished.
+   */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {
       this.#retained = new RetainedStream(this.#client, this, filters, this.#services)

@@ -19,7 +19,10 @@ const PAGE_BYTES = 128 * 1024
 const QUEUED_MAX = 128
 /** Maximum topics of live messages that are tracked while retained messages are being sent. */
 const LIVE_TOPICS_MAX = 10_000
-/** Longest pause between retries of a read or write. They end with the subscription or the connection. */
+/**
+ * Longest pause between retries of reading or queueing retained messages. The retries end when the subscription or the
+ * connection does.
+ */
 const RETRY_DELAY_MS_MAX = 5_000
 
 export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain'>
@@ -79,8 +82,8 @@ export class RetainedStream {
   readonly #jobs = new Map<string, SubscriptionOptions>()
   readonly #live = new Map<string, number>()
   /**
-   * Retained messages that were written to the session's queue and have not come back from it yet, in order. A message
-   * appears once for each subscription that matched it.
+   * Retained messages that were written to the persistent session's queue and have not been read back from it for
+   * delivery yet, in order. A message appears once for each subscription that matched it.
    */
   readonly #waiting: Queued[] = []
   /**
@@ -88,7 +91,7 @@ export class RetainedStream {
    */
   readonly #pendingFilters = new Set<string>()
   #expected = 0
-  /** Failed queue writes that wait for their retry. */
+  /** Number of retained messages whose write to the session's queue failed and waits for a retry. */
   #retrying = 0
   #running = false
   #stopped = false
@@ -101,7 +104,10 @@ export class RetainedStream {
     this.#services = services
   }
 
-  /** Called when a SUBSCRIBE starts, because live messages for it may arrive from now on. */
+  /**
+   * Starts tracking the client's live messages when a SUBSCRIBE begins, so that no older retained message is sent after
+   * one of them.
+   */
   expect(): void {
     this.#expected++
     this.#target.setStreaming(true)
@@ -113,7 +119,10 @@ export class RetainedStream {
     this.#idle()
   }
 
-  /** This filter's retained messages will be {@link add}ed, since an earlier connection did not send them all. */
+  /**
+   * Records that the retained messages of this filter will be sent again, because an earlier connection of the session
+   * did not send them all.
+   */
   markPending(filter: string): void {
     this.#pendingFilters.add(filter)
   }
@@ -138,9 +147,9 @@ export class RetainedStream {
   }
 
   /**
-   * Filters the entries that leave the session's queue. A retained message is acknowledged without being sent if a
-   * newer live message has overtaken it, or if an earlier connection queued it and did not finish, because this
-   * connection reads all matches again.
+   * Filters the messages that are read from a persistent session's queue. A retained message is removed without being
+   * sent if a newer live message has overtaken it, or if an earlier connection queued it and did not finish, because
+   * this connection reads all matching retained messages again.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#client.owner!
@@ -156,15 +165,15 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // This may have been the last awaited entry: with a remote queue leader, an entry can arrive after its write was
-    // confirmed.
+    // The last awaited retained message may just have been read from the queue. If the queue's leader is on another
+    // node, that can happen after the write was confirmed, so check for completion here too.
     this.#idle()
     return left
   }
 
   /**
-   * Returns true if this connection queued the message. Entries arrive in order, so earlier ones that are missing were
-   * dropped by a full queue.
+   * Returns true if this connection put the retained message into the session's queue. Messages are read back in order,
+   * so earlier ones that are still missing were dropped by a full queue.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
@@ -206,7 +215,10 @@ export class RetainedStream {
     this.#idle()
   }
 
-  /** Gives up on a filter. After a temporary failure the connection is closed, and the next one gets the messages. */
+  /**
+   * Stops sending the retained messages of a filter after an error. If the error is temporary, the connection is
+   * closed, and the client's next connection gets the messages.
+   */
   #failed(filter: string, error: unknown): void {
     this.#report(filter, error)
     if (!isTemporary(error)) this.#pendingFilters.delete(filter)
@@ -255,7 +267,7 @@ export class RetainedStream {
         traffic.retainMatchedBytes += message.payload.length
       }
       after = page.next
-      // Yield to other clients between pages.
+      // Let the event loop serve other clients between two pages of retained messages.
       if (after !== null) await new Promise<void>((resolve) => this.#services.defer(resolve))
     } while (after !== null && count < matchesMax && this.#isWanted(job))
     if (after !== null && count >= matchesMax) {
@@ -267,7 +279,10 @@ export class RetainedStream {
     this.#services.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
   }
 
-  /** False once the client has unsubscribed, because no further messages may be sent then [MQTT-3.10.4-2]. */
+  /**
+   * Whether the retained messages of a filter should still be sent. False once the connection has closed or the client
+   * has unsubscribed [MQTT-3.10.4-2].
+   */
   #isWanted({ filter }: Job): boolean {
     return !this.#stopped && this.#filters.has(filter)
   }
@@ -282,7 +297,7 @@ export class RetainedStream {
     await wait(retainMatchBytesPerSecond, bytes)
   }
 
-  /** Sends, queues or skips one message. Returns false if flow control requires waiting first. */
+  /** Sends, queues or skips one retained message. Returns false if flow control requires waiting first. */
   #send(message: Message, job: Job): boolean {
     const { output, outbound, outputBytesMax } = this.#target
     const { clientId, persistent, session } = this.#client
@@ -305,7 +320,7 @@ export class RetainedStream {
     const { message, qos, ids, job } = write
     const queued = { name: nameOf(message) }
     this.#waiting.push(queued)
-    // The message goes through the session's own queue, which gives it its packet id.
+    // A retained message of QoS 1 or 2 goes through the persistent session's own queue, which gives it its packet id.
     const { tenant, inbox, incarnation } = this.#client.owner!
     const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }
     this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) => {
@@ -319,7 +334,10 @@ export class RetainedStream {
     })
   }
 
-  /** Retries only a write that was certainly not applied. Any other could deliver a QoS 2 message twice. */
+  /**
+   * Handles a failed write of a retained message to the session's queue. It is retried only if it was certainly not
+   * applied, because otherwise a QoS 2 message could be delivered twice.
+   */
   #enqueueFailed(write: QueueWrite, error: Error): void {
     if (!this.#isWanted(write.job)) return
     const { clock } = this.#services
@@ -339,7 +357,7 @@ export class RetainedStream {
     const { output } = this.#target
     return new Promise((resolve) => {
       this.#wake = resolve
-      // Output that only waits for the end of this turn will be flushed by then, so check again.
+      // Buffered output is flushed at the end of this event loop turn, which may free space, so check again then.
       if (output.queued) this.#services.defer(() => this.wake())
     })
   }

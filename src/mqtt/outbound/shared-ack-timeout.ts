@@ -3,7 +3,7 @@ import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import type { ClientSender } from './client-sender.ts'
 
-/** Interval between checks for new acknowledgements. */
+/** Interval between checks of whether a member of an ordered shared subscription has acknowledged any message. */
 const CHECK_INTERVAL_MS = 1_000
 
 export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
@@ -60,14 +60,15 @@ export class SharedAckTimeout {
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // Add one check interval, because the first message may have been sent just before a check.
+    // The timeout is extended by one check interval, because the first unacknowledged message may have been sent just
+    // before a check.
     if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
     else if (this.#isSilent) this.#reinstate()
   }
 
   /**
-   * Suspends this member and redelivers its messages to others. Repeated at each check, because other nodes learn of
-   * the suspension with a delay.
+   * Suspends this client as a member of its ordered shared subscriptions, and redelivers its messages to other members.
+   * Repeated at each check, because other nodes learn of the suspension with a delay.
    */
   async #suspend(acknowledged: number): Promise<void> {
     const { tenant, clientId, session } = this.#client
@@ -84,7 +85,8 @@ export class SharedAckTimeout {
     }
     this.#isSilent = true
     this.#sender.redeliverShared(unfinished)
-    // Messages of other subscriptions may have been queued behind the removed ones.
+    // Resume sending, because messages of the client's other subscriptions may have been queued behind those that went
+    // to other group members.
     this.#sender.outbound.resume()
   }
 
@@ -93,7 +95,10 @@ export class SharedAckTimeout {
     for (const group of this.#groups()) this.#services.table.setSuspended(group, this.#sender, false)
   }
 
-  /** Whether the group has another active member. If not, this client keeps its messages. */
+  /**
+   * Whether a shared subscription group has another active member. If not, this client keeps its unacknowledged
+   * messages.
+   */
   async #hasOthers(key: GroupKey): Promise<boolean> {
     const { tenant } = this.#client
     const { table, dist, inbox, node } = this.#services

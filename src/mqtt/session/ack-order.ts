@@ -15,10 +15,11 @@ export type AckWriter = (type: number, packetId: number, reasonCode: number) => 
  * An acknowledgement that is ready and has none before it is written without being stored.
  */
 export class AckOrder {
-  // Allocated lazily, because most connections never publish with QoS 1 or 2.
+  // The packet types of the waiting acknowledgements. Allocated lazily, because most connections never publish with QoS
+  // 1 or 2.
   #types = NO_TYPES
   #ids = NO_IDS
-  /** Reason codes; -1 means that the outcome is not known yet. */
+  /** The reason codes of the waiting acknowledgements. -1 means that the outcome of that publish is not known yet. */
   #reasons = NO_REASONS
   #first = 0
   #end = 0
@@ -32,18 +33,24 @@ export class AckOrder {
     return this.#end - this.#first
   }
 
-  /** The ticket that {@link open} returns next. Tickets rise in the order of the publishes. */
+  /**
+   * The sequence number (ticket) that the next reserved acknowledgement will get. Tickets rise in the order in which
+   * the publishes arrived.
+   */
   get nextTicket(): number {
     return this.#end
   }
 
-  /** Adds an acknowledgement whose outcome is already known. */
+  /** Adds the acknowledgement of a publish whose outcome is already known. It is sent after all earlier ones. */
   ready(type: number, packetId: number, reasonCode: number): void {
     if (this.#first === this.#end) return this.#write(type, packetId, reasonCode)
     this.settle(this.open(type, packetId), reasonCode)
   }
 
-  /** Reserves a place for an acknowledgement. Returns the ticket to pass to {@link settle}. */
+  /**
+   * Reserves a place in the sending order for the acknowledgement of a publish. Returns a ticket to pass to {@link
+   * settle} once the outcome is known.
+   */
   open(type: number, packetId: number): number {
     if (this.#end - this.#first === this.#ids.length) this.#grow()
     const at = this.#end & (this.#ids.length - 1)

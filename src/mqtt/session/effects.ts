@@ -9,11 +9,17 @@ export type Input =
   | { type: 'connect'; packet: Connect }
   | Authenticated
   | { type: 'attached'; attachment: Attachment }
-  /** The session could not be attached, or the balancer redirects the client. */
+  /**
+   * The CONNECT must be refused: the client's stored session could not be opened, or the balancer plugin redirects the
+   * client.
+   */
   | ({ type: 'refused' } & Refusal)
   /** `allowed` holds the authorization decision for each filter of the packet. */
   | { type: 'subscribe'; packet: Subscribe; allowed: readonly SubscribeDecision[] }
-  /** `packetId` is 0 if an operator subscribed on the client's behalf. */
+  /**
+   * The filters of a SUBSCRIBE have been added or refused. `packetId` is 0 if an operator subscribed on the client's
+   * behalf.
+   */
   | { type: 'subscribed'; packetId: number; outcomes: readonly FilterOutcome[] }
   | { type: 'unsubscribe'; packet: Unsubscribe }
   | { type: 'unsubscribed'; packetId: number; existed: readonly boolean[] }
@@ -22,7 +28,7 @@ export type Input =
   | { type: 'disconnect'; packet: Disconnect }
   /** The broker closes the connection: protocol error, takeover, shutdown or administrative action. */
   | { type: 'end'; reasonCode: number; reason: string; serverReference?: string }
-  /** A packet exceeded the client's maximum packet size. */
+  /** An outgoing packet could not be sent, because it exceeds the client's maximum packet size. */
   | { type: 'unsendable'; packet: Packet['type'] }
   /** The transport is gone. `violation` is set if the broker closed it because the client broke a WebSocket or TLS rule. */
   | { type: 'closed'; violation?: string }
@@ -37,20 +43,23 @@ export interface Refusal {
    * True if the cause is temporary although the reason code is normally permanent. MQTT 3.x clients then get no
    * CONNACK.
    */
-  passes?: boolean
+  temporary?: boolean
 }
 
 interface Authenticated {
   type: 'authenticated'
   result: ExtendedAuthResult
-  /** The settings of the identity's tenant. */
+  /** The settings of the authenticated client's tenant, or null if authentication has not succeeded. */
   settings: TenantSettings | null
   assignedClientId: string
-  /** When the credentials expire, on the clock of the session's inputs. Absent if they never do. */
+  /** Monotonic time at which the client's credentials expire. Absent if they never do. */
   untilMs?: number
 }
 
-/** An action for the driver. Effects must be performed in the order in which they are returned. */
+/**
+ * An action that the session state machine asks its driver to perform. Effects must be performed in the order in which
+ * they are returned.
+ */
 export type Effect =
   | { type: 'send'; packet: Packet }
   | { type: 'authenticate'; packet: Connect }
@@ -71,7 +80,7 @@ export type Effect =
 export type Initiator = 'client' | 'network' | 'broker'
 
 export interface Attachment {
-  /** Null if the session is not stored in the inbox service. */
+  /** The handle of the client's stored session, or null if the session is not stored in the inbox service. */
   owner: SessionHandle | null
   /**
    * True if the subscriptions and the queue are stored in the inbox service. Otherwise they end with the connection.
@@ -95,7 +104,10 @@ export interface FilterRequest {
   refusal: number
 }
 
-/** The result for one filter. `refusal` is 0 on success. `fresh` is true if the subscription did not exist before. */
+/**
+ * The result of subscribing to one topic filter. `refusal` is 0 on success, and otherwise a reason code. `fresh` is
+ * true if the subscription did not exist before.
+ */
 export interface FilterOutcome {
   request: FilterRequest
   refusal: number

@@ -9,7 +9,7 @@ const CLIENT_ID_BYTES_MAX = 1024
 /** What client and broker agreed on at CONNECT. */
 export interface Agreement {
   version: ProtocolVersion
-  /** See {@link Connect.bridge}. */
+  /** True if the CONNECT identified the client as a bridge from another broker. See {@link Connect.bridge}. */
   bridge: boolean
   clientId: string
   /** True if the broker assigned the client id. */
@@ -36,15 +36,15 @@ export type Negotiation =
   | { result: 'agreed'; agreement: Agreement }
   | { result: 'refused'; reasonCode: number; reason: string }
 
-/** The node's inputs to the negotiation. */
-export interface NegotiatingHost {
-  /** Used if the client sent an empty client id. */
+/** The values that this node contributes when the parameters of a CONNECT are negotiated. */
+export interface NodeParameters {
+  /** The client id that the broker assigns if the client sent an empty one. */
   assignedClientId: string
   packetBytesMax: number
 }
 
 /** Checks a CONNECT against the tenant's settings and derives the connection's parameters. */
-export function negotiate(connect: Connect, settings: TenantSettings, host: NegotiatingHost): Negotiation {
+export function negotiate(connect: Connect, settings: TenantSettings, node: NodeParameters): Negotiation {
   const failure = refusal(connect, settings) ?? controlCharacterRefusal(connect, settings)
   if (failure !== null) return { result: 'refused', ...failure }
   const properties = connect.properties
@@ -54,14 +54,14 @@ export function negotiate(connect: Connect, settings: TenantSettings, host: Nego
     agreement: {
       version: connect.version,
       bridge: connect.bridge,
-      clientId: connect.clientId === '' ? host.assignedClientId : connect.clientId,
+      clientId: connect.clientId === '' ? node.assignedClientId : connect.clientId,
       assigned: connect.clientId === '',
       cleanStart: connect.cleanStart,
       expirySeconds: settings.forceTransient ? 0 : sessionExpiry(connect, settings),
       keepAliveSeconds: keepAlive(connect, settings),
       receiveMaximum: settings.receiveMaximum,
       clientReceiveMaximum: Math.min(properties.receiveMaximum ?? 65_535, settings.sendMaximum),
-      packetBytesMax: Math.min(settings.packetBytesMax, host.packetBytesMax),
+      packetBytesMax: Math.min(settings.packetBytesMax, node.packetBytesMax),
       clientPacketBytesMax: properties.maximumPacketSize ?? PACKET_BYTES_CEILING,
       topicAliasMax: five ? settings.topicAliasMax : 0,
       clientTopicAliasMax: five ? Math.min(properties.topicAliasMaximum ?? 0, settings.topicAliasMax) : 0,
@@ -77,7 +77,8 @@ function refusal(connect: Connect, settings: TenantSettings): { reasonCode: numb
     return { reasonCode: REASON.UNSUPPORTED_PROTOCOL_VERSION, reason: 'This protocol version is not enabled' }
   }
   if (connect.clientId === '' && (connect.version === 3 || (connect.version === 4 && !connect.cleanStart))) {
-    // [MQTT-3.1.3-8] of 3.1.1. MQTT 3.1 requires 1 to 23 characters.
+    // MQTT 3.1.1 allows an empty client id only with Clean Session [MQTT-3.1.3-8]. MQTT 3.1 requires 1 to 23
+    // characters.
     return { reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID, reason: 'A client id is needed to keep a session' }
   }
   if (Buffer.byteLength(connect.clientId) > CLIENT_ID_BYTES_MAX || connect.clientId.includes('\0')) {
@@ -132,8 +133,8 @@ const ANNOUNCED = [
 ] as const
 
 /**
- * Returns the settings for clients that connected under `before`: those of `now`, except for the values announced in
- * CONNACK.
+ * Returns the settings that apply to an already connected client after its tenant's settings changed from `before` to
+ * `now`. The values announced in its CONNACK stay as they were.
  */
 export function renewedSettings(before: TenantSettings, now: TenantSettings): TenantSettings {
   if (ANNOUNCED.every((name) => before[name] === now[name])) return now
@@ -159,11 +160,11 @@ export function connack(
   connect: Connect,
   agreement: Agreement,
   settings: TenantSettings,
-  answer: { sessionPresent: boolean; responseInformation: string | null; authenticationData: Uint8Array | null },
+  result: { sessionPresent: boolean; responseInformation: string | null; authenticationData: Uint8Array | null },
 ): Connack {
   const packet: Connack = {
     type: 'connack',
-    sessionPresent: answer.sessionPresent,
+    sessionPresent: result.sessionPresent,
     reasonCode: REASON.SUCCESS,
     properties: {},
   }
@@ -182,12 +183,12 @@ export function connack(
   if (!settings.subscriptionIdentifierEnabled) properties.subscriptionIdentifiersAvailable = false
   if (!settings.sharedSubscriptionEnabled) properties.sharedSubscriptionAvailable = false
   if (agreement.keepAliveSeconds !== connect.keepAliveSeconds) properties.serverKeepAlive = agreement.keepAliveSeconds
-  if (agreement.responseInformation && answer.responseInformation !== null) {
-    properties.responseInformation = answer.responseInformation
+  if (agreement.responseInformation && result.responseInformation !== null) {
+    properties.responseInformation = result.responseInformation
   }
   if (connect.properties.authenticationMethod !== undefined) {
     properties.authenticationMethod = connect.properties.authenticationMethod
-    if (answer.authenticationData !== null) properties.authenticationData = Buffer.from(answer.authenticationData)
+    if (result.authenticationData !== null) properties.authenticationData = Buffer.from(result.authenticationData)
   }
   return packet
 }

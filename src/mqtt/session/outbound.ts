@@ -26,7 +26,7 @@ export interface PacketTarget {
   reserve(size: number): number
   /** True if `size` more bytes would exceed `max` and the client has not read the earlier output. */
   isFull(size: number, max: number): boolean
-  /** Called when buffer space becomes free. Set only while something waits for it. */
+  /** Called when the connection's write buffer has free space again. Set only while a message waits for space. */
   onRoom: (() => void) | null
 }
 
@@ -35,7 +35,7 @@ export type DropReason = 'slow-consumer' | 'too-large' | 'queue-full' | 'expired
 export interface SentPacket {
   topic: string
   qos: number
-  /** 0 for QoS 0. */
+  /** The packet id of the sent PUBLISH, or 0 for QoS 0. */
   packetId: number
   bytes: number
   retained: boolean
@@ -61,7 +61,7 @@ export interface OutboundOptions {
   /** Milliseconds since the Unix epoch. Used to check message expiry when a message leaves a queue. */
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
-  /** Says whether per-message events have a listener. If absent, `sent` is never called. */
+  /** Says whether any listener wants an event for each message. If absent, the `sent` callback is never called. */
   watch?: { readonly messages: boolean }
   /** Called for each written message while per-message events have a listener. */
   sent?: (packet: SentPacket) => void
@@ -75,7 +75,10 @@ const OTHER_IDS = 32_768
  * grow.
  */
 const ALIAS_BYTES_MAX = 5
-/** Shorter topics get no alias, so that an aliased packet is never larger than the original. */
+/**
+ * Topics with fewer characters than this get no topic alias, so that an aliased packet is never larger than the
+ * original.
+ */
 const ALIASED_CHARACTERS_MIN = 5
 
 interface Queued {
@@ -93,11 +96,14 @@ interface Outstanding {
   state: number
   /** True if the packet id was allocated by this connection and is not stored. */
   taken: boolean
-  /** True while the PUBREC has arrived and is still being persisted. */
+  /** True while the client's PUBREC for this message has arrived and is still being persisted. */
   received: boolean
 }
 
-/** The acknowledgement that a packet id awaits, indexed by its state; 0 if the id is not in flight. */
+/**
+ * Maps the state of a packet id to the type of acknowledgement that the client must send next, or to 0 if the id is not
+ * in flight.
+ */
 const AWAITED = new Uint8Array(RESERVED + 1)
 AWAITED[AWAITS_PUBACK] = PACKET.PUBACK
 AWAITED[AWAITS_PUBREC] = PACKET.PUBREC
@@ -110,7 +116,7 @@ export class Outbound {
   readonly #options: OutboundOptions
   readonly #ids: PacketIds
   readonly #aliases: OutboundAliases | null
-  /** In-flight inbox entries, by packet id. */
+  /** The messages from stored queues that were sent to the client and are not fully acknowledged, by packet id. */
   #entries: Map<number, Outstanding>
   /** Messages that wait for the client's Receive Maximum or for buffer space, in order. */
   readonly #queue = new Fifo<Queued>()
@@ -128,7 +134,10 @@ export class Outbound {
   /** Called when sending is possible again after {@link sendMessage} returned false. */
   onRoom: (() => void) | null = null
   #resuming = false
-  /** PUBRELs sent in answer to a repeated or unknown PUBREC. Each may bring a PUBCOMP after its packet id was reused. */
+  /**
+   * Number of PUBRELs sent in response to a repeated or unknown PUBREC. The client may answer each with a PUBCOMP that
+   * arrives after the packet id was reused.
+   */
   #extraPubrels = 0
   /** The session was resumed and the client has not acknowledged anything on this connection yet. */
   #mayAckEarlierConnection: boolean
@@ -140,15 +149,16 @@ export class Outbound {
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // A clean session gets entries only from the queue of a shared group, so its map is allocated lazily.
+    // A clean session gets stored messages only from the queue of a shared subscription, so its map of them is
+    // allocated lazily.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
   }
 
   /**
-   * The packet id allocator for shared group feeds. A group commits an id before sending and frees it once the entry is
-   * removed.
+   * Allocates packet ids for messages from the queues of shared subscriptions. Such a queue stores the id before the
+   * message is sent, and frees it once the message is removed.
    */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
@@ -193,8 +203,8 @@ export class Outbound {
   }
 
   /**
-   * Removes and returns, in order, the unacknowledged and queued messages of the groups that `of` selects. Null selects
-   * all groups and empties the whole queue, for a closed connection.
+   * Removes and returns, in order, the unacknowledged and queued messages of the shared subscription groups that the
+   * predicate `of` selects. Null selects all groups and empties the whole send queue, for a closed connection.
    */
   unfinished(of: ((group: GroupKey) => boolean) | null = null): UnackedSharedMessage[] {
     const unfinished = this.#sharedInFlight?.take(of) ?? []
@@ -210,7 +220,10 @@ export class Outbound {
     return unfinished
   }
 
-  /** Sends entries from an inbox feed. Those that flow control holds back wait here, bounded by the feed's credit. */
+  /**
+   * Sends messages that were read from a stored queue. Those that flow control holds back wait in memory. The queue's
+   * reader limits how many it hands over unacknowledged.
+   */
   deliverEntries(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#entries === NO_ENTRIES) this.#entries = new Map()
     for (const entry of entries) {
@@ -221,7 +234,7 @@ export class Outbound {
 
   /** Sends waiting messages in order. Called when packet ids or buffer space become free. */
   resume(): void {
-    if (this.#resuming) return // sending can complete an entry synchronously, which calls this again
+    if (this.#resuming) return // Sending can complete a queue entry synchronously, which calls this method recursively.
     this.#resuming = true
     for (let next = this.#held.peek(); next !== undefined; next = this.#held.peek()) {
       if (this.#mustWait(next.entry)) break
@@ -255,8 +268,9 @@ export class Outbound {
   }
 
   /**
-   * Call once for each PUBACK, PUBREC and PUBCOMP, before it is handled. Returns the packet type that the id awaits if
-   * `type` is a protocol error (MQTT 5.0 4.3.2, 4.3.3), and 0 otherwise. An id that is not in flight is never an error.
+   * Checks that a PUBACK, PUBREC or PUBCOMP is the acknowledgement that its packet id awaits. Call it once for each,
+   * before it is handled. Returns the awaited packet type if `type` is a protocol error (MQTT 5.0 4.3.2, 4.3.3), and 0
+   * otherwise. An id that is not in flight is never an error.
    */
   expectedInstead(type: number, id: number): number {
     const state = this.#entries.get(id)?.state ?? this.#ids.state(id)
@@ -273,7 +287,8 @@ export class Outbound {
       this.#extraPubrels--
       return 0
     }
-    // The ids of a shared group's QoS 1 messages are not stored, so a late PUBACK can meet a QoS 2 message with the same id.
+    // The packet ids of QoS 1 messages of shared subscriptions are not stored. After a session resumes, a late PUBACK
+    // from the earlier connection can therefore carry the id of a new QoS 2 message, which is not an error.
     return type === PACKET.PUBACK && this.#mayAckEarlierConnection && id >= OTHER_IDS ? 0 : expected
   }
 
@@ -300,7 +315,8 @@ export class Outbound {
     const entry = this.#entries.get(id)
     if (entry !== undefined) return this.#onEntryPubrec(id, entry, failed)
     const state = this.#ids.state(id)
-    // Its PUBLISH is about to be sent again. A PUBREL before that would make the client accept the message twice.
+    // The PUBLISH with this packet id is about to be retransmitted. Sending a PUBREL before that would make the client
+    // accept the message twice.
     if (state === RESERVED) return true
     if (state !== AWAITS_PUBREC && state !== AWAITS_PUBCOMP) return false
     if (failed) {
@@ -361,7 +377,8 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // A packet id stored by a group may be retransmitted after a crash, so it stays reserved until the feed frees it.
+    // The queue of a shared subscription stores the packet id and may retransmit with it after a crash, so the id stays
+    // reserved until that queue frees it.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()
@@ -373,8 +390,8 @@ export class Outbound {
 
   #mustWait(entry: FeedEntry): boolean {
     if (this.inFlight >= this.#options.clientReceiveMaximum) return true
-    // A packet id chosen by an earlier connection may collide with one that this connection allocated before it knew of
-    // it.
+    // A queued message whose packet id was chosen on an earlier connection must wait if this connection is already
+    // using the same id for another message.
     if (entry.packetId === 0 ? this.#ids.full : this.#entries.has(entry.packetId)) return true
     return entry.message !== null && this.#isFull(entry.message.payload.length)
   }
@@ -429,7 +446,10 @@ export class Outbound {
     this.#options.traffic.sentStoredBytes += bytes
   }
 
-  /** Copies the shared packet and patches what differs: QoS bits and packet id. */
+  /**
+   * Sends a QoS 1 or 2 PUBLISH by copying the packet that was encoded once for all subscribers, and patching its QoS
+   * bits and packet id.
+   */
   #sendTemplate(publication: Publication, qos: number): void {
     const options = this.#options
     const template = publication.template(options.version, qos > 0)
@@ -510,7 +530,7 @@ export class Outbound {
   }
 
   #timed(): void {
-    // The wall clock may have been set back.
+    // The latency is clamped at 0, because the wall clock may have been set back since the message was sent.
     const tookMs = Math.max(0, this.#options.nowMs() - this.#timedSinceMs)
     this.#options.traffic.acknowledgements.observe(tookMs / 1_000)
     this.#timedId = 0
@@ -529,7 +549,10 @@ export class Outbound {
     return this.#sharedInFlight !== null && this.#sharedInFlight.bytes >= this.#options.waitingBytesMax
   }
 
-  /** Keeps the group message just sent, for redelivery. Does nothing if it was dropped as too large. */
+  /**
+   * Keeps the shared-subscription message that was just sent, so that it can go to another group member if it is never
+   * acknowledged. Does nothing if the message was dropped as too large.
+   */
   #keep(group: GroupKey, message: Message): void {
     if (this.#lastId === 0) return
     this.#sharedInFlight ??= new SharedInFlight()

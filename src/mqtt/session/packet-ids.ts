@@ -4,9 +4,15 @@ import { assert } from '../../base/assert.ts'
 export const AWAITS_PUBACK = 1
 export const AWAITS_PUBREC = 2
 export const AWAITS_PUBCOMP = 3
-/** Fully acknowledged by the client, but still stored in a shared group's queue. */
+/**
+ * State of a packet id whose message the client has fully acknowledged, but which is still stored in the queue of a
+ * shared subscription.
+ */
 export const AWAITS_TRIM = 4
-/** Set aside for an inbox entry. The entry itself has the state of the exchange, once it is sent. */
+/**
+ * State of a packet id that is reserved for a message from a stored queue. The progress of its acknowledgement is
+ * tracked with that message.
+ */
 export const RESERVED = 5
 
 const FIRST_SIZE = 32
@@ -21,7 +27,7 @@ export class PacketIds {
   readonly #sizeMax: number
   #states = NO_STATES
   #next = 0
-  /** Number of ids in use. */
+  /** Number of packet ids in use. */
   used = 0
 
   /** Allocates ids from `first` to `last` inclusive, within 1 to 65,535. */
@@ -31,7 +37,7 @@ export class PacketIds {
     this.#sizeMax = last - first + 1
   }
 
-  /** True if every id is in use. */
+  /** True if every packet id is in use. */
   get full(): boolean {
     return this.used === this.#sizeMax
   }

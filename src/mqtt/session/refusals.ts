@@ -8,7 +8,10 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { REASON } from '../codec/index.ts'
 
-/** Minimum time from a request to the close for a temporary failure, so that a client without backoff cannot spin. */
+/**
+ * Minimum time between a client's request and closing its connection for a temporary failure, so that a client without
+ * backoff cannot reconnect in a tight loop.
+ */
 export const RETRY_DELAY_MS = 1_000
 
 const TEMPORARY_REASONS: ReadonlySet<number> = new Set([

@@ -33,7 +33,7 @@ export type SessionState = 'new' | 'authenticating' | 'attaching' | 'open' | 'cl
  */
 export class Session {
   state: SessionState = 'new'
-  /** Set once the client is authenticated and its CONNECT is negotiated. */
+  /** The parameters negotiated from the client's CONNECT. Null until the client is authenticated. */
   agreement: Agreement | null = null
   identity: Identity | null = null
   settings: TenantSettings | null = null
@@ -67,10 +67,11 @@ export class Session {
     return effects
   }
 
-  /** When the next tick is due, on the clock of `nowMs`. Infinity means never. */
+  /** Monotonic time at which the session must next be checked for a timeout. Infinity means never. */
   get deadlineMs(): number {
     if (this.state === 'closed') return Number.POSITIVE_INFINITY
-    // While attaching, the delay is the broker's, so the client is not timed out.
+    // While the broker is opening the client's stored session, any delay is the broker's, so the client is not timed
+    // out.
     if (this.state === 'attaching') return Number.POSITIVE_INFINITY
     if (this.state !== 'open') return this.#connectDeadlineMs
     return Math.min(this.#keepAliveDeadlineMs, this.identityUntilMs)
@@ -294,10 +295,10 @@ export class Session {
     this.#close(reasonCode, reason)
   }
 
-  #refuse({ reasonCode, reason, serverReference, passes = false }: Refusal): void {
+  #refuse({ reasonCode, reason, serverReference, temporary = false }: Refusal): void {
     const code = connackReason(reasonCode)
     const old = this.connect !== null && this.connect.version < 5
-    if (old && (passes || connackReturnCode(code) === null)) return this.#close(reasonCode, reason)
+    if (old && (temporary || connackReturnCode(code) === null)) return this.#close(reasonCode, reason)
     const properties: Connack['properties'] = { reasonString: boundedReason(reason) }
     if (serverReference !== undefined && isSendable(serverReference)) properties.serverReference = serverReference
     this.#emit({ type: 'send', packet: { type: 'connack', sessionPresent: false, reasonCode: code, properties } })
@@ -316,8 +317,8 @@ export class Session {
 }
 
 /**
- * Strips a CONNECT down to what an open session needs. The rest can be a megabyte and is not counted against any memory
- * limit.
+ * Strips a CONNECT packet down to the fields that an open session needs. The rest can be a megabyte and is not counted
+ * against any memory limit.
  */
 function stripConnect(connect: Connect): Connect {
   const { userProperties: _, authenticationData: __, ...properties } = connect.properties

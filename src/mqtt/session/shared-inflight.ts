@@ -2,7 +2,7 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Message } from '../../base/message.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 
-/** A shared-subscription message that its member did not acknowledge. */
+/** A shared-subscription message that was assigned to a member of the group and that the member did not acknowledge. */
 export interface UnackedSharedMessage {
   group: GroupKey
   message: Message
@@ -10,13 +10,18 @@ export interface UnackedSharedMessage {
   redirected?: boolean
 }
 
-/** Whether a failed redelivery may be retried: either it certainly had no effect, or QoS 1 allows a duplicate. */
+/**
+ * Whether a failed redelivery of a shared-subscription message may be retried: either the attempt certainly had no
+ * effect, or QoS 1 allows a duplicate.
+ */
 export function mayRepeat(error: Error, qos: number): boolean {
   const retry = error instanceof BrokerError ? ERRORS[error.code].retry : 'never'
   return retry === 'always' || (retry === 'idempotent' && qos === 1)
 }
 
-/** Estimated memory overhead of a kept message, in addition to its topic, payload and properties. */
+/**
+ * Estimated memory overhead of a message that is kept for redelivery, in addition to its topic, payload and properties.
+ */
 const MESSAGE_BYTES = 200
 
 export function keptBytes({ payload, topic, properties }: Message): number {
@@ -44,7 +49,10 @@ export class SharedInFlight {
     this.bytes -= keptBytes(unfinished.message)
   }
 
-  /** Removes and returns the messages of the selected groups, in the order sent. Null selects all groups. */
+  /**
+   * Removes and returns the unacknowledged messages of the selected shared subscription groups, in the order sent. Null
+   * selects all groups.
+   */
   take(of: ((group: GroupKey) => boolean) | null): UnackedSharedMessage[] {
     const taken = [...this.#sent].filter(([, { group }]) => of === null || of(group))
     for (const [packetId] of taken) this.done(packetId)

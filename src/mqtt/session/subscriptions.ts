@@ -39,13 +39,13 @@ export function checkSubscribe(
 
 /** Whether a new subscription gets retained messages. `fresh` is true if the filter was not subscribed before. */
 export function getsRetained({ filter, retainHandling }: FilterRequest, fresh: boolean): boolean {
-  if (isShared(filter)) return false // MQTT 5.0 4.8.2
+  if (isShared(filter)) return false // Shared subscriptions get no retained messages (MQTT 5.0 4.8.2).
   return retainHandling === 0 || (retainHandling === 1 && fresh) // [MQTT-3.3.1-9], [-10], [-11]
 }
 
 /** A subscription that an operator makes on a client's behalf. */
 export interface AdminSubscription extends Subscription {
-  /** 0 means no subscription identifier. */
+  /** The MQTT 5 Subscription Identifier, or 0 for none. */
   subscriptionId: number
 }
 

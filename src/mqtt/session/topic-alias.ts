@@ -14,7 +14,7 @@ export class InboundAliases<Topic> {
     return true
   }
 
-  /** Returns undefined if the alias was never set or exceeds the maximum. */
+  /** Returns the topic for a topic alias, or undefined if the alias was never set or exceeds the maximum. */
   get(alias: number): Topic | undefined {
     return this.#topics[alias]
   }

@@ -22,7 +22,10 @@ export function deniedShares<Known extends Subscribed>(
   )
 }
 
-/** Returns the subscriptions that the locally evaluated rules deny. */
+/**
+ * Returns the subscriptions that the client's ACL denies. Only rules that this node can evaluate without an external
+ * service are checked.
+ */
 export function deniedOf<Known extends Subscribed>(permissions: Permissions, subscriptions: readonly Known[]): Known[] {
   if (permissions.all || permissions.atHand !== true) return []
   return subscriptions.filter(({ filter, options }) => {

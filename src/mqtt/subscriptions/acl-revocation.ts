@@ -5,7 +5,7 @@ interface AclSubject {
   enforceAcl(): void
 }
 
-/** Connections checked per event loop turn, which takes about 1 ms. */
+/** Connections checked against a changed ACL per event loop turn, which takes about 1 ms. */
 const SLICE = 64
 
 /**
@@ -25,7 +25,10 @@ export class AclRevocation {
     this.#generation = services.auth.generation
   }
 
-  /** Called on every tick. Restarts the scan of all connections if the rules have changed. */
+  /**
+   * Called periodically. If the users or ACL rules have changed, starts checking all connections against them from the
+   * beginning.
+   */
   check(): void {
     const { generation } = this.#services.auth
     if (generation === this.#generation) return

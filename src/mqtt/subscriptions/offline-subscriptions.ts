@@ -26,7 +26,8 @@ export class StoredSubscriptions {
   }
 
   /**
-   * Resolves with the SUBACK reason code. The ACL is not checked, because an offline client's permissions are unknown.
+   * Adds a subscription to an offline session and resolves with the SUBACK reason code. The ACL is not checked, because
+   * an offline client's permissions are unknown.
    */
   async subscribe(head: StoredSession, subscription: AdminSubscription): Promise<number> {
     const { filter, options, refusal } = checkAdminSubscription(subscription, true, this.#settings.of(head.tenant))
@@ -40,9 +41,11 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
-      // A subscription that existed before stays in the list, marked pending: the next connection restores its route.
+      // A subscription that existed before stays in the stored session, marked pending, so that the client's next
+      // connection adds it to the routing table again.
       if (outcome === 'replaced') return failureReason(error)
-      // If the client has reconnected, this call fails, the filter stays, and the new connection adds its route.
+      // Remove the filter from the stored session again. If the client has reconnected meanwhile, this call fails, the
+      // filter stays, and the new connection adds it to the routing table.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)
@@ -61,7 +64,7 @@ export class StoredSubscriptions {
     return fits && claimPersistent(this.#quotas.of(head.tenant), filter)
   }
 
-  /** Resolves with whether the subscription existed. */
+  /** Removes a subscription from an offline session. Resolves with whether it existed. */
   async unsubscribe(head: StoredSession, filter: string): Promise<boolean> {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)

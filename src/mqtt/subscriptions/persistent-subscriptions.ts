@@ -14,10 +14,16 @@ import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
 
-/** Maximum entries in flight from one feed. See `FeedEntry.packetId`. */
+/**
+ * Maximum unacknowledged messages that one stored queue may have in flight to a client. The limit comes from the range
+ * of packet ids: see `FeedEntry.packetId`.
+ */
 const FEED_CREDIT_MAX = 32_766
 
-/** Longest time that a CONNACK or SUBACK waits for a group's queue to register the member. */
+/**
+ * Longest time that a CONNACK or SUBACK is held back while the queue of a shared subscription registers the client as a
+ * member.
+ */
 const GROUP_OPEN_MS = 1_000
 
 const LOST_SESSION_REASONS = {
@@ -38,9 +44,12 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #sender: ClientSender
   readonly #services: PersistentServices
   readonly #owner: SessionHandle
-  /** The options of each filter, which are needed to remove its route. */
+  /** The session's subscription options by topic filter. They are needed to remove a filter from the routing table. */
   readonly #filters = new FilterMap<SubscriptionOptions>()
-  /** Bytes of the filters that are being written to the inbox, reserved against the quota. */
+  /**
+   * Bytes of the topic filters that are being written to the stored session. They already count against the session's
+   * limit on filter bytes.
+   */
   #claimedBytes = 0
   readonly #groups = new Map<string, Feed>()
   /** Pending changes to the stored subscriptions or their routes. */
@@ -134,8 +143,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Returns the inbox's promise itself. Chaining on it would add a microtask, and a following UNSUBSCRIBE could
-   * overtake this request.
+   * Writes subscriptions to the stored session, and returns the storage call's own promise. Chaining on that promise
+   * would add a microtask, and a following UNSUBSCRIBE could overtake this request.
    */
   #store(subscriptions: readonly InboxSubscription[], claimedBytes: number) {
     const stored = this.#services.inbox.subscribe(this.#owner, subscriptions)
@@ -147,8 +156,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Marks the request as refused if it exceeds a session or tenant quota. Replacing an existing subscription needs no
-   * quota.
+   * Marks a filter of a SUBSCRIBE as refused if it exceeds a session or tenant quota. Replacing an existing
+   * subscription needs no quota.
    */
   #withinQuota(request: FilterRequest): FilterRequest {
     if (request.refusal !== 0 || this.#filters.has(request.filter)) return request
@@ -176,8 +185,8 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Open the group even if its route may be missing: no packet id is allocated until every group has reported the ids
-    // still in use.
+    // Start reading the queue of a shared subscription even if its route may be missing: no packet id is allocated
+    // until every such queue has reported the ids that are still in use.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -192,14 +201,16 @@ export class PersistentSubscriptions implements Subscriptions {
         else retained.add(filter, options)
         retained?.settled()
       },
-      // The client may already have a SUBACK for this filter, so disconnect it. Its next connection retries.
+      // If the route cannot be restored, disconnect the client, because it may already have a SUBACK for this filter.
+      // Its next connection retries.
       (error: unknown) => this.#resumeFailed(error),
     )
   }
 
   /**
-   * Adds the route. Returns 0, or the reason for the failure, after removing the filter from the list. A subscription that
-   * existed before survives a temporary failure: it stays marked pending, and the next connection restores its route.
+   * Adds a stored subscription to the routing table. Returns 0, or a failure's reason code after removing the filter
+   * from the session. A subscription that existed before survives a temporary failure: it stays marked pending, and the
+   * next connection restores its route.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -208,7 +219,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // If retained messages are due, `RetainedStream` clears the pending mark after it has sent them.
+      // Mark the stored subscription as complete. If retained messages are due, `RetainedStream` does that instead,
+      // after it has sent them.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -241,7 +253,10 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#corkUntilOpen(feed)
   }
 
-  /** QoS 0 messages find a member only once the queue has registered it, so the CONNACK or SUBACK must not leave earlier. */
+  /**
+   * Holds back the client's output until the queue of a shared subscription has registered it as a member. QoS 0
+   * messages reach only registered members, so the CONNACK or SUBACK must not be sent earlier.
+   */
   #corkUntilOpen(feed: Feed): void {
     if (feed.whenOpen === undefined) return
     const { output } = this.#sender
@@ -278,7 +293,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Rejoins a group. An UNSUBSCRIBE from an earlier connection may have been applied after the client subscribed again.
+   * Joins a shared subscription group again after its queue reported that this client is not a member. An UNSUBSCRIBE
+   * from an earlier connection may have been applied after the client subscribed again.
    */
   #rejoin(filter: string): void {
     const { session } = this.#client
@@ -291,8 +307,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Applies this member's subscription options to a QoS 0 entry, because the group forwards QoS 0 without looking at
-   * them.
+   * Applies this client's subscription options to a QoS 0 message of a shared subscription, because the group's queue
+   * forwards QoS 0 without looking at them.
    */
   #adapt(entry: FeedEntry, filter: string): void {
     const options = this.#filters.get(filter)
@@ -315,7 +331,8 @@ export class PersistentSubscriptions implements Subscriptions {
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#client.session.state !== 'open') return
     const kept = this.#sender.withoutStaleRetained(feed, entries)
-    // Group entries are not filtered here: a denied shared subscription is removed, and other members get its messages.
+    // Messages of shared subscriptions are not checked against the ACL here: a denied shared subscription is removed,
+    // and other members get its messages.
     const allowed = feed === this.#feed ? withoutDenied(this.#client, this.#services.events, feed, kept) : kept
     this.#sender.outbound.deliverEntries(feed, allowed)
   }

@@ -4,9 +4,15 @@ import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { Services } from '../services.ts'
 
-/** Maximum entries in flight from one group queue, as for a persistent member. */
+/**
+ * Maximum unacknowledged messages that the queue of a shared subscription may have in flight to a clean session.
+ * Persistent sessions have the same limit.
+ */
 const CREDIT_MAX = 32_766
-/** Delay before the next attempt to join, after the queue refused or removed the member. */
+/**
+ * Delay before a clean session tries again to join the queue of a shared subscription, after the queue refused or
+ * removed it.
+ */
 const RETRY_MS = 1_000
 
 export type MembershipServices = Services<'clock' | 'inbox' | 'nextConnectionId' | 'routes'>
@@ -56,7 +62,10 @@ export class QueueMembership {
     this.#leave()
   }
 
-  /** @param incarnation of the group's queue */
+  /**
+   * Starts consuming from the queue of the shared subscription. `incarnation` tells this queue from earlier ones of the
+   * same group.
+   */
   #join(incarnation: number): void {
     const { session } = this.#client
     const { outbound, outputBytesMax } = this.#sender

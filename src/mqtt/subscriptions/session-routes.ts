@@ -18,7 +18,9 @@ import type { SettingsSource } from '../../tenant/index.ts'
 
 export interface SessionRoutesParts {
   dist: Dist
-  /** If absent, clean sessions do not consume from the queues of shared groups. */
+  /**
+   * Reports which shared subscriptions have a stored queue. If absent, clean sessions do not consume from such queues.
+   */
   groupQueues?: GroupQueues
   inbox: Inbox
   settings: Pick<SettingsSource, 'of'>
@@ -33,7 +35,10 @@ export interface SessionRoutesParts {
 const RETRIES_PENDING_MAX = 20_000
 const RETRY_MS = 1_000
 
-/** Maximum groups remembered per settings object as having up-to-date queue limits. */
+/**
+ * Maximum number of shared subscription groups that this node remembers as having queue limits that match one version
+ * of a tenant's settings.
+ */
 const LIMITED_MAX = 10_000
 
 /**
@@ -48,7 +53,10 @@ export class SessionRoutes {
   readonly #clock: Pick<Clock, 'after'>
   readonly #log: Logger
   #retriesPending = 0
-  /** For each settings object, the groups whose queue limits this node has already updated. */
+  /**
+   * For each version of a tenant's settings, the shared subscription groups whose queue limits this node has already
+   * updated.
+   */
   readonly #limited = new WeakMap<TenantSettings, Set<string>>()
 
   constructor({ dist, groupQueues, inbox, settings, clock, log }: SessionRoutesParts) {
@@ -61,8 +69,8 @@ export class SessionRoutes {
   }
 
   /**
-   * Adds the route for a stored filter, and resolves when every match replica has applied it. The caller clears the
-   * pending mark.
+   * Adds a persistent session's stored filter to the routing table, and resolves when every node that matches publishes
+   * has applied the change. The caller then marks the stored subscription as complete.
    */
   async add(owner: SessionHandle, filter: string, options: SubscriptionOptions): Promise<void> {
     const shared = parseSharedFilter(filter)
@@ -72,7 +80,10 @@ export class SessionRoutes {
     } else await this.#join(owner, { tenant: owner.tenant, ...shared }, options)
   }
 
-  /** Removes routes. Failures are only logged, because a later delivery removes a stale route. */
+  /**
+   * Removes a session's subscriptions from the routing table. Failures are only logged, because a stale route is also
+   * removed when a message next matches it.
+   */
   remove(key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]): Promise<unknown> {
     return Promise.all(subscriptions.map((subscription) => this.#tryRemove(key, incarnation, subscription)))
   }
@@ -93,8 +104,8 @@ export class SessionRoutes {
   }
 
   /**
-   * Updates a group's queue limits from the tenant's current settings. Each node does so once per group and settings
-   * change.
+   * Updates the queue limits of a shared subscription group from the tenant's current settings. Each node does so once
+   * per group and settings change.
    */
   async renewLimits(owner: SessionHandle, filter: string, options: SubscriptionOptions): Promise<void> {
     const { tenant } = owner
@@ -131,7 +142,7 @@ export class SessionRoutes {
     return none
   }
 
-  /** Removes one route. Returns true if that failed and should be retried. */
+  /** Removes one subscription from the routing table. Returns true if that failed and should be retried. */
   async #tryRemove(key: InboxKey, incarnation: number, { filter, options }: InboxSubscription): Promise<boolean> {
     try {
       await this.#remove(key, incarnation, filter, options)
@@ -170,7 +181,10 @@ export class SessionRoutes {
     })
   }
 
-  /** Removes a session from a group, and removes the group's route if it was the last member. */
+  /**
+   * Removes a session from a shared subscription group, and removes the group from the routing table if that was its
+   * last member.
+   */
   async leave(group: GroupKey, key: InboxKey, incarnation: number): Promise<void> {
     const left = await this.#inbox.leaveGroup(group, key, incarnation)
     if (left.ended === null) return

@@ -84,7 +84,10 @@ export class SubscriptionHandler {
     pauseUntil(this.#reads, client, Promise.all(decisions), decided)
   }
 
-  /** Adds the filters of a SUBSCRIBE that {@link authorize} has seen, and passes the outcomes to the session. */
+  /**
+   * Subscribes the client to the filters of an authorized SUBSCRIBE, and passes the outcomes to the session state
+   * machine, which sends the SUBACK.
+   */
   subscribe(packetId: number, filters: readonly FilterRequest[]): void {
     const { auth, clock, clientEvents } = this.#services
     const { generation } = auth

@@ -14,15 +14,21 @@ export interface Subscriptions {
   /** Whether the filter is subscribed. Becomes false before the UNSUBACK is sent. */
   has(filter: string): boolean
   list(): Subscribed[]
-  /** Resolves when every accepted filter has its route. Never rejects: failures are returned as refusals. */
+  /**
+   * Adds subscriptions, and resolves when every accepted filter is in the routing table. Never rejects: failures are
+   * returned as refusals.
+   */
   subscribe(filters: readonly FilterRequest[]): Promise<FilterOutcome[]>
-  /** Resolves with whether each subscription existed. */
+  /** Removes subscriptions. Resolves with whether each one existed. */
   unsubscribe(filters: readonly string[]): Promise<boolean[]>
   /** Called when the tenant's settings have changed. */
   settingsChanged?(): void
-  /** Called when the connection closes. */
+  /** Stops delivering the subscriptions' messages. Called when the client's connection closes. */
   close(): void
-  /** Resolves when no change is pending. A change that finished later could undo what the next connection does. */
+  /**
+   * Resolves when no change to the session's subscriptions is in progress. A closing connection waits for this, because
+   * a change that finished later could undo what the client's next connection does.
+   */
   settled(): Promise<void>
 }
 

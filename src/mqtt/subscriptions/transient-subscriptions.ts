@@ -24,9 +24,14 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #sender: ClientSender
   readonly #services: TransientServices
   readonly #filters = new FilterMap<true>()
-  /** Created when the client first joins an ordered group. */
+  /**
+   * Detects when the client stops acknowledging messages. Created when it first joins an ordered shared subscription.
+   */
   #ackTimeout: SharedAckTimeout | null = null
-  /** By shared filter. Allocated with the first one. */
+  /**
+   * The client's memberships in the queues of shared subscriptions, by filter. Allocated with the first shared
+   * subscription.
+   */
   #memberships: Map<string, QueueMembership> | null = null
 
   constructor(
@@ -76,7 +81,10 @@ export class TransientSubscriptions implements Subscriptions {
     this.#filters.clear()
   }
 
-  /** Nothing to wait for: the routes belong to the node, which tracks its own subscribers. */
+  /**
+   * A closing clean session need not wait for subscription changes: its routes belong to the node, which tracks its own
+   * subscribers.
+   */
   async settled(): Promise<void> {}
 
   async #subscribe(request: FilterRequest): Promise<FilterOutcome> {

@@ -193,7 +193,7 @@ describe('turns', () => {
     const turn = new ReadScheduler(LIMIT_MS, () => 0, loop.defer)
     const order: string[] = []
     for (const name of ['a', 'b', 'c']) {
-      turn.later({ tenant: 'noisy', isConnecting: true, alone: true, resume: () => void order.push(name) })
+      turn.later({ tenant: 'noisy', isConnecting: true, continuesAsync: true, resume: () => void order.push(name) })
     }
     turn.later({ tenant: 'quiet', isConnecting: true, resume: () => void order.push('quiet') })
     const turns = [1, 2, 3].map(() => {
@@ -266,11 +266,11 @@ describe('the flush queue', () => {
     loop.turn()
     const outputs = Array.from({ length: 33 }, (_, i) => output(String(i)))
     for (const each of outputs.slice(0, 32)) each.append(bytes, 0, bytes.length)
-    queue.relieve()
+    queue.flushIfFull()
     queue.readEnded()
     expect(writes).toEqual([])
     outputs[32]!.append(bytes, 0, 1)
-    queue.relieve()
+    queue.flushIfFull()
     expect(writes).toHaveLength(33)
     expect(queue.pendingBytes).toBe(0)
   })

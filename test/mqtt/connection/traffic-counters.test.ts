@@ -109,13 +109,13 @@ test('idle tenants are evicted to make room, and stay in the node totals', () =>
   const figures = () => [
     traffic.sum(({ connects }) => connects),
     traffic.sum(({ received }) => received[1]!),
-    traffic.merged(({ answers }) => answers).count,
+    traffic.merged(({ publishLatency }) => publishLatency).count,
   ]
   for (const name of ['stays', 'publishes', 'goes', 'late']) {
     of(name).connections++
     of(name).connects++
     of(name).receive(1, 2, 10)
-    of(name).answers.observe(0.1)
+    of(name).publishLatency.observe(0.1)
   }
   expect(figures()).toEqual([4, 8, 4])
   for (const name of ['publishes', 'goes', 'late']) of(name).connections--

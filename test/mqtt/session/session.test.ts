@@ -74,7 +74,7 @@ function interpreter(): (command: string) => string[] {
       case 'unavailable':
         return step({ type: 'refused', reasonCode: 0x88, reason: 'no quorum' })
       case 'full':
-        return step({ type: 'refused', reasonCode: 0x97, reason: 'all in use', passes: options.passes === true })
+        return step({ type: 'refused', reasonCode: 0x97, reason: 'all in use', temporary: options.passes === true })
       case 'unsendable':
         return step({ type: 'unsendable', packet: String(options.packet) as 'suback' })
       case 'redirect':
