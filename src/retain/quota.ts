@@ -20,7 +20,7 @@ interface TenantUsage {
   /** The tenant's retained message usage in each range, by range id. */
   usages: Map<string, RangeUsage>
   messages: number
-  asking: Promise<void> | null
+  refreshing: Promise<void> | null
 }
 
 /**
@@ -47,14 +47,14 @@ export class RetainQuota {
     const { end } = this.#ranges.locate(start)
     if (end === undefined || compareBytes(end, afterSubtree(start)) >= 0) return limits
     const known = this.#of(tenant)
-    if (known.asking === null) this.#checkRange(key, known)
-    if (known.asking === null && known.messages++ % REFRESH_EVERY === 0) {
-      known.asking = this.#refresh(tenant, known).finally(() => {
-        known.asking = null
+    if (known.refreshing === null) this.#checkRange(key, known)
+    if (known.refreshing === null && known.messages++ % REFRESH_EVERY === 0) {
+      known.refreshing = this.#refresh(tenant, known).finally(() => {
+        known.refreshing = null
       })
     }
-    if (known.asking === null || known.messages > 1) return this.#remaining(key, known, limits)
-    return known.asking.then(() => this.#remaining(key, known, limits))
+    if (known.refreshing === null || known.messages > 1) return this.#remaining(key, known, limits)
+    return known.refreshing.then(() => this.#remaining(key, known, limits))
   }
 
   /** Queries the tenant's usage in each of its ranges, keyed by range id. */
@@ -103,7 +103,7 @@ export class RetainQuota {
   #of(tenant: TenantId): TenantUsage {
     let known = this.#known.get(tenant)
     if (known === undefined) {
-      known = { usages: new Map(), messages: 0, asking: null }
+      known = { usages: new Map(), messages: 0, refreshing: null }
       this.#known.set(tenant, known)
       const oldest = this.#known.keys().next().value
       if (this.#known.size > TENANTS_MAX && oldest !== undefined) this.#known.delete(oldest)

@@ -39,7 +39,7 @@ class Clocks extends TestClock {
 /** One lease-holding node. The test acts as the leader of its ranges. */
 class Front {
   readonly clock = new Clocks()
-  readonly asks: { range: string; ask: LeaseRequest }[] = []
+  readonly requests: { range: string; request: LeaseRequest }[] = []
   readonly commands: Command[] = []
   readonly lost: string[] = []
   readonly suspended = new Set<string>()
@@ -60,7 +60,7 @@ class Front {
       here: () => [],
       incarnations: { next: () => ++this.#incarnation },
       slept: () => {},
-      askHere: () => {},
+      requestLocally: () => {},
       ports: {
         landscape: () => this.landscape,
         lonely: () => this.lonely,
@@ -70,7 +70,7 @@ class Front {
           this.#receive = receive
         },
         send: (_store, to, message) => {
-          if (message.type === 'ask') this.asks.push({ range: to, ask: message.ask })
+          if (message.type === 'request') this.requests.push({ range: to, request: message.request })
         },
       },
     })
@@ -105,9 +105,9 @@ class Front {
 
   /** Responds to all lease requests since the last call. */
   answer(answer: { type: 'granted'; forMs: number } | { type: 'refused'; reason: 'fenced' | 'version' }): void {
-    for (const { range: of, ask } of this.asks.splice(0)) {
-      const { holder, incarnation } = ask
-      const given = { ...answer, holder, incarnation, ask: ask.ask, index: 0 } as LeaseResponse
+    for (const { range: of, request } of this.requests.splice(0)) {
+      const { holder, incarnation } = request
+      const given = { ...answer, holder, incarnation, sequence: request.sequence, index: 0 } as LeaseResponse
       this.#receive('leader', of, { type: 'answer', answer: given })
     }
   }
@@ -241,16 +241,18 @@ describe('a lease holder', () => {
     front.pass(1_000)
     expect(front.leases.holds(Buffer.from('z'))).toBe(true)
     front.landscape = [range('r', 2, undefined, 'm'), range('s', 2, 'm')]
-    front.asks.length = 0
+    front.requests.length = 0
     front.pass(1_000)
     expect(front.leases.holds(Buffer.from('z'))).toBe(true)
-    expect(new Set(front.asks.map(({ range: of, ask }) => `${of}@${ask.version}`))).toEqual(new Set(['r@2', 's@2']))
-    front.asks.length = 0
+    expect(new Set(front.requests.map(({ range: of, request }) => `${of}@${request.version}`))).toEqual(
+      new Set(['r@2', 's@2']),
+    )
+    front.requests.length = 0
     front.pass(1_000)
-    const rest = front.asks.splice(0).filter(({ range: of }) => of === 'r')
-    front.asks.push(...rest)
+    const rest = front.requests.splice(0).filter(({ range: of }) => of === 'r')
+    front.requests.push(...rest)
     front.grant()
-    front.asks.length = 0
+    front.requests.length = 0
     front.pass(6_500)
     expect(front.lost).toEqual(['right'])
   })
@@ -315,7 +317,7 @@ describe('a lease that is not renewed', () => {
     const front = suspendedFront()
     front.landscape = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
     front.pass(500)
-    front.asks.splice(0, Number.POSITIVE_INFINITY, ...front.asks.filter((ask) => ask.range === 'child'))
+    front.requests.splice(0, Number.POSITIVE_INFINITY, ...front.requests.filter((request) => request.range === 'child'))
     front.grant()
     expect([...front.suspended]).toEqual(['c'])
     front.pass(500)

@@ -169,15 +169,19 @@ frozen('an early acknowledgement', onChannel(RECEIPT), {
   receipt: [{ stream: 'h1.2', number: 2 ** 40 }, '01000000000068312e32'],
 })
 
-type Letters = Parameters<typeof encodeLeaseMessages>[0]
+type Envelopes = Parameters<typeof encodeLeaseMessages>[0]
 const who = { holder: 'h2', incarnation: 7 }
-frozen<Letters>(
+frozen<Envelopes>(
   'lease messages',
   { encode: encodeLeaseMessages, decode: (frame) => decodeLeaseMessages(Buffer.from(frame)) },
   {
-    asks: [
+    requests: [
       [
-        { kind: 'match', range: 'r1', message: { type: 'ask', ask: { ...who, ask: 3, applied: 9, version: 2 } } },
+        {
+          kind: 'match',
+          range: 'r1',
+          message: { type: 'request', request: { ...who, sequence: 3, applied: 9, version: 2 } },
+        },
         { kind: 'node', range: 'r2', message: { type: 'applied', report: { ...who, applied: 10 } } },
       ],
       '010000000002723100000000026832401c0000000000004008000000000000402200000000000040000000000000000100000002723201000000026832401c0000000000004024000000000000',
@@ -187,12 +191,12 @@ frozen<Letters>(
         {
           kind: 'match',
           range: 'r1',
-          message: { type: 'answer', answer: { type: 'granted', ...who, ask: 3, index: 9, forMs: 2_500 } },
+          message: { type: 'answer', answer: { type: 'granted', ...who, sequence: 3, index: 9, forMs: 2_500 } },
         },
         {
           kind: 'node',
           range: 'r2',
-          message: { type: 'answer', answer: { type: 'refused', ...who, ask: 4, reason: 'fenced' } },
+          message: { type: 'answer', answer: { type: 'refused', ...who, sequence: 4, reason: 'fenced' } },
         },
       ],
       '010000000002723102000000026832401c0000000000004008000000000000402200000000000040a38800000000000100000002723203000000026832401c000000000000401000000000000002',

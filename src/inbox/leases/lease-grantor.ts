@@ -116,7 +116,7 @@ export class InboxLeaseGrantor {
   }
 
   /** Handles a node's lease request. There is no response if this node does not lead the range. */
-  handleRequest(range: string, ask: LeaseRequest, reply: (answer: LeaseResponse) => void): void {
+  handleRequest(range: string, request: LeaseRequest, reply: (answer: LeaseResponse) => void): void {
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
     const { clock } = this.#options
@@ -124,7 +124,7 @@ export class InboxLeaseGrantor {
     this.#syncReplica(replica, requestedMs)
     const { led } = replica
     if (led === null) return
-    led.takeovers.requested(ask.holder, requestedMs)
+    led.takeovers.requested(request.holder, requestedMs)
     replica.watched.confirm((leads) => {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
@@ -132,7 +132,7 @@ export class InboxLeaseGrantor {
       // Grant nothing if leadership has changed, or if the range is about to be merged into another.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       led.machine.confirmed(requestedMs)
-      reply(led.machine.handleRequest(ask, nowMs))
+      reply(led.machine.handleRequest(request, nowMs))
     })
   }
 

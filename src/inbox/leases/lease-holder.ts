@@ -21,7 +21,7 @@ export interface InboxLeaseHolderOptions {
   /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
   /** Sends a lease request to a range replica on this node, without using the network. */
-  askHere: (range: string, ask: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
+  requestLocally: (range: string, request: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
 }
 
 /** The store that last granted a range's lease, and when. */
@@ -84,8 +84,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.#suspendedMs = options.clock.suspendedMs?.() ?? 0
     options.ports.attach((from, range, message) => {
       if (message.type === 'answer') this.#onResponse(from, range, message.answer)
-      else if (message.type === 'ask')
-        options.askHere(range, message.ask, (answer) => options.ports.send(from, range, { type: 'answer', answer }))
+      else if (message.type === 'request')
+        options.requestLocally(range, message.request, (answer) =>
+          options.ports.send(from, range, { type: 'answer', answer }),
+        )
     })
   }
 
@@ -171,8 +173,8 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
     for (const { key } of this.#waiting) this.#machine.requestNow(rangeOf(this.#spans, key)?.id ?? '')
-    const { asks, close } = this.#machine.tick(nowMs)
-    for (const { range, ask } of asks) this.#request(range, ask, nowMs)
+    const { requests, close } = this.#machine.tick(nowMs)
+    for (const { range, request } of requests) this.#request(range, request, nowMs)
     if (close.length > 0) this.#closeLost()
     this.#settle()
     this.owners.settle(this.#ranges, this.incarnation)
@@ -246,8 +248,8 @@ export class InboxLeaseHolder implements LeaseWatch {
     }
   }
 
-  #request(range: string, ask: LeaseRequest, nowMs: number): void {
-    const { node, askHere, ports } = this.#options
+  #request(range: string, request: LeaseRequest, nowMs: number): void {
+    const { node, requestLocally, ports } = this.#options
     const lastGrant = this.#lastGrants.get(range)
     const replicas = this.#spans.find(({ id }) => id === range)?.replicas ?? []
     for (const { store, role } of replicas) {
@@ -255,8 +257,8 @@ export class InboxLeaseHolder implements LeaseWatch {
         lastGrant !== undefined && nowMs - lastGrant.ms < LAST_GRANT_MS ? store !== lastGrant.store : role !== 'voter'
       )
         continue
-      if (store === node) askHere(range, ask, (answer) => this.#onResponse(node, range, answer))
-      else ports.send(store, range, { type: 'ask', ask })
+      if (store === node) requestLocally(range, request, (answer) => this.#onResponse(node, range, answer))
+      else ports.send(store, range, { type: 'request', request })
     }
   }
 

@@ -37,7 +37,7 @@ export class NodeLeases {
       ports,
       here: () => this.leaders.localRanges(),
       slept: () => this.leaders.restartTimers(),
-      askHere: (range, ask, reply) => this.leaders.handleRequest(range, ask, reply),
+      requestLocally: (range, request, reply) => this.leaders.handleRequest(range, request, reply),
     })
     this.leaders.onChange = () => this.front.onLeaderChange()
   }

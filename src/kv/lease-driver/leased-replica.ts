@@ -140,8 +140,8 @@ export class LeasedReplica implements ReplicaWatcher {
 
   received(from: string, message: MatchMessage): void {
     const nowMs = this.#context.now()
-    if (message.type === 'ask' && this.#replica.group.leads) {
-      if (message.ask.holder === from)
+    if (message.type === 'request' && this.#replica.group.leads) {
+      if (message.request.holder === from)
         this.#onLeaseRequest((atMs) => this.#machine.received(from, message, atMs), nowMs)
     } else this.#machine.received(from, message, nowMs)
     this.#perform(nowMs)
@@ -199,7 +199,7 @@ export class LeasedReplica implements ReplicaWatcher {
       // A leader that is granted a ReadIndex read knows every entry committed in earlier terms.
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
-      for (const ask of this.#pendingRequests.splice(0)) ask(nowMs)
+      for (const request of this.#pendingRequests.splice(0)) request(nowMs)
       if (!this.#machine.holds(nowMs)) this.#machine.requestNow()
       this.#machine.tick(nowMs)
       this.#perform(nowMs)

@@ -8,7 +8,7 @@ export interface LeaseRequest {
   /** The holder's incarnation, which changes with every start of its process. */
   incarnation: number
   /** The sequence number of this lease request, counted per start of the requesting process. */
-  ask: number
+  sequence: number
   /** For a match lease, the last log index that the requesting replica has applied. For a node lease, 0. */
   applied: number
   /** For a node lease, the version of the range's boundaries that the holder knows. Otherwise 0. */
@@ -19,7 +19,7 @@ export interface LeaseGranted {
   type: 'granted'
   holder: string
   incarnation: number
-  ask: number
+  sequence: number
   /** The granted lease becomes valid once its holder has applied the Raft log up to this index. */
   index: number
   /** The lease's duration, counted on the holder's clock from when it sent the request. */
@@ -30,7 +30,7 @@ export interface LeaseRefused {
   type: 'refused'
   holder: string
   incarnation: number
-  ask: number
+  sequence: number
   /**
    * - `not-ready`: retry, possibly with another leader.
    * - `version`: the range's boundaries have changed, so look the range up again.

@@ -41,12 +41,12 @@ export class MatchLeader {
    * Handles a lease request.
    * @param commit the leader's commit index
    */
-  handleRequest(ask: LeaseRequest, commit: number, nowMs: number): LeaseResponse {
-    const { holder, incarnation } = ask
+  handleRequest(request: LeaseRequest, commit: number, nowMs: number): LeaseResponse {
+    const { holder, incarnation } = request
     const forMs = this.#grants.grant(holder, commit, nowMs)
-    if (forMs === null) return { type: 'refused', holder, incarnation, ask: ask.ask, reason: 'not-ready' }
-    this.applied({ holder, incarnation, applied: ask.applied })
-    return { type: 'granted', holder, incarnation, ask: ask.ask, index: commit, forMs }
+    if (forMs === null) return { type: 'refused', holder, incarnation, sequence: request.sequence, reason: 'not-ready' }
+    this.applied({ holder, incarnation, applied: request.applied })
+    return { type: 'granted', holder, incarnation, sequence: request.sequence, index: commit, forMs }
   }
 
   /**

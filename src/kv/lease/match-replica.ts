@@ -7,7 +7,7 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /** A lease message between replicas of one range. It may be lost, delayed, duplicated or reordered. */
 export type MatchMessage =
-  | { type: 'ask'; ask: LeaseRequest }
+  | { type: 'request'; request: LeaseRequest }
   | { type: 'answer'; answer: LeaseResponse }
   | { type: 'applied'; report: AppliedReport }
 
@@ -179,17 +179,17 @@ export class MatchReplica<Held> {
   /** Renews the lease when due, and releases acknowledgements that were waiting for a lease to expire. */
   tick(nowMs: number): void {
     if (this.#leaderName !== null) {
-      const ask = this.#holder.tick(nowMs)
-      if (ask !== null) this.#send(this.#leaderName, { type: 'ask', ask }, nowMs)
+      const request = this.#holder.tick(nowMs)
+      if (request !== null) this.#send(this.#leaderName, { type: 'request', request }, nowMs)
     }
     this.#release(nowMs)
   }
 
   /** Returns when {@link tick} must next be called. */
   nextMs(nowMs: number): number {
-    const ask = this.#leaderName === null ? Number.POSITIVE_INFINITY : this.#holder.nextMs()
+    const renewal = this.#leaderName === null ? Number.POSITIVE_INFINITY : this.#holder.nextMs()
     const release = this.#held.length === 0 ? null : (this.#leader?.nextMs(nowMs) ?? null)
-    return Math.min(ask, release ?? Number.POSITIVE_INFINITY)
+    return Math.min(renewal, release ?? Number.POSITIVE_INFINITY)
   }
 
   /**
@@ -212,7 +212,7 @@ export class MatchReplica<Held> {
     else if (this.#leader === null) return
     else if (message.type === 'applied') this.#leader.applied(message.report)
     else {
-      const answer = this.#leader.handleRequest(message.ask, this.#commit, nowMs)
+      const answer = this.#leader.handleRequest(message.request, this.#commit, nowMs)
       this.#send(from, { type: 'answer', answer }, nowMs)
     }
   }

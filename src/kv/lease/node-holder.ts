@@ -16,13 +16,13 @@ export type NodeState =
   | 'registering'
 
 export interface NodeEffects {
-  asks: { range: string; ask: LeaseRequest }[]
+  requests: { range: string; request: LeaseRequest }[]
   /** The driver must immediately close the connections that have a persistent session or a will in these ranges. */
   close: string[]
 }
 
 interface RangeLease {
-  asks: PendingLeaseRequests
+  requests: PendingLeaseRequests
   version: number
   /** When the lease expires. */
   untilMs: number
@@ -80,7 +80,7 @@ export class NodeHolder {
     }
     const parent = from === null ? undefined : this.#ranges.get(from)
     this.#ranges.set(range, {
-      asks: this.#newRequests(),
+      requests: this.#newRequests(),
       version,
       untilMs: parent?.untilMs ?? Number.NEGATIVE_INFINITY,
       open: parent?.open ?? false,
@@ -94,18 +94,18 @@ export class NodeHolder {
 
   /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
   requestNow(range: string): void {
-    this.#ranges.get(range)?.asks.requestNow()
+    this.#ranges.get(range)?.requests.requestNow()
   }
 
   tick(nowMs: number): NodeEffects {
-    const effects: NodeEffects = { asks: [], close: [] }
+    const effects: NodeEffects = { requests: [], close: [] }
     for (const [range, held] of this.#ranges) {
       if (held.open && !this.#isUsable(held, nowMs)) {
         held.open = false
         effects.close.push(range)
       }
-      const ask = this.#state === 'fenced' ? null : held.asks.tick(nowMs, 0, held.version)
-      if (ask !== null) effects.asks.push({ range, ask })
+      const request = this.#state === 'fenced' ? null : held.requests.tick(nowMs, 0, held.version)
+      if (request !== null) effects.requests.push({ range, request })
     }
     return effects
   }
@@ -114,7 +114,7 @@ export class NodeHolder {
   nextMs(): number | null {
     let next = Number.POSITIVE_INFINITY
     for (const held of this.#ranges.values()) {
-      if (this.#state !== 'fenced') next = Math.min(next, held.asks.nextMs())
+      if (this.#state !== 'fenced') next = Math.min(next, held.requests.nextMs())
       if (held.open) next = Math.min(next, held.untilMs - this.#options.closeMs)
     }
     return next === Number.POSITIVE_INFINITY ? null : next
@@ -139,7 +139,7 @@ export class NodeHolder {
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
     if (held === undefined || this.#state === 'fenced') return []
-    const requestedMs = held.asks.handleResponse(answer, nowMs)
+    const requestedMs = held.requests.handleResponse(answer, nowMs)
     if (requestedMs === null) return []
     if (answer.type === 'refused') return answer.reason === 'fenced' ? this.fence(answer.incarnation) : []
     held.untilMs = Math.max(held.untilMs, requestedMs + answer.forMs)
@@ -170,7 +170,7 @@ export class NodeHolder {
     assert(incarnation > this.#incarnation, `Incarnation ${incarnation} is not after ${this.#incarnation}`)
     this.#incarnation = incarnation
     this.#state = 'registering'
-    for (const held of this.#ranges.values()) held.asks = this.#newRequests()
+    for (const held of this.#ranges.values()) held.requests = this.#newRequests()
   }
 
   /** Records that all routes and sessions of this node are registered under the new incarnation. */
@@ -205,7 +205,7 @@ export class NodeHolder {
     for (const held of this.#ranges.values()) {
       held.open = false
       held.untilMs = Number.NEGATIVE_INFINITY
-      held.asks.forget()
+      held.requests.forget()
     }
     return open
   }

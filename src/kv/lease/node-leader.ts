@@ -92,22 +92,22 @@ export class NodeLeader {
     this.#version = version
   }
 
-  handleRequest(ask: LeaseRequest, nowMs: number): LeaseResponse {
-    const { holder, incarnation } = ask
+  handleRequest(request: LeaseRequest, nowMs: number): LeaseResponse {
+    const { holder, incarnation } = request
     const refuse = (reason: LeaseRefused['reason']): LeaseRefused => ({
       type: 'refused',
       holder,
       incarnation,
-      ask: ask.ask,
+      sequence: request.sequence,
       reason,
     })
     if (!this.#ready) return refuse('not-ready')
     if (this.#isFenced(holder, incarnation)) return refuse('fenced')
     this.#track(holder, incarnation)
-    if (ask.version !== this.#version) return refuse('version')
+    if (request.version !== this.#version) return refuse('version')
     const forMs = this.#grants.grant(key(holder, incarnation), 0, nowMs)
     if (forMs === null) return refuse('not-ready')
-    return { type: 'granted', holder, incarnation, ask: ask.ask, index: 0, forMs }
+    return { type: 'granted', holder, incarnation, sequence: request.sequence, index: 0, forMs }
   }
 
   /**

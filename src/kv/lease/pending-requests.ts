@@ -27,12 +27,12 @@ export class PendingLeaseRequests {
   tick(nowMs: number, applied: number, version = 0): LeaseRequest | null {
     if (nowMs < this.#nextMs) return null
     this.#nextMs = nowMs + this.#options.renewMs
-    for (const [ask, sentMs] of this.#sentMs) {
+    for (const [sequence, sentMs] of this.#sentMs) {
       if (sentMs + this.#options.leaseMs > nowMs) break
-      this.#sentMs.delete(ask)
+      this.#sentMs.delete(sequence)
     }
     this.#sentMs.set(++this.#last, nowMs)
-    return { holder: this.holder, incarnation: this.incarnation, ask: this.#last, applied, version }
+    return { holder: this.holder, incarnation: this.incarnation, sequence: this.#last, applied, version }
   }
 
   /** Returns the time at which {@link tick} will create the next lease request. */
@@ -44,12 +44,12 @@ export class PendingLeaseRequests {
    * Consumes a lease response and returns the send time of its request. Returns null if the response is a duplicate,
    * too old, or meant for an earlier run of this process.
    */
-  handleResponse({ holder, incarnation, ask }: LeaseResponse, nowMs: number): number | null {
+  handleResponse({ holder, incarnation, sequence }: LeaseResponse, nowMs: number): number | null {
     if (holder !== this.holder || incarnation !== this.incarnation) return null
-    const sentMs = this.#sentMs.get(ask)
+    const sentMs = this.#sentMs.get(sequence)
     if (sentMs === undefined) return null
     assert(sentMs <= nowMs, 'A response arrives after its request')
-    this.#sentMs.delete(ask)
+    this.#sentMs.delete(sequence)
     return sentMs
   }
 

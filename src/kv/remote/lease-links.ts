@@ -72,7 +72,7 @@ export class LeaseLinks {
 
 const FORMAT = 1
 const KINDS = ['match', 'node'] as const
-const TYPES = ['ask', 'applied', 'granted', 'refused'] as const
+const TYPES = ['request', 'applied', 'granted', 'refused'] as const
 const REASONS = ['not-ready', 'version', 'fenced'] as const
 
 /** Reads a float64 that must be a non-negative integer. */
@@ -103,7 +103,7 @@ export function encodeLeaseMessages(envelopes: readonly LeaseEnvelope[]): Uint8A
     writer.u8(TYPES.indexOf(type))
     writer.text32(value.holder)
     writer.f64(value.incarnation)
-    if ('ask' in value) writer.f64(value.ask)
+    if ('sequence' in value) writer.f64(value.sequence)
     if ('applied' in value) writer.f64(value.applied)
     if ('version' in value) writer.f64(value.version)
     if ('index' in value) {
@@ -117,7 +117,7 @@ export function encodeLeaseMessages(envelopes: readonly LeaseEnvelope[]): Uint8A
 
 function flat(message: MatchMessage) {
   if (message.type === 'answer') return { type: message.answer.type, value: message.answer }
-  if (message.type === 'ask') return { type: message.type, value: message.ask }
+  if (message.type === 'request') return { type: message.type, value: message.request }
   return { type: message.type, value: message.report }
 }
 
@@ -139,13 +139,13 @@ function readMessage(reader: BinaryReader): MatchMessage {
   const holder = reader.text32()
   const incarnation = readInteger(reader)
   switch (type) {
-    case 'ask':
+    case 'request':
       return {
         type,
-        ask: {
+        request: {
           holder,
           incarnation,
-          ask: readInteger(reader),
+          sequence: readInteger(reader),
           applied: readInteger(reader),
           version: readInteger(reader),
         },
@@ -162,11 +162,11 @@ function readAnswer(
   type: LeaseResponse['type'],
   who: { holder: string; incarnation: number },
 ): LeaseResponse {
-  const ask = readInteger(reader)
-  if (type === 'refused') return { type, ...who, ask, reason: readEnum(reader, REASONS) }
+  const sequence = readInteger(reader)
+  if (type === 'refused') return { type, ...who, sequence, reason: readEnum(reader, REASONS) }
   const index = readInteger(reader)
   const forMs = reader.f64()
   // Reject implausible durations: no lease lasts longer than an hour.
   if (!(forMs >= 0 && forMs <= 3_600_000)) reader.bad = true
-  return { type, ...who, ask, index, forMs }
+  return { type, ...who, sequence, index, forMs }
 }

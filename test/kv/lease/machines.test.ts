@@ -28,7 +28,7 @@ describe('clocks that drift by up to 1 %', () => {
           const leader = new MatchLeader(-20_000, options)
           leader.ready()
           leader.confirmed(1_000)
-          const answer = leader.handleRequest(ask(1), 5, 1_000 + passedMs)
+          const answer = leader.handleRequest(leaseRequest(1), 5, 1_000 + passedMs)
           if (answer.type !== 'granted') throw new Error('the lease was refused')
           const endsMs = passedMs / leaderRate! + answer.forMs / holderRate!
           expect(endsMs).toBeLessThanOrEqual(leaseMs! / 1.01 + 1e-6)
@@ -63,9 +63,9 @@ describe('the match lease leader', () => {
     expect(leader.nextMs(2_500)).toBeNull()
     expect(leader.held(2_500)).toBe(false)
     leader.confirmed(1_100)
-    expect(leader.handleRequest(ask(1), 5, 1_100)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+    expect(leader.handleRequest(leaseRequest(1), 5, 1_100)).toMatchObject({ type: 'refused', reason: 'not-ready' })
     leader.ready()
-    expect(leader.handleRequest(ask(2), 5, 1_100)).toMatchObject({ type: 'granted', index: 5, forMs: 1_500 })
+    expect(leader.handleRequest(leaseRequest(2), 5, 1_100)).toMatchObject({ type: 'granted', index: 5, forMs: 1_500 })
   })
 
   test('does not wait if no earlier lease can exist', () => {
@@ -74,8 +74,8 @@ describe('the match lease leader', () => {
 
   test('an acknowledgement waits until each holder has applied the mutation or its lease has expired', () => {
     const leader = readyLeader()
-    leader.handleRequest(ask(1, 'a', 5), 5, 10_000)
-    leader.handleRequest(ask(1, 'b', 5), 5, 10_200)
+    leader.handleRequest(leaseRequest(1, 'a', 5), 5, 10_000)
+    leader.handleRequest(leaseRequest(1, 'b', 5), 5, 10_200)
     expect(leader.releasable(10_200)).toBe(5)
     leader.applied({ holder: 'a', incarnation: 1, applied: 9 })
     expect(leader.releasable(10_300)).toBe(5)
@@ -88,44 +88,44 @@ describe('the match lease leader', () => {
 
   test('a lagging holder that keeps renewing does not delay acknowledgements for long', () => {
     const leader = readyLeader()
-    leader.handleRequest(ask(1, 'a', 5), 5, 10_000)
+    leader.handleRequest(leaseRequest(1, 'a', 5), 5, 10_000)
     for (let i = 1; i <= 10; i++) {
       leader.confirmed(10_000 + i * 300)
-      leader.handleRequest(ask(i + 1, 'a', 5), 5 + i, 10_000 + i * 300)
+      leader.handleRequest(leaseRequest(i + 1, 'a', 5), 5 + i, 10_000 + i * 300)
     }
     expect(leader.releasable(13_000)).toBe(11)
   })
 
   test('no lease extends more than 1.5 s past the last heartbeat that a quorum acknowledged', () => {
     const leader = readyLeader()
-    expect(leader.handleRequest(ask(1), 5, 10_400)).toMatchObject({ type: 'granted', forMs: 1_100 })
-    expect(leader.handleRequest(ask(2), 5, 11_300)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+    expect(leader.handleRequest(leaseRequest(1), 5, 10_400)).toMatchObject({ type: 'granted', forMs: 1_100 })
+    expect(leader.handleRequest(leaseRequest(2), 5, 11_300)).toMatchObject({ type: 'refused', reason: 'not-ready' })
     leader.confirmed(11_300)
-    expect(leader.handleRequest(ask(3), 5, 11_300)).toMatchObject({ forMs: 1_500 })
+    expect(leader.handleRequest(leaseRequest(3), 5, 11_300)).toMatchObject({ forMs: 1_500 })
     leader.confirmed(10_500)
-    expect(leader.handleRequest(ask(4), 5, 11_300)).toMatchObject({ forMs: 1_500 })
+    expect(leader.handleRequest(leaseRequest(4), 5, 11_300)).toMatchObject({ forMs: 1_500 })
     leader.clockStalled(11_301)
-    expect(leader.handleRequest(ask(5), 5, 11_301)).toMatchObject({ type: 'refused' })
+    expect(leader.handleRequest(leaseRequest(5), 5, 11_301)).toMatchObject({ type: 'refused' })
     // This heartbeat was sent before the suspend and acknowledged after it.
     leader.confirmed(11_301)
-    expect(leader.handleRequest(ask(5), 5, 11_302)).toMatchObject({ type: 'refused' })
+    expect(leader.handleRequest(leaseRequest(5), 5, 11_302)).toMatchObject({ type: 'refused' })
     leader.confirmed(11_302)
-    expect(leader.handleRequest(ask(5), 5, 11_302)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(leaseRequest(5), 5, 11_302)).toMatchObject({ type: 'granted' })
     expect(() => {
       leader.confirmed(11_500)
-      leader.handleRequest(ask(6), 5, 11_400)
+      leader.handleRequest(leaseRequest(6), 5, 11_400)
     }).toThrow('after it was sent')
   })
 
   test('the number of holders and of grants per holder is bounded', () => {
     const leader = readyLeader({ ...EXACT, holdersMax: 2 })
-    expect(leader.handleRequest(ask(1, 'a'), 5, 10_000).type).toBe('granted')
-    expect(leader.handleRequest(ask(1, 'b'), 5, 10_000).type).toBe('granted')
-    expect(leader.handleRequest(ask(1, 'c'), 5, 10_000).type).toBe('refused')
-    expect(leader.handleRequest(ask(2, 'a'), 5, 10_000).type).toBe('granted')
+    expect(leader.handleRequest(leaseRequest(1, 'a'), 5, 10_000).type).toBe('granted')
+    expect(leader.handleRequest(leaseRequest(1, 'b'), 5, 10_000).type).toBe('granted')
+    expect(leader.handleRequest(leaseRequest(1, 'c'), 5, 10_000).type).toBe('refused')
+    expect(leader.handleRequest(leaseRequest(2, 'a'), 5, 10_000).type).toBe('granted')
     // After a flood of requests with rising indexes, the oldest lease still counts.
     const flooded = readyLeader()
-    for (let i = 0; i < 1_000; i++) flooded.handleRequest(ask(i + 1, 'a'), 5 + i, 10_001)
+    for (let i = 0; i < 1_000; i++) flooded.handleRequest(leaseRequest(i + 1, 'a'), 5 + i, 10_001)
     expect(flooded.releasable(10_002)).toBe(5)
     expect(flooded.releasable(11_500)).toBe(Number.POSITIVE_INFINITY)
   })
@@ -141,7 +141,7 @@ describe('a match lease holder', () => {
   test('renews every 300 ms, and counts a lease from when it sent the request', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(1_000)!
-    expect(first).toEqual({ holder: 'a', incarnation: 1, ask: 1, applied: 5, version: 0 })
+    expect(first).toEqual({ holder: 'a', incarnation: 1, sequence: 1, applied: 5, version: 0 })
     expect(holder.tick(1_299)).toBeNull()
     expect(holder.nextMs()).toBe(1_300)
     expect(holder.tick(1_300)).not.toBeNull()
@@ -155,13 +155,13 @@ describe('a match lease holder', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     holder.tick(1_000)
     holder.requestNow()
-    expect(holder.tick(1_001)).toMatchObject({ ask: 2 })
+    expect(holder.tick(1_001)).toMatchObject({ sequence: 2 })
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     node.tick(1_000)
     node.requestNow('r1')
     node.requestNow('r2')
-    expect(node.tick(1_001).asks).toHaveLength(1)
+    expect(node.tick(1_001).requests).toHaveLength(1)
   })
 
   test('a lease becomes valid once its index is applied', () => {
@@ -181,8 +181,8 @@ describe('a match lease holder', () => {
   test('a refusal does not end the current lease', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     holder.handleResponse(granted(holder.tick(0)!, 5, 1_500), 10)
-    const { ask: number } = holder.tick(300)!
-    const refused = { type: 'refused', holder: 'a', incarnation: 1, ask: number, reason: 'not-ready' } as const
+    const { sequence: number } = holder.tick(300)!
+    const refused = { type: 'refused', holder: 'a', incarnation: 1, sequence: number, reason: 'not-ready' } as const
     holder.handleResponse(refused, 310)
     expect(holder.holds(1_499)).toBe(true)
   })
@@ -192,7 +192,7 @@ describe('a match lease holder', () => {
     const first = holder.tick(0)!
     holder.handleResponse(granted({ ...first, incarnation: 1 }, 5, 1_500), 1)
     holder.handleResponse(granted({ ...first, holder: 'b' }, 5, 1_500), 1)
-    holder.handleResponse(granted({ ...first, ask: 2 }, 5, 1_500), 1)
+    holder.handleResponse(granted({ ...first, sequence: 2 }, 5, 1_500), 1)
     expect(holder.holds(2)).toBe(false)
     holder.handleResponse(granted(first, 5, 100), 2)
     holder.handleResponse(granted(first, 5, 1_500), 3)
@@ -229,7 +229,7 @@ describe('a match lease holder', () => {
 describe('the node lease leader', () => {
   test('fences a node when its lease expires, and does not reverse that', () => {
     const leader = readyNodes()
-    const first = leader.handleRequest(ask(1, 'n1'), 100_000)
+    const first = leader.handleRequest(leaseRequest(1, 'n1'), 100_000)
     expect(first).toMatchObject({ type: 'granted', forMs: 10_000 })
     leader.attached('n1', 1)
     expect(leader.mayAttach('n1', 1, 109_999)).toBe(true)
@@ -238,7 +238,7 @@ describe('the node lease leader', () => {
     expect(leader.held(109_999)).toBe(true)
     expect(leader.toFence(110_000)).toEqual([{ host: 'n1', incarnation: 1 }])
     leader.confirmed(110_000)
-    expect(leader.handleRequest(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'refused', reason: 'fenced' })
+    expect(leader.handleRequest(leaseRequest(2, 'n1'), 110_000)).toMatchObject({ type: 'refused', reason: 'fenced' })
     expect(leader.mayAttach('n1', 1, 110_000)).toBe(false)
     expect(leader.toFence(110_500)).toEqual([{ host: 'n1', incarnation: 1 }])
     leader.detached('n1', 1)
@@ -246,17 +246,17 @@ describe('the node lease leader', () => {
     leader.fenced('n1', 1)
     expect(leader.toFence(110_500)).toEqual([])
     expect(leader.held(110_500)).toBe(false)
-    expect(leader.handleRequest(ask(3, 'n1'), 110_500)).toMatchObject({ type: 'refused', reason: 'fenced' })
-    expect(leader.handleRequest(ask(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(leaseRequest(3, 'n1'), 110_500)).toMatchObject({ type: 'refused', reason: 'fenced' })
+    expect(leader.handleRequest(leaseRequest(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
   })
 
   test('a new incarnation of a node fences the old one immediately', () => {
     const leader = readyNodes()
-    leader.handleRequest(ask(1, 'n1'), 100_000)
+    leader.handleRequest(leaseRequest(1, 'n1'), 100_000)
     leader.attached('n1', 1)
-    expect(leader.handleRequest(ask(1, 'n1', 0, 2), 100_100)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(leaseRequest(1, 'n1', 0, 2), 100_100)).toMatchObject({ type: 'granted' })
     expect(leader.toFence(100_100)).toEqual([{ host: 'n1', incarnation: 1 }])
-    expect(leader.handleRequest(ask(2, 'n1'), 100_200)).toMatchObject({ type: 'refused', reason: 'fenced' })
+    expect(leader.handleRequest(leaseRequest(2, 'n1'), 100_200)).toMatchObject({ type: 'refused', reason: 'fenced' })
     leader.fenced('n1', 1)
     expect(leader.toFence(100_300)).toEqual([])
     expect(leader.mayAttach('n1', 2, 100_300)).toBe(true)
@@ -267,7 +267,7 @@ describe('the node lease leader', () => {
 
   test('an attach of the old incarnation that is applied after the new one appeared is fenced too', () => {
     const leader = readyNodes()
-    leader.handleRequest(ask(1, 'n1', 0, 2), 100_000)
+    leader.handleRequest(leaseRequest(1, 'n1', 0, 2), 100_000)
     leader.attached('n1', 1)
     leader.attached('n1', 1)
     expect(leader.toFence(100_000)).toEqual([{ host: 'n1', incarnation: 1 }])
@@ -292,29 +292,29 @@ describe('the node lease leader', () => {
 
   test('a node without sessions is forgotten, not fenced', () => {
     const leader = readyNodes()
-    leader.handleRequest(ask(1, 'n1'), 100_000)
+    leader.handleRequest(leaseRequest(1, 'n1'), 100_000)
     leader.attached('n1', 1)
     leader.detached('n1', 1)
     expect(leader.toFence(110_000)).toEqual([])
     leader.confirmed(110_000)
-    expect(leader.handleRequest(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(leaseRequest(2, 'n1'), 110_000)).toMatchObject({ type: 'granted' })
   })
 
   test('a leader that stalled restarts its timeouts', () => {
     const leader = readyNodes()
-    leader.handleRequest(ask(1, 'n1'), 100_000)
+    leader.handleRequest(leaseRequest(1, 'n1'), 100_000)
     leader.attached('n1', 1)
     leader.clockStalled(120_000)
     expect(leader.toFence(129_999)).toEqual([])
-    expect(leader.handleRequest(ask(2, 'n1'), 120_000)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+    expect(leader.handleRequest(leaseRequest(2, 'n1'), 120_000)).toMatchObject({ type: 'refused', reason: 'not-ready' })
     expect(leader.toFence(130_000)).toHaveLength(1)
   })
 
   test('refuses requests with old boundaries, and waits out the leases of a merged neighbour', () => {
     const leader = readyNodes()
     leader.bounded(2)
-    expect(leader.handleRequest(ask(1, 'n1'), 100_000)).toMatchObject({ type: 'refused', reason: 'version' })
-    expect(leader.handleRequest({ ...ask(2, 'n1'), version: 2 }, 100_000)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(leaseRequest(1, 'n1'), 100_000)).toMatchObject({ type: 'refused', reason: 'version' })
+    expect(leader.handleRequest({ ...leaseRequest(2, 'n1'), version: 2 }, 100_000)).toMatchObject({ type: 'granted' })
     leader.adopt([{ host: 'n2', incarnation: 4 }], 3, 105_000)
     expect(leader.toFence(114_999)).toEqual([])
     expect(leader.nextMs(105_000)).toBe(115_000)
@@ -327,7 +327,7 @@ describe('a node lease holder', () => {
     const node = new NodeHolder('n1', 1, NODE)
     expect(node.nextMs()).toBeNull()
     node.enter('r1', 1)
-    const first = node.tick(0).asks[0]!.ask
+    const first = node.tick(0).requests[0]!.request
     expect(first).toMatchObject({ holder: 'n1', incarnation: 1, version: 1 })
     expect(node.holds('r1', 0)).toBe(false)
     node.handleResponse('r1', granted(first, 0, 10_000), 100)
@@ -339,7 +339,7 @@ describe('a node lease holder', () => {
     expect(node.tick(8_000).close).toEqual(['r1'])
     expect(node.tick(8_001).close).toEqual([])
     // A new lease makes the range usable again, but the closed connections stay closed.
-    const next = node.tick(10_000).asks[0]!.ask
+    const next = node.tick(10_000).requests[0]!.request
     node.handleResponse('r1', granted(next, 0, 10_000), 10_100)
     expect(node.holds('r1', 10_100)).toBe(true)
   })
@@ -347,7 +347,7 @@ describe('a node lease holder', () => {
   test('a grant that arrives too late to use is ignored', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
-    const first = node.tick(0).asks[0]!.ask
+    const first = node.tick(0).requests[0]!.request
     node.handleResponse('r1', granted(first, 0, 10_000), 8_500)
     expect(node.holds('r1', 8_500)).toBe(false)
     expect(node.tick(8_500).close).toEqual([])
@@ -357,19 +357,25 @@ describe('a node lease holder', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     node.enter('r2', 1)
-    const { asks } = node.tick(0)
-    for (const { range, ask: each } of asks) node.handleResponse(range, granted(each, 0, 10_000), 10)
-    const again = node.tick(2_000).asks
-    const refused = { type: 'refused', holder: 'n1', incarnation: 1, ask: again[0]!.ask.ask, reason: 'fenced' } as const
+    const { requests } = node.tick(0)
+    for (const { range, request: each } of requests) node.handleResponse(range, granted(each, 0, 10_000), 10)
+    const again = node.tick(2_000).requests
+    const refused = {
+      type: 'refused',
+      holder: 'n1',
+      incarnation: 1,
+      sequence: again[0]!.request.sequence,
+      reason: 'fenced',
+    } as const
     expect(node.handleResponse('r1', refused, 2_010)).toEqual(['r1', 'r2'])
     expect([node.state, node.mayAcknowledge, node.holds('r2', 2_010)]).toEqual(['fenced', false, false])
-    expect(node.tick(4_000)).toEqual({ asks: [], close: [] })
-    node.handleResponse('r2', granted(again[1]!.ask, 0, 10_000), 4_000)
+    expect(node.tick(4_000)).toEqual({ requests: [], close: [] })
+    node.handleResponse('r2', granted(again[1]!.request, 0, 10_000), 4_000)
     expect(node.holds('r2', 4_000)).toBe(false)
     expect(() => node.reincarnate(1)).toThrow('not after')
     node.reincarnate(2)
     expect([node.state, node.incarnation, node.mayAcknowledge]).toEqual(['registering', 2, false])
-    for (const { range, ask: each } of node.tick(4_000).asks)
+    for (const { range, request: each } of node.tick(4_000).requests)
       node.handleResponse(range, granted(each, 0, 10_000), 4_010)
     expect(node.holds('r1', 4_010)).toBe(true)
     expect(node.mayAcknowledge).toBe(false)
@@ -386,30 +392,30 @@ describe('a node lease holder', () => {
   test('keeps its current lease after any other refusal', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
-    node.handleResponse('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
-    const { ask: number } = node.tick(2_000).asks[0]!.ask
-    const refused = { type: 'refused', holder: 'n1', incarnation: 1, ask: number, reason: 'version' } as const
+    node.handleResponse('r1', granted(node.tick(0).requests[0]!.request, 0, 10_000), 10)
+    const { sequence: number } = node.tick(2_000).requests[0]!.request
+    const refused = { type: 'refused', holder: 'n1', incarnation: 1, sequence: number, reason: 'version' } as const
     expect(node.handleResponse('r1', refused, 2_010)).toEqual([])
     expect(node.holds('r1', 7_999)).toBe(true)
     node.enter('r1', 2)
-    expect(node.tick(4_000).asks[0]!.ask.version).toBe(2)
+    expect(node.tick(4_000).requests[0]!.request.version).toBe(2)
   })
 
   test('a split inherits the lease, and leaving a range or a clock stall drops it', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
-    node.handleResponse('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
+    node.handleResponse('r1', granted(node.tick(0).requests[0]!.request, 0, 10_000), 10)
     node.enter('r2', 2, 'r1')
     expect(node.holds('r2', 7_999)).toBe(true)
     expect(node.tick(8_000).close).toEqual(['r1', 'r2'])
     node.enter('r3', 1)
-    node.handleResponse('r3', granted(node.tick(8_000).asks[0]!.ask, 0, 10_000), 8_010)
+    node.handleResponse('r3', granted(node.tick(8_000).requests[0]!.request, 0, 10_000), 8_010)
     expect(node.holds('r3', 8_010)).toBe(true)
     expect(node.clockStalled()).toEqual(['r3'])
     expect(node.holds('r3', 8_010)).toBe(false)
     node.leave('r3')
     expect(node.holds('r3', 8_010)).toBe(false)
-    expect(node.handleResponse('r3', granted(ask(1, 'n1'), 0, 10_000), 8_011)).toEqual([])
+    expect(node.handleResponse('r3', granted(leaseRequest(1, 'n1'), 0, 10_000), 8_011)).toEqual([])
   })
 })
 
@@ -436,12 +442,12 @@ describe('lease coverage of the keys of a tenant', () => {
   })
 })
 
-function ask(number: number, holder = 'a', applied = 0, incarnation = 1): LeaseRequest {
-  return { holder, incarnation, ask: number, applied, version: 1 }
+function leaseRequest(number: number, holder = 'a', applied = 0, incarnation = 1): LeaseRequest {
+  return { holder, incarnation, sequence: number, applied, version: 1 }
 }
 
-function granted({ holder, incarnation, ask: number }: LeaseRequest, index: number, forMs: number): LeaseResponse {
-  return { type: 'granted', holder, incarnation, ask: number, index, forMs }
+function granted({ holder, incarnation, sequence: number }: LeaseRequest, index: number, forMs: number): LeaseResponse {
+  return { type: 'granted', holder, incarnation, sequence: number, index, forMs }
 }
 
 function readyLeader(options = EXACT): MatchLeader {

@@ -63,7 +63,7 @@ interface Node {
 }
 
 type Message =
-  | { ask: LeaseRequest }
+  | { request: LeaseRequest }
   | { answer: LeaseResponse }
   | { attach: string; incarnation: number; connection: string }
   | { attached: string; connection: string }
@@ -186,9 +186,9 @@ export class NodeWorld implements MemberHooks {
     const nowMs = this.group.clock(member)
     const node = this.#nodes.get(member)
     if (node !== undefined) {
-      const { asks, close } = node.holder.tick(nowMs)
+      const { requests, close } = node.holder.tick(nowMs)
       if (close.length > 0) this.#close(node)
-      for (const { ask } of asks) this.#sendToReplicas(member, { ask })
+      for (const { request } of requests) this.#sendToReplicas(member, { request })
       return
     }
     const { leader, proposedMs } = this.#replicas.get(member)!
@@ -210,8 +210,8 @@ export class NodeWorld implements MemberHooks {
   #serve(member: Member, { leader, sessions }: Replica, from: string, message: Message): void {
     if (leader === null || !this.#ready.has(member)) return
     const nowMs = this.group.clock(member)
-    if ('ask' in message) {
-      this.group.send(member, from, { answer: leader.handleRequest(message.ask, nowMs) } satisfies Message)
+    if ('request' in message) {
+      this.group.send(member, from, { answer: leader.handleRequest(message.request, nowMs) } satisfies Message)
     } else if ('attach' in message) {
       if (!leader.mayAttach(from, message.incarnation, nowMs)) return
       const now = sessions.attached.get(message.attach)

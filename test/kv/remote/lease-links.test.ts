@@ -9,11 +9,11 @@ afterEach(stopAll)
 
 const who = { holder: 'n1', incarnation: 2 ** 50 + 1 }
 const MESSAGES: MatchMessage[] = [
-  { type: 'ask', ask: { ...who, ask: 7, applied: 2 ** 40, version: 3 } },
-  { type: 'answer', answer: { type: 'granted', ...who, ask: 7, index: 12, forMs: 1470.29 } },
-  { type: 'answer', answer: { type: 'refused', ...who, ask: 8, reason: 'not-ready' } },
-  { type: 'answer', answer: { type: 'refused', ...who, ask: 9, reason: 'version' } },
-  { type: 'answer', answer: { type: 'refused', ...who, ask: 9, reason: 'fenced' } },
+  { type: 'request', request: { ...who, sequence: 7, applied: 2 ** 40, version: 3 } },
+  { type: 'answer', answer: { type: 'granted', ...who, sequence: 7, index: 12, forMs: 1470.29 } },
+  { type: 'answer', answer: { type: 'refused', ...who, sequence: 8, reason: 'not-ready' } },
+  { type: 'answer', answer: { type: 'refused', ...who, sequence: 9, reason: 'version' } },
+  { type: 'answer', answer: { type: 'refused', ...who, sequence: 9, reason: 'fenced' } },
   { type: 'applied', report: { ...who, applied: 13 } },
 ]
 
