@@ -122,8 +122,8 @@ export class InboxClient implements Inbox {
   constructor({ ranges, observer, clock, defer, log, node, others, leases, isOpen = () => false }: InboxClientOptions) {
     this.#isOpen = isOpen
     this.#leases = leases ?? null
-    this.lease = leases?.front ?? NO_LEASES
-    this.#ownership = new SessionOwnership({ ranges, clock, leases: leases?.front ?? null })
+    this.lease = leases?.holder ?? NO_LEASES
+    this.#ownership = new SessionOwnership({ ranges, clock, leases: leases?.holder ?? null })
     this.#ranges = ranges
     this.#observer = observer
     this.stored = observer.stored
@@ -140,14 +140,14 @@ export class InboxClient implements Inbox {
       node,
       watches,
       lease: this.lease,
-      nodeIncarnation: () => leases?.front.incarnation ?? 1,
+      nodeIncarnation: () => leases?.holder.incarnation ?? 1,
       covers: (key) => observer.covers(key),
       expired: (key, count) => this.#countDropped(key, 'expired', count),
       undelivered: (key, count) => this.#countDropped(key, 'offline', count),
       closed: (feed) => this.#forget(feed),
       isMember: (group, connection) => observer.memberFeed(group, connection) !== undefined,
       countClosing: (count) => {
-        if (leases !== undefined) leases.front.owners.changing += count
+        if (leases !== undefined) leases.holder.owners.changing += count
       },
     })
     this.#confirmer = new SubscriptionConfirmer({
@@ -254,7 +254,7 @@ export class InboxClient implements Inbox {
   }
 
   async ready(key: InboxKey, msMax: number): Promise<void> {
-    await this.#leases?.front.ready(startOf(key), msMax)
+    await this.#leases?.holder.ready(startOf(key), msMax)
   }
 
   async remove(key: InboxKey, incarnation?: number): Promise<boolean> {
@@ -460,13 +460,13 @@ export class InboxClient implements Inbox {
   }
 
   stats(led?: ReadonlySet<string>): InboxStats {
-    const { front, leaders } = this.#leases ?? { front: null, leaders: null }
+    const { holder, leaders } = this.#leases ?? { holder: null, leaders: null }
     return {
       ...this.#observer.stats(led),
       watching: this.#scheduler.watching,
-      leasesHeld: front?.held ?? 0,
-      leaseClosed: front?.closed ?? 0,
-      selfFenced: front?.fenced ?? 0,
+      leasesHeld: holder?.held ?? 0,
+      leaseClosed: holder?.closed ?? 0,
+      selfFenced: holder?.fenced ?? 0,
       fences: leaders?.fences ?? 0,
       fencedSessions: leaders?.sessions ?? 0,
     }

@@ -74,6 +74,6 @@ export function createInbox(options: InboxOptions): Inbox & { readonly stored: I
   const { watch } = leases.leaders
   const ranges = options.serve(inboxCoprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const client: InboxClient = new InboxClient({ ranges, observer, clock, defer, log, node, others, leases, isOpen })
-  leases.front.renew = (incarnation) => client.renewed(incarnation)
+  leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return client
 }

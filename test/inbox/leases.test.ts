@@ -37,7 +37,7 @@ class Clocks extends TestClock {
 }
 
 /** One lease-holding node. The test acts as the leader of its ranges. */
-class Front {
+class HolderFixture {
   readonly clock = new Clocks()
   readonly requests: { range: string; request: LeaseRequest }[] = []
   readonly commands: Command[] = []
@@ -132,145 +132,148 @@ const code = (promise: Promise<void>) =>
 
 describe('a lease holder', () => {
   test('registers its incarnation, and closes its connections before its lease ends', () => {
-    const front = new Front()
-    front.grant()
-    expect(front.commands).toMatchObject([{ type: 'enter', node: 'n1', incarnation: 5 }])
-    front.owns('c', 'x')
-    front.pass(8_500)
-    expect(front.lost).toEqual([])
-    front.pass(500)
-    expect(front.lost).toEqual(['c'])
-    expect(front.leases.holds(Buffer.from('x'))).toBe(false)
-    expect(front.leases.closed).toBe(1)
+    const fixture = new HolderFixture()
+    fixture.grant()
+    expect(fixture.commands).toMatchObject([{ type: 'enter', node: 'n1', incarnation: 5 }])
+    fixture.owns('c', 'x')
+    fixture.pass(8_500)
+    expect(fixture.lost).toEqual([])
+    fixture.pass(500)
+    expect(fixture.lost).toEqual(['c'])
+    expect(fixture.leases.holds(Buffer.from('x'))).toBe(false)
+    expect(fixture.leases.closed).toBe(1)
   })
 
   test('that was paused closes its connections at the first lease check, not at its next tick', () => {
-    const front = new Front()
-    front.grant()
-    front.owns('c', 'x')
-    front.clock.nowMs += 8_700
-    front.leases.check(front.clock.monotonic())
-    expect(front.lost).toEqual([])
-    front.clock.nowMs += 200
-    front.leases.check(front.clock.monotonic())
-    expect(front.lost).toEqual(['c'])
+    const fixture = new HolderFixture()
+    fixture.grant()
+    fixture.owns('c', 'x')
+    fixture.clock.nowMs += 8_700
+    fixture.leases.check(fixture.clock.monotonic())
+    expect(fixture.lost).toEqual([])
+    fixture.clock.nowMs += 200
+    fixture.leases.check(fixture.clock.monotonic())
+    expect(fixture.lost).toEqual(['c'])
   })
 
   test('closes its connections after a machine suspend, which the monotonic clock does not show', () => {
-    const front = new Front()
-    front.grant()
-    front.owns('c', 'x')
-    front.clock.nowMs += 20_000
-    front.clock.jumpedMs += 20_000
-    front.clock.sleptMs += 20_000
-    front.leases.tick()
-    expect(front.lost).toEqual(['c'])
+    const fixture = new HolderFixture()
+    fixture.grant()
+    fixture.owns('c', 'x')
+    fixture.clock.nowMs += 20_000
+    fixture.clock.jumpedMs += 20_000
+    fixture.clock.sleptMs += 20_000
+    fixture.leases.tick()
+    expect(fixture.lost).toEqual(['c'])
   })
 
   test.each([5_000, -5_000, 86_400_000])('keeps its connections when the wall clock steps by %i ms', (stepMs) => {
-    const front = new Front()
-    front.grant()
-    front.owns('c', 'x')
-    front.clock.nowMs += stepMs
-    front.clock.jumpedMs += stepMs
-    front.leases.tick()
-    expect(front.lost).toEqual([])
-    expect(front.leases.held).toBe(1)
+    const fixture = new HolderFixture()
+    fixture.grant()
+    fixture.owns('c', 'x')
+    fixture.clock.nowMs += stepMs
+    fixture.clock.jumpedMs += stepMs
+    fixture.leases.tick()
+    expect(fixture.lost).toEqual([])
+    expect(fixture.leases.held).toBe(1)
   })
 
   test('makes attaches wait for a lease, and rejects them if none is granted', async () => {
-    const front = new Front()
-    const first = code(front.leases.ready(Buffer.from('x'), 4_000))
-    front.grant()
+    const fixture = new HolderFixture()
+    const first = code(fixture.leases.ready(Buffer.from('x'), 4_000))
+    fixture.grant()
     expect(await first).toBe('ready')
-    front.pass(10_000)
-    const second = code(front.leases.ready(Buffer.from('x'), 4_000))
-    front.pass(4_000)
+    fixture.pass(10_000)
+    const second = code(fixture.leases.ready(Buffer.from('x'), 4_000))
+    fixture.pass(4_000)
     expect(await second).toBe('UNAVAILABLE')
   })
 
   test('that is fenced closes everything, takes a new incarnation, and attaches nothing until its routes are restored', async () => {
-    const front = new Front()
-    front.grant()
-    front.owns('c', 'x')
-    front.pass(1_000)
-    front.answer({ type: 'refused', reason: 'fenced' })
-    expect(front.lost).toEqual(['c'])
-    expect(front.leases.incarnation).toBe(6)
-    expect(front.renewed).toEqual([6])
-    front.pass(250)
-    front.grant()
-    expect(front.commands.at(-1)).toMatchObject({ type: 'enter', incarnation: 6 })
-    const attach = code(front.leases.ready(Buffer.from('x'), 4_000))
-    front.finishRenewal()
+    const fixture = new HolderFixture()
+    fixture.grant()
+    fixture.owns('c', 'x')
+    fixture.pass(1_000)
+    fixture.answer({ type: 'refused', reason: 'fenced' })
+    expect(fixture.lost).toEqual(['c'])
+    expect(fixture.leases.incarnation).toBe(6)
+    expect(fixture.renewed).toEqual([6])
+    fixture.pass(250)
+    fixture.grant()
+    expect(fixture.commands.at(-1)).toMatchObject({ type: 'enter', incarnation: 6 })
+    const attach = code(fixture.leases.ready(Buffer.from('x'), 4_000))
+    fixture.finishRenewal()
     expect(await attach).toBe('ready')
   })
 
   test('whose incarnation is already fenced takes the next one, until one is accepted', () => {
-    const front = new Front()
-    front.enterAnswer = 'fenced'
-    front.grant()
-    front.pass(250)
-    front.grant()
-    front.enterAnswer = 'done'
-    front.pass(250)
-    front.grant()
-    expect(front.leases.incarnation).toBe(7)
+    const fixture = new HolderFixture()
+    fixture.enterAnswer = 'fenced'
+    fixture.grant()
+    fixture.pass(250)
+    fixture.grant()
+    fixture.enterAnswer = 'done'
+    fixture.pass(250)
+    fixture.grant()
+    expect(fixture.leases.incarnation).toBe(7)
   })
 
   test('that is standalone keeps its lease whatever the clock does', () => {
-    const front = new Front()
-    front.lonely = true
-    front.leases.tick()
-    front.grant()
-    front.owns('c', 'x')
-    front.clock.nowMs += 100_000
-    front.leases.check(front.clock.monotonic())
-    front.leases.tick()
-    expect(front.leases.holds(Buffer.from('x'))).toBe(true)
-    expect(front.lost).toEqual([])
+    const fixture = new HolderFixture()
+    fixture.lonely = true
+    fixture.leases.tick()
+    fixture.grant()
+    fixture.owns('c', 'x')
+    fixture.clock.nowMs += 100_000
+    fixture.leases.check(fixture.clock.monotonic())
+    fixture.leases.tick()
+    expect(fixture.leases.holds(Buffer.from('x'))).toBe(true)
+    expect(fixture.lost).toEqual([])
   })
 
   test("uses the parent's lease for both halves of a split, and requests a lease for each", () => {
-    const front = new Front()
-    front.grant()
-    front.owns('left', 'a')
-    front.owns('right', 'z')
+    const fixture = new HolderFixture()
+    fixture.grant()
+    fixture.owns('left', 'a')
+    fixture.owns('right', 'z')
     // With only one half known, the owner of the other keys is unknown.
-    front.landscape = [range('r', 2, undefined, 'm')]
-    front.pass(1_000)
-    expect(front.leases.holds(Buffer.from('z'))).toBe(true)
-    front.landscape = [range('r', 2, undefined, 'm'), range('s', 2, 'm')]
-    front.requests.length = 0
-    front.pass(1_000)
-    expect(front.leases.holds(Buffer.from('z'))).toBe(true)
-    expect(new Set(front.requests.map(({ range: of, request }) => `${of}@${request.version}`))).toEqual(
+    fixture.landscape = [range('r', 2, undefined, 'm')]
+    fixture.pass(1_000)
+    expect(fixture.leases.holds(Buffer.from('z'))).toBe(true)
+    fixture.landscape = [range('r', 2, undefined, 'm'), range('s', 2, 'm')]
+    fixture.requests.length = 0
+    fixture.pass(1_000)
+    expect(fixture.leases.holds(Buffer.from('z'))).toBe(true)
+    expect(new Set(fixture.requests.map(({ range: of, request }) => `${of}@${request.version}`))).toEqual(
       new Set(['r@2', 's@2']),
     )
-    front.requests.length = 0
-    front.pass(1_000)
-    const rest = front.requests.splice(0).filter(({ range: of }) => of === 'r')
-    front.requests.push(...rest)
-    front.grant()
-    front.requests.length = 0
-    front.pass(6_500)
-    expect(front.lost).toEqual(['right'])
+    fixture.requests.length = 0
+    fixture.pass(1_000)
+    const rest = fixture.requests.splice(0).filter(({ range: of }) => of === 'r')
+    fixture.requests.push(...rest)
+    fixture.grant()
+    fixture.requests.length = 0
+    fixture.pass(6_500)
+    expect(fixture.lost).toEqual(['right'])
   })
 
   test('that stops sends exit to the ranges that it entered', async () => {
-    const front = new Front()
-    front.grant()
-    await front.leases.leave()
-    expect(front.commands.at(-1)).toMatchObject({ type: 'exit', node: 'n1', incarnation: 5 })
+    const fixture = new HolderFixture()
+    fixture.grant()
+    await fixture.leases.leave()
+    expect(fixture.commands.at(-1)).toMatchObject({ type: 'exit', node: 'n1', incarnation: 5 })
   })
 
   test('that stops with a session attached, or possibly attached, sends no exit and is left to be fenced', async () => {
-    for (const keep of [(front: Front) => front.owns('a', 'k'), ({ leases }: Front) => void leases.owners.changing++]) {
-      const front = new Front()
-      front.grant()
-      keep(front)
-      await front.leases.leave()
-      expect(front.commands.filter(({ type }) => type === 'exit')).toEqual([])
+    for (const keep of [
+      (fixture: HolderFixture) => fixture.owns('a', 'k'),
+      ({ leases }: HolderFixture) => void leases.owners.changing++,
+    ]) {
+      const fixture = new HolderFixture()
+      fixture.grant()
+      keep(fixture)
+      await fixture.leases.leave()
+      expect(fixture.commands.filter(({ type }) => type === 'exit')).toEqual([])
     }
   })
 })
@@ -295,40 +298,44 @@ describe('range descriptors of different ages', () => {
 })
 
 describe('a lease that is not renewed', () => {
-  function suspendedFront(): Front {
-    const front = new Front()
-    front.grant()
-    front.owns('c', 'k')
-    front.pass(2_250)
-    expect([...front.suspended]).toEqual([])
-    front.pass(250)
-    expect([...front.suspended]).toEqual(['c'])
-    return front
+  function suspendedFixture(): HolderFixture {
+    const fixture = new HolderFixture()
+    fixture.grant()
+    fixture.owns('c', 'k')
+    fixture.pass(2_250)
+    expect([...fixture.suspended]).toEqual([])
+    fixture.pass(250)
+    expect([...fixture.suspended]).toEqual(['c'])
+    return fixture
   }
 
   test('suspends connections until the next grant', () => {
-    const front = suspendedFront()
-    front.pass(4_000)
-    front.grant()
-    expect([[...front.suspended], front.lost]).toEqual([[], []])
+    const fixture = suspendedFixture()
+    fixture.pass(4_000)
+    fixture.grant()
+    expect([[...fixture.suspended], fixture.lost]).toEqual([[], []])
   })
 
   test('keeps a connection in the child of a split suspended until the parent, which knows of any fence, grants too', () => {
-    const front = suspendedFront()
-    front.landscape = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
-    front.pass(500)
-    front.requests.splice(0, Number.POSITIVE_INFINITY, ...front.requests.filter((request) => request.range === 'child'))
-    front.grant()
-    expect([...front.suspended]).toEqual(['c'])
-    front.pass(500)
-    front.grant()
-    expect([[...front.suspended], front.lost]).toEqual([[], []])
+    const fixture = suspendedFixture()
+    fixture.landscape = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
+    fixture.pass(500)
+    fixture.requests.splice(
+      0,
+      Number.POSITIVE_INFINITY,
+      ...fixture.requests.filter((request) => request.range === 'child'),
+    )
+    fixture.grant()
+    expect([...fixture.suspended]).toEqual(['c'])
+    fixture.pass(500)
+    fixture.grant()
+    expect([[...fixture.suspended], fixture.lost]).toEqual([[], []])
   })
 
   test('closes suspended connections if their range was split and merged again, which may have erased a fence', () => {
-    const front = suspendedFront()
-    front.landscape = [range('r', 3)]
-    front.pass(250)
-    expect(front.lost).toEqual(['c'])
+    const fixture = suspendedFixture()
+    fixture.landscape = [range('r', 3)]
+    fixture.pass(250)
+    expect(fixture.lost).toEqual(['c'])
   })
 })

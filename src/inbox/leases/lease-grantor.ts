@@ -33,7 +33,7 @@ interface Leadership {
    * The fenced nodes whose routes must still be removed, and up to which incarnation. Only the first range of the key
    * space tracks this.
    */
-  readonly owed: Map<string, { incarnation: number; underWay: boolean; againMs: number }>
+  readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
 
 interface Replica {
@@ -116,7 +116,7 @@ export class InboxLeaseGrantor {
   }
 
   /** Handles a node's lease request. There is no response if this node does not lead the range. */
-  handleRequest(range: string, request: LeaseRequest, reply: (answer: LeaseResponse) => void): void {
+  handleRequest(range: string, request: LeaseRequest, reply: (response: LeaseResponse) => void): void {
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
     const { clock } = this.#options
@@ -157,8 +157,8 @@ export class InboxLeaseGrantor {
     if (!isFence) return
     this.fences++
     const fields = { host: node, incarnation: fenced, range }
-    const what = `Node fenced after a restart or an expired lease: marking the persistent sessions of ${node} as offline`
-    this.#options.log.warn(fields, what)
+    const message = `Node fenced after a restart or an expired lease: marking the persistent sessions of ${node} as offline`
+    this.#options.log.warn(fields, message)
     this.#pollSoon()
   }
 
@@ -225,23 +225,23 @@ export class InboxLeaseGrantor {
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {
-      if (!owed.underWay && owed.againMs <= nowMs) this.#removeRoutes(node, owed, ranges)
+      if (!owed.inFlight && owed.retryAtMs <= nowMs) this.#removeRoutes(node, owed, ranges)
     }
   }
 
   #scheduleRouteRemoval(led: Leadership, node: string, incarnation: number): void {
     if (led.owed.get(node)?.incarnation === incarnation) return
-    led.owed.set(node, { incarnation, underWay: false, againMs: 0 })
+    led.owed.set(node, { incarnation, inFlight: false, retryAtMs: 0 })
     this.#pollSoon()
   }
 
   #removeRoutes(
     node: string,
-    owed: { incarnation: number; underWay: boolean; againMs: number },
+    owed: { incarnation: number; inFlight: boolean; retryAtMs: number },
     ranges: InboxRanges,
   ): void {
     const { incarnation } = owed
-    owed.underWay = true
+    owed.inFlight = true
     this.#options
       .nodeGone(node, incarnation)
       .then(() => ranges.mutate(FIRST_KEY, { type: 'routed', key: FIRST_KEY, node, incarnation }))
@@ -252,8 +252,8 @@ export class InboxLeaseGrantor {
         this.#options.log[isExpected ? 'debug' : 'warn']({ err: error, host: node }, message)
       })
       .finally(() => {
-        owed.underWay = false
-        owed.againMs = this.#options.clock.monotonic() + RETRY_MS
+        owed.inFlight = false
+        owed.retryAtMs = this.#options.clock.monotonic() + RETRY_MS
       })
   }
 }

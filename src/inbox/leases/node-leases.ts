@@ -21,7 +21,7 @@ const TICK_MS = 250
 /** Runs both sides of the lease protocol on this node: granting leases as a range leader, and holding its own. */
 export class NodeLeases {
   readonly leaders: InboxLeaseGrantor
-  readonly front: InboxLeaseHolder
+  readonly holder: InboxLeaseHolder
   readonly #clock: Clock
   #stopTick: () => void = () => {}
 
@@ -29,7 +29,7 @@ export class NodeLeases {
     const { node, incarnations, clock, log, ports } = options
     this.#clock = clock
     this.leaders = new InboxLeaseGrantor({ ...options, fastTakeover: () => ports.fastTakeover() })
-    this.front = new InboxLeaseHolder({
+    this.holder = new InboxLeaseHolder({
       node,
       incarnations,
       clock,
@@ -39,24 +39,24 @@ export class NodeLeases {
       slept: () => this.leaders.restartTimers(),
       requestLocally: (range, request, reply) => this.leaders.handleRequest(range, request, reply),
     })
-    this.leaders.onChange = () => this.front.onLeaderChange()
+    this.leaders.onChange = () => this.holder.onLeaderChange()
   }
 
   start(ranges: InboxRanges): void {
     this.leaders.start(ranges)
-    this.front.start(ranges)
+    this.holder.start(ranges)
     this.#tick()
   }
 
   async leave(): Promise<void> {
-    await this.front.leave()
+    await this.holder.leave()
     this.#stopTick()
     this.leaders.stop()
   }
 
   #tick(): void {
     this.#stopTick = this.#clock.after(TICK_MS, () => {
-      this.front.tick()
+      this.holder.tick()
       this.leaders.poll()
       this.#tick()
     })
