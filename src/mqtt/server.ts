@@ -289,6 +289,7 @@ export class MqttServer implements MetricSource {
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,
       nextConnectionId: () => `${run}-${++this.#nextConnection}`,
       checkAdmission: (tenant, clientId) => this.#checkAdmission(flapping, tenant, clientId),
+      nowMs: () => parts.clock.now(),
       stopping: () => this.#stopping,
       flapping,
     }

@@ -45,6 +45,8 @@ export interface MqttServices {
   counters: Counters
   traffic: TenantTraffic
   clock: Clock
+  /** Returns the milliseconds since the Unix epoch. Connections share this function instead of each creating a closure. */
+  nowMs: () => number
   hlc: HybridClock
   flushQueue: FlushQueue
   readScheduler: ReadScheduler

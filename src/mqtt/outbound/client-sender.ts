@@ -30,7 +30,7 @@ import {
  */
 const REDELIVERY_RETRY_MS = 1_000
 
-export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'router' | 'stopping'>
+export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'router' | 'stopping'>
 
 export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
   readonly version: ProtocolVersion
@@ -74,7 +74,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       queueBytesMax: settings!.queueBytesMax,
       target: output,
       traffic: this.traffic,
-      nowMs: () => this.#services.clock.now(),
+      nowMs: services.nowMs,
       dropped: (count, reason, topic, qos) => this.dropped(count, reason, topic, qos),
       watch: services.events,
       sent: (packet) => this.#services.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet),
