@@ -101,6 +101,27 @@ function checkDirection(path: string, target: string): string[] {
   return []
 }
 
+/**
+ * Finds import cycles, type imports included. `sources` maps each file's path to its text. Returns one path around each
+ * cycle that a depth-first search meets, so the result is empty only if there is none.
+ */
+export function checkCycles(sources: ReadonlyMap<string, string>): string[] {
+  const problems: string[] = []
+  const visited = new Set<string>()
+  const visit = (path: string, importers: readonly string[]): void => {
+    if (importers.includes(path)) {
+      problems.push(`import cycle: ${[...importers.slice(importers.indexOf(path)), path].join(' -> ')}`)
+    }
+    if (visited.has(path)) return
+    visited.add(path)
+    for (const specifier of new Set(importsOf(sources.get(path) ?? ''))) {
+      if (specifier.startsWith('.')) visit(resolvePath(path, specifier), [...importers, path])
+    }
+  }
+  for (const path of sources.keys()) visit(path, [])
+  return problems
+}
+
 /** Pure folders take time, randomness and I/O as inputs. */
 export function checkPurity(path: string, text: string): string[] {
   if (!PURE.some((folder) => path.startsWith(folder)) || PURE_EXCEPT.some((start) => path.startsWith(start))) return []

@@ -2,6 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { TABLE } from './telemetry/table.ts'
 import {
+  checkCycles,
   checkEnvironment,
   checkImports,
   checkPurity,
@@ -28,6 +29,15 @@ describe('the source tree', () => {
     const code = sources.filter((path) => path.endsWith('.ts'))
     expect(code.length).toBeGreaterThan(10)
     expect(code.flatMap((path) => checkSource(path, readFileSync(path, 'utf8')))).toEqual([])
+  })
+
+  test('src has no import cycle', () => {
+    const code = sources.filter((path) => path.endsWith('.ts'))
+    expect(checkCycles(new Map(code.map((path) => [path, readFileSync(path, 'utf8')])))).toEqual([])
+  })
+
+  test('src has no JavaScript files', () => {
+    expect(sources.filter((path) => /\.[cm]?js$/.test(path))).toEqual([])
   })
 
   test('test, bench and deploy have no focused tests or work markers', () => {
@@ -91,6 +101,32 @@ describe('planted violations of the layer table are caught', () => {
     expect(checkImports('src/mqtt/x.ts', "import { a } from '../kv/range/range.ts'\nimport b from 'ws'")).toEqual([])
     expect(checkImports('src/main.ts', "import { a } from './cli/index.ts'")).toEqual([])
     expect(checkImports('src/base/x.ts', "// as import { a } from '../kv/x.ts' would\n")).toEqual([])
+  })
+})
+
+describe('planted import cycles are caught', () => {
+  const tree = (last: string) =>
+    new Map([
+      ['src/kv/entry.ts', "import { a } from './a.ts'"],
+      ['src/kv/a.ts', "import { b } from './store/b.ts'\nimport { c } from './c.ts'"],
+      ['src/kv/store/b.ts', "import { c } from '../c.ts'"],
+      ['src/kv/c.ts', last],
+    ])
+
+  test.each([
+    "import { a } from './a.ts'",
+    "import type { A } from './a.ts'",
+    "export type { A } from './a.ts'",
+    "type A = import('./a.ts').A",
+    "const a = await import('./a.ts')",
+  ])('%s', (line) => {
+    expect(checkCycles(tree(line))).toEqual([
+      'import cycle: src/kv/a.ts -> src/kv/store/b.ts -> src/kv/c.ts -> src/kv/a.ts',
+    ])
+  })
+
+  test('two paths to one file, and an import in a comment, are not cycles', () => {
+    expect(checkCycles(tree("// import { a } from './a.ts'"))).toEqual([])
   })
 })
 
