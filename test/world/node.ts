@@ -151,10 +151,8 @@ export class Node {
         this.gossipTransport = new SimGossipTransport(it, machine, handlers)
         return this.gossipTransport
       },
-      lookup: () =>
-        new Promise((resolve) =>
-          process.clock().after(SEED_LOOKUP_MS, () => resolve({ seeds: [...seeds], missing: [], own: null })),
-        ),
+      lookup: (done) =>
+        process.clock().after(SEED_LOOKUP_MS, () => done({ seeds: [...seeds], missing: [], own: null })),
       freshClusterId: () => `cluster-${random.below(2 ** 31)}` as ClusterId,
     })
     this.peers = new LinkedPeers({

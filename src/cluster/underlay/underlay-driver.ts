@@ -58,7 +58,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
           this.#transport = new Transport({ clock, counters: this.#counters, sockets, keyring, handlers })
           return this.#transport
         },
-        lookup: () => this.#lookup(resolver),
+        lookup: (done) => void this.#lookup(resolver).then(done),
         freshClusterId: () => randomUUID() as string as ClusterId,
       }
       this.run(run, () => this.#logListening(ip, keyring.encrypts))

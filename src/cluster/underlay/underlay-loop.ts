@@ -56,8 +56,8 @@ export interface UnderlayRun {
   metadata: Metadata
   /** Creates the gossip transport, which must pass every packet that it receives to `handlers`. */
   connect(handlers: TransportHandlers): GossipTransport
-  /** Resolves the addresses of the seed nodes, and this node's own address. */
-  lookup(): Promise<Lookup>
+  /** Resolves the addresses of the seed nodes, and this node's own address, and calls `done` asynchronously. */
+  lookup(done: (found: Lookup) => void): void
   freshClusterId(): ClusterId
 }
 
@@ -118,11 +118,11 @@ export class UnderlayLoop implements UnderlayPort {
     const transport = run.connect({
       datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
       request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),
-      exchanged: (exchange, bytes) => this.#step({ type: 'exchanged', exchange, bytes }),
+      exchanged: (exchange, bytes) => this.step({ type: 'exchanged', exchange, bytes }),
       // Replayed packets are not logged, because networks duplicate packets in normal operation.
       refused: (fault, from) => fault !== 'replayed' && this.#membershipLog.refused(fault, from),
     })
-    const lag = new LagMeter(this.#options.clock, (lagMs) => this.#step({ type: 'lag', lagMs }))
+    const lag = new LagMeter(this.#options.clock, (lagMs) => this.step({ type: 'lag', lagMs }))
     this.#running = { core, transport, lookup: run.lookup, lag }
     lag.start()
     listening?.()
@@ -181,28 +181,28 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   sendPayload(to: HostId, payload: Uint8Array): void {
-    this.#step({ type: 'send', to, payload })
+    this.step({ type: 'send', to, payload })
   }
 
   setMetadata(metadata: Metadata): void {
     assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
-    this.#step({ type: 'update', metadata })
+    this.step({ type: 'update', metadata })
   }
 
   probeNext(host: HostId): void {
-    this.#step({ type: 'probe-next', host })
+    this.step({ type: 'probe-next', host })
   }
 
   /** Reports whether the node holds user data. A node with user data never abandons its cluster for another. */
   setUserData(present: boolean): void {
-    this.#step({ type: 'user-data', present })
+    this.step({ type: 'user-data', present })
   }
 
   /**
    * Call after a `formed` notice, once the new cluster has been initialized and persisted. Clears `cluster.founding`.
    */
   founded(): void {
-    this.#step({ type: 'founded' })
+    this.step({ type: 'founded' })
   }
 
   /** The membership state machine, or null while the loop is not running. */
@@ -242,7 +242,7 @@ export class UnderlayLoop implements UnderlayPort {
         cancel()
         resolve()
       }
-      this.#step({ type: 'leave', forever })
+      this.step({ type: 'leave', forever })
     })
   }
 
@@ -267,7 +267,7 @@ export class UnderlayLoop implements UnderlayPort {
 
   /** Passes a packet to the core. The core only counts rejected packets, so their sender is logged here. */
   #receive(input: Input, from: string): void {
-    this.#step(input)
+    this.step(input)
     if (this.#running === null) return
     const { foreignName, otherVersion } = this.#running.core.counters
     if (foreignName !== this.#refusalsSeen.foreignName) this.#membershipLog.refused('foreign-name', from)
@@ -275,7 +275,7 @@ export class UnderlayLoop implements UnderlayPort {
     this.#refusalsSeen = { foreignName, otherVersion }
   }
 
-  #step(input: Input): void {
+  protected step(input: Input): void {
     this.#running?.core.step(input, this.#options.clock.monotonic())
     this.#perform()
   }
@@ -288,23 +288,26 @@ export class UnderlayLoop implements UnderlayPort {
     for (const datagram of ready.datagrams) running.transport.send(datagram)
     for (const exchange of ready.exchanges) running.transport.exchange(exchange)
     for (const answer of ready.answers) running.transport.answer(answer)
-    if (ready.lookup) void this.#lookup(running)
+    if (ready.lookup) this.#lookup(running)
     this.#scheduleTick(running)
     this.#events.push(...ready.events)
     this.#dispatchEvents()
   }
 
-  async #lookup(running: Running): Promise<void> {
+  #lookup(running: Running): void {
     if (this.#lookingUp) return
     this.#lookingUp = true
-    const { seeds, missing, own } = await running.lookup()
+    running.lookup((found) => this.#onLookup(running, found))
+  }
+
+  #onLookup(running: Running, { seeds, missing, own }: Lookup): void {
     this.#lookingUp = false
     if (this.#running !== running) return
     if (missing.length > 0) this.#options.log.debug({ names: missing }, `Cannot resolve seeds: ${missing.join(', ')}`)
-    this.#step({ type: 'seeds', addresses: seeds, complete: missing.length === 0 })
+    this.step({ type: 'seeds', addresses: seeds, complete: missing.length === 0 })
     // The machine's IP address may have changed.
     if (this.#running === running && own !== null && own !== this.self.address)
-      this.#step({ type: 'update', address: own })
+      this.step({ type: 'update', address: own })
   }
 
   #scheduleTick(running: Running): void {
@@ -317,7 +320,7 @@ export class UnderlayLoop implements UnderlayPort {
     const { clock } = this.#options
     this.#cancelWake = clock.after(Math.max(0, Math.ceil(deadlineMs - clock.monotonic())), () => {
       this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.#step({ type: 'tick' })
+      this.step({ type: 'tick' })
     })
   }
 
@@ -381,7 +384,7 @@ export class UnderlayLoop implements UnderlayPort {
         'Cannot delete the data of the cluster that this node founded: not joining the existing cluster with the same name',
       )
     }
-    this.#step({ type: 'dissolved', done })
+    this.step({ type: 'dissolved', done })
   }
 }
 

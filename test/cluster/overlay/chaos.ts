@@ -61,7 +61,7 @@ export function runOverlayChaos(seed: number, membersMax: number, chaosMs: numbe
     lossPercent,
     writes,
     settledMs,
-    resets: overlay.sum((host) => host.core?.counters.resets ?? 0),
+    resets: overlay.sum((host) => host.counter('resets')),
     problems,
   }
 }

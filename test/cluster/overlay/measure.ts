@@ -31,8 +31,8 @@ export interface Cost {
 export function measureCost(seed: number, hosts: number, lossPercent: number, changes = 20): Cost {
   const overlay = quietOverlay({ seed, hosts, idLength: 36, network: { lossPercent } })
   const { cluster } = overlay
-  const sent = () => overlay.sum((host) => host.core.counters.payloadBytesSent)
-  const payloads = () => overlay.sum((host) => host.core.counters.payloadsSent)
+  const sent = () => overlay.sum((host) => host.counter('payload_sent_bytes'))
+  const payloads = () => overlay.sum((host) => host.counter('payloads_sent'))
   const idleMs = 1_000 * changes
   const [payloadsBefore, bytesBefore] = [payloads(), sent()]
   cluster.run(idleMs)
@@ -56,7 +56,7 @@ export function measureCost(seed: number, hosts: number, lossPercent: number, ch
     (value) => any().set('change', value),
     (value) =>
       overlay.hosts.every((host) =>
-        host.core.keys('change').some((key) => Buffer.from(key.value).toString() === value),
+        host.driver.keys.entries('change').some((key) => Buffer.from(key.value).toString() === value),
       ),
   )
   const [hintBytes, hintMs] = spread(

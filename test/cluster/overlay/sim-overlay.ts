@@ -1,21 +1,14 @@
 import type { HostId } from '../../../src/base/ids.ts'
-import {
-  type Input,
-  LAN,
-  OverlayCore,
-  type OverlayEvent,
-  type OverlayOptions,
-  type Write,
-} from '../../../src/cluster/overlay/core/index.ts'
-import { toMembershipInput } from '../../../src/cluster/overlay/membership-events.ts'
-import type { UnderlayEvent } from '../../../src/cluster/underlay/core/index.ts'
+import type { OverlayOptions, Write } from '../../../src/cluster/overlay/core/index.ts'
+import { Overlay } from '../../../src/cluster/overlay/index.ts'
+import type { Metadata } from '../../../src/cluster/underlay/index.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from '../underlay/sim-cluster.ts'
 
 export interface SimOverlayOptions extends SimClusterOptions {
   overlay?: Partial<OverlayOptions>
 }
 
-/** Runs the real overlay and underlay state machines in the simulated world. */
+/** Runs the real overlay and underlay drivers in the simulated world. */
 export class SimOverlay {
   readonly cluster: SimCluster
   readonly hosts: OverlayHost[]
@@ -71,7 +64,8 @@ export class SimOverlay {
 export class OverlayHost {
   readonly host: SimHost
   readonly overlay: SimOverlay
-  core!: OverlayCore
+  /** Undefined before the node's first start. */
+  driver!: Overlay
   /** The entries that the current process has written. */
   readonly truth = new Map<string, string>()
   /** The state rebuilt from the events that the current process has emitted. */
@@ -80,9 +74,6 @@ export class OverlayHost {
   misfit: string | null = null
   /** The error of this node's wall clock. */
   clockErrorMs = 0
-  #life = 0
-  #wakeAtMs = Number.POSITIVE_INFINITY
-  #cancelWake: () => void = () => {}
 
   constructor(overlay: SimOverlay, host: SimHost) {
     this.overlay = overlay
@@ -98,45 +89,69 @@ export class OverlayHost {
   }
 
   start(): void {
-    const { world } = this.overlay.cluster
-    const life = ++this.#life
     this.truth.clear()
     this.mirror.clear()
-    this.host.onEvent = () => {}
     this.host.start()
-    this.core = new OverlayCore(
-      {
-        options: { ...LAN, ...this.overlay.options.overlay },
-        random: world.random,
-        host: this.host.id,
-        life: this.host.underlay.self.life,
-      },
-      this.#now(),
-    )
-    for (const { id, life: other, state } of this.host.underlay.members()) {
-      if (state === 'alive' || state === 'suspect') this.step({ type: 'host-up', host: id, life: other })
-    }
-    this.host.onEvent = (event) => {
-      world.defer(() => {
-        if (life === this.#life && this.up) this.#onEvent(event)
+    const clock = this.host.clock()
+    this.driver = new Overlay({
+      underlay: this.host.loop,
+      clock: { ...clock, now: () => clock.now() + this.clockErrorMs },
+      random: this.overlay.cluster.world.random,
+      options: this.overlay.options.overlay ?? {},
+    })
+    this.driver.keys.watch('', (event) => {
+      const key = `k ${event.key} ${event.host}`
+      if (event.type === 'set') this.mirror.set(key, text(event.value))
+      else this.#mirrorDelete(key)
+    })
+    this.driver.hints.watch('', (event) => {
+      if (event.type === 'set') this.mirror.set(`h ${event.key}`, text(event.value))
+      else this.#mirrorDelete(`h ${event.key}`)
+    })
+    for (const agent of AGENTS) {
+      this.driver.agent(agent).watch((event) => {
+        if (event.type === 'left') return this.#mirrorDelete(`a ${agent} ${event.host}`)
+        const key = `a ${agent} ${event.member.host}`
+        if (this.mirror.has(key) !== (event.type === 'changed')) this.misfit ??= `${event.type} of ${key} does not fit`
+        this.mirror.set(key, valueIn(event.member.metadata))
       })
     }
-    this.#perform()
   }
 
   crash(): void {
-    this.#life++
-    this.#cancelWake()
-    this.#wakeAtMs = Number.POSITIVE_INFINITY
     this.host.crash()
   }
 
+  /** Returns the value of the metric `flockmq_overlay_NAME_total`, or 0 before the node's first start. */
+  counter(name: 'resets' | 'payloads_sent' | 'payload_sent_bytes'): number {
+    if (this.driver === undefined) return 0
+    const counters = new Map<string, number>()
+    this.driver.collect({ counter: (metric, _, value) => counters.set(metric, value), gauge() {}, histogram() {} })
+    const value = counters.get(`flockmq_overlay_${name}_total`)
+    if (value === undefined) throw new Error(`The overlay has no counter ${name}`)
+    return value
+  }
+
   write(write: Write): void {
-    if (write.type === 'join') this.truth.set(`a ${write.agent} ${this.id}`, text(write.metadata))
-    else if (write.type === 'leave') this.truth.delete(`a ${write.agent} ${this.id}`)
-    else if (write.type === 'set') this.truth.set(`k ${write.key} ${this.id}`, text(write.value))
-    else if (write.type === 'delete') this.truth.delete(`k ${write.key} ${this.id}`)
-    this.step(write)
+    const { keys, hints } = this.driver
+    switch (write.type) {
+      case 'join':
+        this.truth.set(`a ${write.agent} ${this.id}`, text(write.metadata))
+        return this.driver.agent(write.agent).join(new Map([['value', text(write.metadata)]]))
+      case 'leave':
+        this.truth.delete(`a ${write.agent} ${this.id}`)
+        return this.driver.agent(write.agent).leave()
+      case 'set':
+        this.truth.set(`k ${write.key} ${this.id}`, text(write.value))
+        return keys.set(write.key, write.value)
+      case 'delete':
+        this.truth.delete(`k ${write.key} ${this.id}`)
+        return keys.delete(write.key)
+      case 'set-hint':
+        return hints.set(write.key, write.value, write.ttlMs)
+      case 'delete-hint':
+        return hints.delete(write.key)
+    }
   }
 
   join(agent: string, metadata: string): void {
@@ -152,13 +167,8 @@ export class OverlayHost {
   }
 
   hint(key: string): string | null {
-    const value = this.core.hint(key)
+    const value = this.driver.hints.get(key)
     return value === null ? null : text(value)
-  }
-
-  step(input: Input): void {
-    this.core.step(input, this.#now())
-    this.#perform()
   }
 
   get truthLines(): string[] {
@@ -170,7 +180,7 @@ export class OverlayHost {
   }
 
   get hintLines(): string[] {
-    return lines(new Map(this.core.hints('').map(({ key, value }) => [`h ${key}`, text(value)])))
+    return lines(new Map(this.driver.hints.entries('').map(({ key, value }) => [`h ${key}`, text(value)])))
   }
 
   get mirrorLines(): string[] {
@@ -184,75 +194,24 @@ export class OverlayHost {
 
   #entries(): Map<string, string> {
     const entries = new Map<string, string>()
-    for (const { host, key, value } of this.core.keys('')) entries.set(`k ${key} ${host}`, text(value))
+    for (const { host, key, value } of this.driver.keys.entries('')) entries.set(`k ${key} ${host}`, text(value))
     for (const agent of AGENTS) {
-      for (const { host, metadata } of this.core.members(agent)) entries.set(`a ${agent} ${host}`, text(metadata))
+      for (const { host, metadata } of this.driver.agent(agent).members())
+        entries.set(`a ${agent} ${host}`, valueIn(metadata))
     }
     return entries
   }
 
-  #onEvent(event: UnderlayEvent): void {
-    if (event.type === 'payload') this.step({ type: 'payload', from: event.from, payload: event.payload })
-    else {
-      const input = toMembershipInput(event)
-      if (input !== null) this.step(input)
-    }
-  }
-
-  #perform(): void {
-    const { payloads, events } = this.core.ready()
-    for (const event of events) this.#mirror(event)
-    for (const { to, bytes: payload } of payloads) this.host.step({ type: 'send', to, payload })
-    this.#plan()
-  }
-
-  /** Applies an event to the mirror, and records it if it is inconsistent with earlier events. */
-  #mirror(event: OverlayEvent): void {
-    const key = mirrorKey(event)
-    const known = this.mirror.has(key)
-    const fits =
-      event.type === 'member-joined' ? !known : event.type === 'key-set' || event.type === 'hint-set' ? true : known
-    if (!fits) this.misfit ??= `${event.type} of ${key} does not fit`
-    switch (event.type) {
-      case 'member-joined':
-      case 'member-changed':
-        this.mirror.set(key, text(event.metadata))
-        return
-      case 'key-set':
-      case 'hint-set':
-        this.mirror.set(key, text(event.value))
-        return
-      default:
-        this.mirror.delete(key)
-    }
-  }
-
-  #plan(): void {
-    const deadline = this.core.deadlineMs()
-    if (deadline === this.#wakeAtMs) return
-    this.#cancelWake()
-    this.#wakeAtMs = deadline
-    if (deadline === Number.POSITIVE_INFINITY) return
-    const { cluster } = this.overlay
-    this.#cancelWake = cluster.world.clock.after(Math.max(0, deadline - cluster.now), () => {
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.step({ type: 'tick' })
-    })
-  }
-
-  #now(): { monotonicMs: number; wallMs: number } {
-    const { world } = this.overlay.cluster
-    return { monotonicMs: this.overlay.cluster.now, wallMs: world.clock.now() + this.clockErrorMs }
+  #mirrorDelete(key: string): void {
+    if (!this.mirror.delete(key)) this.misfit ??= `the deletion of ${key} does not fit`
   }
 }
 
 /** The agent names that the simulations use. */
 export const AGENTS = ['mqtt', 'dist', 'inbox']
 
-function mirrorKey(event: OverlayEvent): string {
-  if (event.type === 'hint-set' || event.type === 'hint-deleted') return `h ${event.key}`
-  if (event.type === 'key-set' || event.type === 'key-deleted') return `k ${event.key} ${event.host}`
-  return `a ${event.agent} ${event.host}`
+function valueIn(metadata: Metadata): string {
+  return metadata.get('value')!
 }
 
 function lines(map: ReadonlyMap<string, string>): string[] {

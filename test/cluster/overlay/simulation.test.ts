@@ -38,8 +38,8 @@ describe('nodes that join and fail', () => {
     again!.start()
     again!.set('range/1', 'new')
     const mixed = () =>
-      others.some(({ core }) => {
-        const found = core.keys('range/').filter(({ host }) => host === again!.id)
+      others.some(({ driver }) => {
+        const found = driver.keys.entries('range/').filter(({ host }) => host === again!.id)
         return found.some(({ value }) => Buffer.from(value).toString() === 'new') && found.length > 1
       })
     expect(overlay.cluster.until(() => mixed() || overlay.settled, 5_000, 5)).not.toBeNull()
@@ -94,7 +94,7 @@ describe('nodes that join and fail', () => {
     overlay.cluster.run(10_000)
     expect(others.every((host) => host.hint('x') === null)).toBe(true)
     others[0]!.setHint('x', 'right')
-    others[1]!.step({ type: 'set-hint', key: 'y', value: bytes('right'), ttlMs: 60_000 })
+    others[1]!.write({ type: 'set-hint', key: 'y', value: bytes('right'), ttlMs: 60_000 })
     overlay.cluster.run(5_000)
     expect(others.every((host) => host.hint('x') === 'right' && host.hint('y') === 'right')).toBe(true)
   })

@@ -1,14 +1,18 @@
+import type { Clock } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
-import {
-  type Address,
-  type ClusterId,
-  type Exchange,
-  LAN,
-  type Persistent,
-  type SwimOptions,
+import { silentLogger } from '../../../src/base/logging.ts'
+import type {
+  Address,
+  ClusterId,
+  Exchange,
+  Input,
+  Persistent,
+  SwimOptions,
   Underlay,
-  type UnderlayEvent,
+  UnderlayEvent,
 } from '../../../src/cluster/underlay/core/index.ts'
+import type { TransportHandlers } from '../../../src/cluster/underlay/shell/transport.ts'
+import { type GossipTransport, UnderlayLoop } from '../../../src/cluster/underlay/underlay-loop.ts'
 import type { NetworkOptions } from '../../sim/network.ts'
 import { World } from '../../sim/world.ts'
 
@@ -27,7 +31,7 @@ export interface SimClusterOptions {
   idLength?: number
 }
 
-/** Runs the real underlay state machines in the simulated world, with encoded datagrams and a model of TCP. */
+/** Runs the real underlay loops in the simulated world, with encoded datagrams and a model of TCP. */
 export class SimCluster {
   readonly world: World
   readonly hosts: SimHost[] = []
@@ -123,6 +127,17 @@ export class SimCluster {
 /** Number of datagrams that a socket buffers while its process is stalled. */
 const SOCKET_QUEUE_MAX = 256
 
+/** The production loop, with access to its state machine so that tests can inspect it and inject inputs. */
+class InspectableLoop extends UnderlayLoop {
+  override get core(): Underlay | null {
+    return super.core
+  }
+
+  override step(input: Input): void {
+    super.step(input)
+  }
+}
+
 export class SimHost {
   readonly cluster: SimCluster
   readonly index: number
@@ -135,15 +150,15 @@ export class SimHost {
   metadata = new Map<string, string>()
   underlay!: Underlay
   events: { atMs: number; event: UnderlayEvent }[] = []
-  /** Called for each event, as the layer above would be. */
-  onEvent: (event: UnderlayEvent) => void = () => {}
+  loop!: InspectableLoop
   /** When the current process started. */
   upSinceMs = 0
   /** If false, the test must reply to `dissolve` events itself. */
   answersDissolve = true
   #life = 0
-  #wakeAtMs = Number.POSITIVE_INFINITY
-  #cancelWake: () => void = () => {}
+  #handlers!: TransportHandlers
+  /** Timers that became due during a stall. */
+  #overdue = new Set<() => void>()
   #stalledUntilMs = 0
   #queue: (() => void)[] = []
   #requests = new Map<number, (bytes: Uint8Array | null) => void>()
@@ -165,39 +180,80 @@ export class SimHost {
     this.#queue = []
     this.#stalledUntilMs = 0
     this.#requests.clear()
-    this.disk = { ...this.disk, incarnation: this.disk.incarnation + 1 }
-    const seeds = this.#seeds()
-    this.underlay = new Underlay(
+    this.#overdue.clear()
+    const clusterName = options.clusterName?.(this.index) ?? 'test'
+    const clock = this.clock()
+    const seeds = () => this.#seeds().map((index) => this.cluster.hosts[index]?.address ?? addressOf(index))
+    const save = ({ incarnation, cluster, peers }: Persistent) => {
+      this.disk = { incarnation, cluster, peers }
+    }
+    const loop = new InspectableLoop(
       {
-        swim: { ...LAN, ...options.swim },
-        random: world.random,
-        clusterName: options.clusterName?.(this.index) ?? 'test',
+        clusterName,
         hostId: this.id,
-        incarnation: this.disk.incarnation,
-        startedMs: world.clock.now(),
+        seeds: seeds(),
+        expect: options.expect ?? 0,
+        userData: this.userData,
+        statePath: this.id,
+        // This simulation runs synchronously, so the reply to a `dissolve` event is injected instead: see below.
+        dissolve: () => new Promise(() => {}),
+        // Tests look for the `duplicate-id` event.
+        fatal: () => {},
+        log: silentLogger,
+        clock,
+        random: world.random,
+        swim: options.swim ?? {},
+      },
+      { writeNow: save, writeSoon: save, settled: async () => {} },
+    )
+    this.loop = loop
+    loop.on((event) => {
+      this.events.push({ atMs: this.cluster.now, event })
+      if (event.type === 'dissolve' && this.answersDissolve) {
+        clock.after(10, () => loop.step({ type: 'dissolved', done: true }))
+      }
+    })
+    loop.nextIncarnation({ clusterName, left: false, ...this.disk })
+    loop.run(
+      {
         address: this.address,
         metadata: this.metadata,
-        seeded: seeds.length > 0,
-        expect: options.expect ?? 0,
-        cluster: this.disk.cluster,
-        peers: this.disk.peers,
+        connect: (handlers) => this.#connect(handlers),
+        lookup: (done) => clock.after(2, () => done({ seeds: seeds(), missing: [], own: null })),
         freshClusterId: () => `c${this.index}-${world.random.below(1e9)}` as ClusterId,
-        userData: this.userData,
       },
-      this.cluster.now,
+      () => {
+        this.underlay = loop.core!
+      },
     )
-    world.network.attach(this.address, (from, bytes) => {
-      this.#arrives(() => this.step({ type: 'datagram', from: from as Address, bytes: bytes as Uint8Array }))
-    })
-    this.#perform()
+  }
+
+  /** Returns a clock for the current process. Its timers wait during a stall, and never fire after a crash. */
+  clock(): Clock {
+    const { clock } = this.cluster.world
+    const life = this.#life
+    return {
+      now: () => clock.now(),
+      monotonic: () => this.cluster.now,
+      after: (ms, callback) => {
+        const fire = () => callback()
+        const cancel = clock.after(ms, () => {
+          if (life !== this.#life) return
+          if (this.stalled) this.#overdue.add(fire)
+          else fire()
+        })
+        return () => {
+          cancel()
+          this.#overdue.delete(fire)
+        }
+      },
+    }
   }
 
   /** Kills the process. Its machine then resets incoming connections. */
   crash(): void {
     this.up = false
     this.#life++
-    this.#cancelWake()
-    this.#wakeAtMs = Number.POSITIVE_INFINITY
     this.cluster.world.network.detach(this.address)
   }
 
@@ -228,9 +284,8 @@ export class SimHost {
     return this.cluster.now < this.#stalledUntilMs
   }
 
-  step(input: Parameters<Underlay['step']>[0]): void {
-    this.underlay.step(input, this.cluster.now)
-    this.#perform()
+  step(input: Input): void {
+    this.loop.step(input)
   }
 
   sees(other: SimHost): string {
@@ -273,55 +328,30 @@ export class SimHost {
 
   /** Resumes after a stall in Node's order: timers first, then buffered packets. */
   #wake(): void {
-    this.step({ type: 'tick' })
+    for (const fire of this.#overdue) {
+      this.#overdue.delete(fire)
+      fire()
+    }
     const queue = this.#queue
     this.#queue = []
     for (const input of queue) input()
   }
 
-  #perform(): void {
-    const ready = this.underlay.ready()
-    const { network, clock } = this.cluster.world
-    if (ready.persist !== null) this.disk = { ...ready.persist }
-    for (const { to, bytes } of ready.datagrams) network.send(this.address, to, bytes)
-    for (const exchange of ready.exchanges) this.#exchange(exchange)
-    for (const { request, bytes } of ready.answers) {
-      this.#requests.get(request)?.(bytes)
-      this.#requests.delete(request)
-    }
-    if (ready.lookup) {
-      const addresses = this.#seeds().map((index) => this.cluster.hosts[index]!.address)
-      const life = this.#life
-      clock.after(2, () => {
-        if (life === this.#life) this.#arrives(() => this.step({ type: 'seeds', addresses, complete: true }))
-      })
-    }
-    for (const event of ready.events) {
-      this.events.push({ atMs: this.cluster.now, event })
-      this.onEvent(event)
-      if (event.type === 'dissolve' && this.answersDissolve) {
-        const life = this.#life
-        clock.after(10, () => {
-          if (life === this.#life) this.step({ type: 'dissolved', done: true })
-        })
-      }
-    }
-    this.#plan()
-  }
-
-  #plan(): void {
-    const deadline = this.underlay.deadlineMs()
-    if (deadline >= this.#wakeAtMs || deadline === Number.POSITIVE_INFINITY) return
-    this.#cancelWake()
-    this.#wakeAtMs = deadline
-    const life = this.#life
-    this.#cancelWake = this.cluster.world.clock.after(Math.max(0, deadline - this.cluster.now), () => {
-      if (life !== this.#life) return
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      if (this.stalled) return
-      if (this.underlay.deadlineMs() <= this.cluster.now) this.step({ type: 'tick' })
-      else this.#plan()
+  #connect(handlers: TransportHandlers): GossipTransport {
+    const { network } = this.cluster.world
+    this.#handlers = handlers
+    network.attach(this.address, (from, bytes) => {
+      this.#arrives(() => handlers.datagram(from as Address, bytes as Uint8Array))
     })
+    return {
+      send: ({ to, bytes }) => network.send(this.address, to, bytes),
+      exchange: (exchange) => this.#exchange(exchange),
+      answer: ({ request, bytes }) => {
+        this.#requests.get(request)?.(bytes)
+        this.#requests.delete(request)
+      },
+      close: async () => {},
+    }
   }
 
   /**
@@ -334,7 +364,7 @@ export class SimHost {
     const finish = (bytes: Uint8Array | null) => {
       if (over || life !== this.#life || !exchange.answered) return
       over = true
-      this.#arrives(() => this.step({ type: 'exchanged', exchange: exchange.exchange, bytes }))
+      this.#arrives(() => this.#handlers.exchanged(exchange.exchange, bytes))
     }
     world.clock.after(exchange.timeoutMs, () => finish(null))
     world.clock.after(this.#wayMs(1_000) + this.#wayMs(1_000) + this.#wayMs(200), () => {
@@ -343,7 +373,7 @@ export class SimHost {
       const machine = this.cluster.hosts.find((host) => host.address === exchange.to)
       if (machine !== undefined && !this.#reaches(machine)) return
       if (target === undefined) return finish(null)
-      target.#serve(exchange.bytes, (bytes) => {
+      target.#serve(this.address, exchange.bytes, (bytes) => {
         world.clock.after(this.#wayMs(200), () => {
           if (this.#reaches(target)) finish(bytes)
         })
@@ -351,11 +381,11 @@ export class SimHost {
     })
   }
 
-  #serve(bytes: Uint8Array, answer: (bytes: Uint8Array | null) => void): void {
+  #serve(from: Address, bytes: Uint8Array, answer: (bytes: Uint8Array | null) => void): void {
     const request = ++this.#request
     this.#arrives(() => {
       this.#requests.set(request, answer)
-      this.step({ type: 'request', request, bytes })
+      this.#handlers.request(request, bytes, from)
     })
   }
 
