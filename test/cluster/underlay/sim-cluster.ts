@@ -204,7 +204,7 @@ export class SimHost {
         random: world.random,
         swim: options.swim ?? {},
       },
-      { writeNow: save, writeSoon: save, settled: async () => {} },
+      { writeNow: save, writeInBackground: save, settled: async () => {} },
     )
     this.loop = loop
     loop.on((event) => {
