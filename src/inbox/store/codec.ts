@@ -375,17 +375,18 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
 }
 
 function readDedup(reader: RecordReader, hasFloor: boolean): Dedup {
-  const dedup = { publisher: reader.text() as InboxId, number: reader.varint() }
-  return hasFloor ? { ...dedup, floor: reader.varint() } : dedup
+  const publisher = reader.text() as InboxId
+  const number = reader.varint()
+  return hasFloor ? { publisher, number, floor: reader.varint() } : { publisher, number }
 }
 
 function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Message[]): Command {
   const at = { connection: reader.text(), node: reader.text(), nodeIncarnation: reader.varint() }
-  const head = { ...at, cleanStart: reader.u8() === 1 }
+  const cleanStart = reader.u8() === 1
   const expirySeconds = reader.varint()
   const will = reader.u8() === 0 ? null : { message: readMessageAt(reader, messages), delaySeconds: reader.varint() }
   const client = { user: reader.text(), address: reader.text(), protocol: reader.u8() as 3 | 4 | 5 }
-  return { type: 'attach', key, ...head, expirySeconds, will, ...client, limits: readLimits(reader) }
+  return { type: 'attach', key, ...at, cleanStart, expirySeconds, will, ...client, limits: readLimits(reader) }
 }
 
 function readMessageAt(reader: RecordReader, messages: readonly Message[]): Message {

@@ -191,8 +191,10 @@ export function readQueueState(reader: Reader, start: Uint8Array): QueueState | 
 }
 
 function headOf(start: Uint8Array, session: Session, queueState: QueueState): InboxHead {
+  const { tenant, inbox } = parseStart(start)
   return {
-    ...parseStart(start),
+    tenant,
+    inbox,
     incarnation: session.incarnation,
     connection: session.attached ? session.connection : null,
     node: session.attached ? session.node : null,

@@ -102,8 +102,17 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
 
 /** Builds the entry of a QoS 0 message that bypasses the queue. */
 export function unqueuedEntry(message: Message, { retain, subscriptionIds }: Omit<InsertTarget, 'inbox'>): FeedEntry {
-  const place = { sequence: 0, packetId: 0, dup: false, released: false }
-  return { ...place, qos: 0, message, retain, standing: false, subscriptionIds }
+  return {
+    sequence: 0,
+    packetId: 0,
+    dup: false,
+    released: false,
+    qos: 0,
+    message,
+    retain,
+    standing: false,
+    subscriptionIds,
+  }
 }
 
 /** Derives the packet id (1 to 32,767) from the sequence, so that it is the same after every resume. */

@@ -147,7 +147,8 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   queue.window =
     Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) + lookaheadOf(queue.limits.messagesMax, FIRST_CREDIT)
   inbox.queue.set(queue)
-  if (command.will !== null) inbox.will.set({ ...command.will, dueMs: 0 })
+  if (command.will !== null)
+    inbox.will.set({ message: command.will.message, delaySeconds: command.will.delaySeconds, dueMs: 0 })
 }
 
 function attachResponse(
@@ -180,7 +181,7 @@ export function detach(txn: InboxTxn, command: DetachCommand): Response {
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
   const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'
-  if (session.attached) detachSession(txn, inbox, session, { ...command, moment })
+  if (session.attached) detachSession(txn, inbox, session, { moment, ...command })
   return 'done'
 }
 
@@ -247,7 +248,7 @@ export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire'
 
 /** Applies a timer that came due on the leader. */
 export function due(txn: InboxTxn, command: DueCommand): Response {
-  disarm(txn, { ...command, start: command.key })
+  disarm(txn, { start: command.key, ...command })
   if (!isHere(txn, command.key)) return 'none'
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()

@@ -78,7 +78,7 @@ export function settleWill(
 ): void {
   const will = inbox.will.get()
   if (will === null) return
-  const decision = willDecision({ ...given, delaySeconds: will.delaySeconds })
+  const decision = willDecision({ delaySeconds: will.delaySeconds, ...given })
   if (will.dueMs > 0) disarm(txn, { dueMs: will.dueMs, kind: 'will', number: 0, start: inbox.key })
   if (decision === 'arm') {
     const dueMs = willDueMs(txn.nowMs, will.delaySeconds, given.expirySeconds)
@@ -91,7 +91,7 @@ export function settleWill(
   // If the connection was lost, its node has just authorized the will, so the user's permission need not be checked
   // again.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
-  fire(txn, inbox, incarnation, { ...will, user })
+  fire(txn, inbox, incarnation, { user, ...will })
 }
 
 /**

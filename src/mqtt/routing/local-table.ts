@@ -172,7 +172,7 @@ export class LocalTable {
       known.route.begin()
     }
     const count = activeMemberCount(known)
-    known.route.wait(done, (finished) => this.#change('add', { ...key, kind: 'group', count }, finished))
+    known.route.wait(done, (finished) => this.#change('add', groupRoute(key, count), finished))
   }
 
   leave(key: GroupName, client: Subscriber): void {
@@ -185,7 +185,7 @@ export class LocalTable {
     known.suspended.delete(client)
     this.#count(key.tenant, table, -1, -1)
     if (known.members.length === 0) table.groups.delete(name)
-    this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(known) })
+    this.#updateInBackground(groupRoute(key, activeMemberCount(known)))
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(key.tenant)
   }
 
@@ -195,7 +195,7 @@ export class LocalTable {
     if (group === undefined || group.suspended.has(client) === isSuspended) return
     if (isSuspended) group.suspended.add(client)
     else group.suspended.delete(client)
-    this.#updateInBackground({ ...key, kind: 'group', count: activeMemberCount(group) })
+    this.#updateInBackground(groupRoute(key, activeMemberCount(group)))
   }
 
   /** Registers all of this node's routes again, with versions starting at `first`. Rejects if one of them fails. */
@@ -213,7 +213,7 @@ export class LocalTable {
       for (const [name, known] of table.groups) {
         again.push((done) => {
           if (this.#tenants.get(tenant)?.groups.get(name) !== known) return done(null)
-          const route = { ...nameOfGroup(tenant, name), kind: 'group' as const, count: activeMemberCount(known) }
+          const route = groupRoute(nameOfGroup(tenant, name), activeMemberCount(known))
           known.route.begin()
           known.route.wait(done, (finished) => this.#change('add', route, finished))
         })
@@ -374,4 +374,8 @@ function nameOfGroup(tenant: TenantId, key: string): GroupName {
 function routeName(route: NodeRouteName): string {
   if (route.kind === 'node') return `${route.tenant}\0${route.filter}`
   return `${route.tenant}\0${groupKey(route.group, route.filter, route.ordered)}\0`
+}
+
+function groupRoute({ tenant, group, filter, ordered }: GroupName, count: number): NodeRouteName {
+  return { tenant, group, filter, ordered, kind: 'group', count }
 }

@@ -281,8 +281,8 @@ export class PersistentSubscriptions implements Subscriptions {
     }
     const { session } = this.#client
     const options = {
-      ...this.#feedOptions(),
       packetIds: this.#sender.outbound.groupIds,
+      ...this.#feedOptions(),
       // Unordered groups need no acknowledgement timeout, because any member can take the next message.
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
