@@ -11,7 +11,7 @@ function batchOf(stream: string): CommandBatch<string> {
 }
 
 /** Creates a queue for a fake range that accepts everything and stamps entries with the proposal time. */
-function proposals(): Proposals<string, string, never, never, never> {
+function proposals(): Proposals {
   const range = {
     check: () => null,
     propose: (_runs: unknown, _commands: unknown, nowMs: number) => ({ type: 'commands', nowMs }),
