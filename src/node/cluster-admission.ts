@@ -3,14 +3,19 @@ import { liveMembers } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
 
 const POLL_MS = 10
-/** How long a node waits to hear from any other member. The first node to start after a power cut hears from none. */
+/**
+ * How long a starting node waits for a message from any other member. The first node to start after a power cut
+ * receives none.
+ */
 const CONTACT_MS_MAX = 1_000
-/** How long it waits for its registration, which needs a quorum of the cluster's own range. */
+/**
+ * How long a starting node waits to be registered in the cluster, which needs a quorum of the cluster's metadata range.
+ */
 const REGISTRATION_MS_MAX = 8_000
 
 /**
- * Waits for the cluster's verdict on a starting node. The registration rejects a node that was decommissioned while it was
- * down, that lacks a feature which the cluster uses, or whose data directory is older than its last run.
+ * Waits until the cluster accepts or rejects a starting node. The cluster rejects a node that was decommissioned while
+ * it was down, that lacks a feature which the cluster uses, or whose data directory is older than its last run.
  */
 export async function waitForAdmission(
   underlay: UnderlayPort,
@@ -18,7 +23,7 @@ export async function waitForAdmission(
   clock: Clock,
 ): Promise<void> {
   const startedMs = clock.monotonic()
-  // There is no verdict to wait for outside a cluster, or in one that never had another member.
+  // A node that is not in a cluster, or whose cluster never had another member, need not wait to be accepted.
   while (!ranges.registered && underlay.cluster?.lonely === false) {
     const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= msMax) return

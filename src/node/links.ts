@@ -13,7 +13,7 @@ type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'
   certificateCheckMs?: number
 }
 
-/** The RPC port with the metrics of its certificates. */
+/** The node's RPC server, together with the metrics of its TLS certificates. */
 export type NodeRpc = Rpc & MetricSource
 
 /** Opens the rpc port as the configuration says, and reloads `rpc.tls` when its files change. */
@@ -45,7 +45,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
 }
 
 /**
- * Keeps the RPC peers in sync with gossip membership, and makes the underlay probe a node whose link breaks. Returns a
+ * Keeps the RPC peers in sync with gossip membership, and makes SWIM probe a node whose RPC link breaks. Returns a
  * function that stops both.
  */
 export function syncPeersWithMembership(underlay: UnderlayPort, peers: Peers): () => void {

@@ -48,7 +48,7 @@ export interface RangeNodeOptions {
   engine: Engine
   /** True if the disk has lost acknowledged writes. */
   lossy: boolean
-  /** Disk stall threshold. While a write takes longer, writes that need space are rejected. */
+  /** While a disk write has been in flight for longer than this many ms, writes that need space are rejected. */
   hangMs: number
   clock: ClusterClock
   random: Random
@@ -127,7 +127,10 @@ export class RangeNode implements MetricSource {
     return this.#metaBootstrap.done
   }
 
-  /** Call this after all services have been opened with {@link serve}. */
+  /**
+   * Starts the balancers, readiness checks and cluster registration. Call this after all services have been opened with
+   * {@link serve}.
+   */
   start(): void {
     this.balanceController.start()
     this.readiness.start()
@@ -165,7 +168,7 @@ export class RangeNode implements MetricSource {
     return new Set([...this.#membersIn('alive')].filter(isLinked))
   }
 
-  /** This node, and the members in one of `states` that are not rejected for their clock. */
+  /** Returns this node and the members in one of `states`, except those rejected for clock skew. */
   #membersIn(...states: MemberState[]): ReadonlySet<string> {
     const { underlay, peers } = this.#options.cluster
     const near = underlay.members().filter(({ id, state }) => states.includes(state) && !peers.clocks.apart.has(id))
@@ -176,7 +179,7 @@ export class RangeNode implements MetricSource {
     return this.store.led(service)
   }
 
-  /** The ports that a service's node leases use. */
+  /** Returns the messaging and cluster information that a service needs for its node leases. */
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
     return {
@@ -219,7 +222,7 @@ export class RangeNode implements MetricSource {
     return rules
   }
 
-  /** The faults of the local store. {@link readiness} also covers the state of the cluster. */
+  /** Returns the faults of the local store. {@link readiness} also covers the state of the cluster. */
   health(): HealthReason[] {
     return this.store.health()
   }
@@ -297,13 +300,13 @@ export class RangeNode implements MetricSource {
     })
   }
 
-  /** Opens the cluster's metadata range. The leader of that range establishes the cluster time. */
+  /** Opens the cluster's metadata range. The clock of that range's leader defines the cluster time. */
   #serveMeta(): MetaRanges {
     const { clock } = this.#options
     return this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
       commandBytes: () => META_RANGE_BYTES,
       watch: ({ group }) => ({
-        ledBy: () => {
+        leaderChanged: () => {
           if (group.leads) clock.establish()
         },
         applied: () => {},
@@ -393,8 +396,8 @@ export class RangeNode implements MetricSource {
     return this.#options.cluster.underlay.on((notice) => {
       if (notice.type === 'formed') this.#bootstrap()
       else if (notice.type === 'adopted') this.#metaBootstrap.start()
-      // Notify the store, so that ranges led by that node elect a new leader without waiting for a full election
-      // timeout.
+      // Notify the store of a suspected or dead node, so that ranges led by that node elect a new leader without
+      // waiting for a full election timeout.
       else if (notice.type === 'suspect' || notice.type === 'dead') this.store.suspect(notice.host.id)
     })
   }

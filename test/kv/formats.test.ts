@@ -70,9 +70,9 @@ const KEY: Format<Uint8Array> = { encode: copied, decode: null }
 
 const packets: EachType<Packet> = {
   raft: [{ type: 'raft', range: 'r1', message: { type: 'wake', from: 1, to: 2, term: 3 } }, '01080109027231010203'],
-  stranger: [{ type: 'stranger', range: 'r1', replica: 300 }, '010001027231ac02'],
-  introduction: [
-    { type: 'introduction', descriptor: DESCRIPTOR },
+  'descriptor-request': [{ type: 'descriptor-request', range: 'r1', replica: 300 }, '010001027231ac02'],
+  descriptor: [
+    { type: 'descriptor', descriptor: DESCRIPTOR },
     '0100021b02723105696e626f7802ac02010162000202733101010273320202',
   ],
   gone: [{ type: 'gone', range: 'r1', replica: 2 }, '01000302723102'],
@@ -95,8 +95,8 @@ const packets: EachType<Packet> = {
     },
     '0100070272310272320502011b02723105696e626f7802ac02010162000202733101010273320202ac0207026e6f',
   ],
-  audit: [{ type: 'audit', range: 'r1', index: 9, hash: 0xdeadbeef }, '01000802723109effdb6f50d'],
-  everywhere: [{ type: 'everywhere', range: 'r1', index: 300 }, '01000a027231ac02'],
+  checksum: [{ type: 'checksum', range: 'r1', index: 9, hash: 0xdeadbeef }, '01000802723109effdb6f50d'],
+  'replicated-index': [{ type: 'replicated-index', range: 'r1', index: 300 }, '01000a027231ac02'],
   damaged: [{ type: 'damaged', range: 'r1', replica: 2 }, '01000902723102'],
   snapshot: [
     { type: 'snapshot', service: 'retain', toSender: true, message: { type: 'credit', stream: 1, upTo: 9 } },

@@ -67,7 +67,7 @@ export class InboxLeaseGrantor {
     const replica: Replica = { watched, led: null }
     this.#replicas.set(watched.id, replica)
     return {
-      ledBy: () => this.#pollSoon(),
+      leaderChanged: () => this.#pollSoon(),
       split: () => this.#pollSoon(),
       merged: () => this.#pollSoon(),
       applied: () => {},

@@ -11,12 +11,12 @@ export interface LeasedReplicaContext {
   /** The store id, which identifies its replicas in the lease protocol. */
   readonly name: string
   readonly lease: LeaseOptions
-  /** Returns monotonic ms. If the machine was suspended, all leases are invalidated before it returns. */
+  /** Returns the monotonic time in ms. If the machine was suspended, all match leases are invalidated first. */
   now(): number
   send(to: string, range: string, message: MatchMessage): void
-  /** Called when a lease becomes valid or a range boundary changes. */
+  /** Called when a match lease becomes valid or a range boundary changes. */
   changed(): void
-  /** Called after each step of the replica, whose next deadline may have moved. */
+  /** Called after a replica's lease state machine has run, because its next deadline may have changed. */
   stepped(replica: LeasedReplica, nowMs: number): void
   released(replica: LeasedReplica, heldMs: number): void
   closed(replica: LeasedReplica): void
@@ -27,9 +27,15 @@ interface Held {
   sinceMs: number
 }
 
-/** Maximum number of entries per range whose responses are held back. Each entry can carry many commands. */
+/**
+ * Maximum number of log entries per range whose client responses wait for lease holders. Each entry can carry many
+ * commands.
+ */
 const HELD_MAX = 10_000
-/** Maximum lease requests queued while a quorum confirms the leadership. Each holder sends only a few. */
+/**
+ * Maximum lease requests queued while the leader confirms its leadership with a quorum. Each lease holder sends only a
+ * few.
+ */
 const PENDING_REQUESTS_MAX = 1_024
 
 /** Drives the match lease state machine of one replica: feeds it Raft events and carries out its effects. */
@@ -39,7 +45,7 @@ export class LeasedReplica implements ReplicaWatcher {
   readonly #machine: MatchReplica<Held>
   /** The term in which this replica leads, or null if it is not the leader. */
   #ledTerm: number | null = null
-  /** A quorum has acknowledged a heartbeat that was sent after this time. */
+  /** The leadership is confirmed as of this monotonic time: a quorum has acknowledged a heartbeat sent after it. */
   #confirmedMs = Number.NEGATIVE_INFINITY
   #confirming = false
   #invalidatedMs = Number.NEGATIVE_INFINITY
@@ -50,13 +56,13 @@ export class LeasedReplica implements ReplicaWatcher {
   #closed = false
 
   /** @param incarnation a number that no replica on this store has used before */
-  constructor(replica: WatchedReplica, home: LeasedReplicaContext, incarnation: number) {
+  constructor(replica: WatchedReplica, context: LeasedReplicaContext, incarnation: number) {
     const { range } = replica
     this.#replica = replica
-    this.#context = home
+    this.#context = context
     this.#boundary = range.descriptor
     this.#frozen = range.merge.frozen
-    const { name, lease } = home
+    const { name, lease } = context
     this.#machine = new MatchReplica({ name, incarnation, applied: range.applied.index, heldMax: HELD_MAX, lease })
   }
 
@@ -69,14 +75,14 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * While this range is frozen: the left range, which may already have absorbed it and whose lease must therefore be
-   * valid too. Otherwise null.
+   * While this range is frozen for a merge, returns the id of the left range, and otherwise null. The left range may
+   * already have absorbed this one, so its lease must be valid too.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
   }
 
-  /** When the lease expires. Until then the replica's routes may be used for matching. */
+  /** The time at which this replica's match lease expires. Until then, publishes may be matched against its routes. */
   get untilMs(): number {
     return this.#machine.untilMs
   }
@@ -86,14 +92,14 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * When {@link tick} must next run. Never for a range that has always had one replica, which grants itself leases on
-   * demand.
+   * Returns when {@link tick} must next run. A range that has always had one replica needs no ticks, because it grants
+   * itself leases on demand.
    */
   nextMs(nowMs: number): number {
     return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
   }
 
-  ledBy(): void {
+  leaderChanged(): void {
     const { group } = this.#replica
     const nowMs = this.#context.now()
     if (!group.leads && this.#ledTerm !== null) {
@@ -147,7 +153,7 @@ export class LeasedReplica implements ReplicaWatcher {
     this.#perform(nowMs)
   }
 
-  /** Renews the lease if that is due, and releases responses whose wait has expired. */
+  /** Renews the match lease if that is due, and sends the delayed client responses whose wait has expired. */
   tick(nowMs: number): void {
     const { group } = this.#replica
     this.#machine.follows(group.leaderStore)
@@ -158,13 +164,13 @@ export class LeasedReplica implements ReplicaWatcher {
     this.#perform(nowMs)
   }
 
-  /** Requests a lease immediately. */
+  /** Requests a match lease from the range's leader immediately. */
   want(nowMs: number): void {
     this.#machine.requestNow()
     this.tick(nowMs)
   }
 
-  doubt(nowMs: number): void {
+  invalidate(nowMs: number): void {
     this.#invalidatedMs = nowMs
     this.#confirmedMs = Number.NEGATIVE_INFINITY
     this.#machine.clockStalled(nowMs)
@@ -172,8 +178,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Handles a lease request. Leases start at the last leadership confirmation, so a stale confirmation is renewed
-   * first.
+   * Handles a lease request on the leader. A lease starts at the last time a quorum confirmed the leadership, so an old
+   * confirmation is renewed first.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
     if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {
@@ -184,18 +190,19 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Confirms the leadership with a quorum, at twice the lease renewal rate. This also serves as the group's heartbeat.
+   * Confirms this replica's leadership with a quorum, twice per lease renewal interval. The confirmation also serves as
+   * the Raft heartbeat.
    */
-  #confirm(askedMs: number): void {
-    if (this.#confirming || askedMs - this.#confirmedMs < this.#context.lease.renewMs / 2) return
+  #confirm(sentMs: number): void {
+    if (this.#confirming || sentMs - this.#confirmedMs < this.#context.lease.renewMs / 2) return
     this.#confirming = true
     const term = this.#ledTerm
     this.#replica.confirm((leads) => {
       this.#confirming = false
       if (this.#closed || !leads || term !== this.#ledTerm) return
       const nowMs = this.#context.now()
-      if (askedMs > this.#invalidatedMs) this.#confirmedMs = askedMs
-      this.#machine.confirmed(askedMs)
+      if (sentMs > this.#invalidatedMs) this.#confirmedMs = sentMs
+      this.#machine.confirmed(sentMs)
       // A leader that is granted a ReadIndex read knows every entry committed in earlier terms.
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
@@ -220,7 +227,7 @@ export class LeasedReplica implements ReplicaWatcher {
       const hint = { range: this.id, leader: this.#replica.group.leaderStore }
       const message = `Cannot confirm that all nodes have the route change: this node no longer leads range "${this.id}"`
       const error = new BrokerError('UNAVAILABLE', message, { hint })
-      for (const { answer } of abandoned) answer.giveUp(error)
+      for (const { answer } of abandoned) answer.reject(error)
     }
     if (gained) this.#context.changed()
     if (!this.#closed) this.#context.stepped(this, nowMs)

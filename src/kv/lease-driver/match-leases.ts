@@ -177,7 +177,7 @@ export class MatchLeases implements MetricSource {
 
   #invalidateAll(nowMs: number): void {
     this.#sleeps++
-    for (const replica of this.#replicas.values()) replica.doubt(nowMs)
+    for (const replica of this.#replicas.values()) replica.invalidate(nowMs)
     this.#changed()
     this.#schedule(nowMs, nowMs)
   }

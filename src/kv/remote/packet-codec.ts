@@ -24,16 +24,16 @@ import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMerg
  */
 const VERSION = 1
 const KINDS = {
-  stranger: 1,
-  introduction: 2,
+  'descriptor-request': 1,
+  descriptor: 2,
   gone: 3,
   snapshot: 4,
   merged: 5,
   'merge-ask': 6,
   'merge-answer': 7,
-  audit: 8,
+  checksum: 8,
   damaged: 9,
-  everywhere: 10,
+  'replicated-index': 10,
 } as const
 const NAME_BYTES_MAX = 255
 
@@ -69,7 +69,7 @@ export function decodePackets(frame: Uint8Array): Packet[] {
 
 function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft' }>): void {
   bytes.u8(KINDS[packet.type])
-  if (packet.type === 'introduction') bytes.bytes(encodeDescriptor(packet.descriptor))
+  if (packet.type === 'descriptor') bytes.bytes(encodeDescriptor(packet.descriptor))
   else if (packet.type === 'snapshot') {
     bytes.u8((SERVICE_NAMES.indexOf(packet.service) << 1) | (packet.toSender ? 1 : 0))
     bytes.bytes(encodeSnapshotMessage(packet.message))
@@ -80,18 +80,18 @@ function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft'
     else if (packet.type === 'merged') {
       bytes.text(packet.into)
       bytes.varint(packet.version)
-    } else if (packet.type === 'audit') {
+    } else if (packet.type === 'checksum') {
       bytes.varint(packet.index)
       bytes.varint(packet.hash)
-    } else bytes.varint(packet.type === 'everywhere' ? packet.index : packet.replica)
+    } else bytes.varint(packet.type === 'replicated-index' ? packet.index : packet.replica)
   }
 }
 
 function decodeOther(cursor: BinaryReader): Packet {
   const kind = cursor.u8()
   switch (kind) {
-    case KINDS.stranger:
-      return { type: 'stranger', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
+    case KINDS['descriptor-request']:
+      return { type: 'descriptor-request', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS.gone:
       return { type: 'gone', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS.merged: {
@@ -104,12 +104,12 @@ function decodeOther(cursor: BinaryReader): Packet {
       return decodeMergeResponse(cursor, cursor.name(NAME_BYTES_MAX), readDescriptor)
     case KINDS.damaged:
       return { type: 'damaged', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
-    case KINDS.everywhere:
-      return { type: 'everywhere', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive() }
-    case KINDS.audit:
-      return { type: 'audit', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
-    case KINDS.introduction:
-      return { type: 'introduction', descriptor: readDescriptor(cursor) }
+    case KINDS['replicated-index']:
+      return { type: 'replicated-index', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive() }
+    case KINDS.checksum:
+      return { type: 'checksum', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
+    case KINDS.descriptor:
+      return { type: 'descriptor', descriptor: readDescriptor(cursor) }
     case KINDS.snapshot: {
       const bits = cursor.u8()
       const service = SERVICE_NAMES[bits >> 1]

@@ -90,7 +90,7 @@ export class StoreLinks {
 
   /** Sends packets to another store; see {@link StoreOptions.send}. */
   readonly send = (to: string, all: readonly Packet[]): void => {
-    const packets = this.#isOpen(SHORT_LOGS) ? all : all.filter(({ type }) => type !== 'everywhere')
+    const packets = this.#isOpen(SHORT_LOGS) ? all : all.filter(({ type }) => type !== 'replicated-index')
     const snapshots = packets.filter(({ type }) => type === 'snapshot')
     const rest = snapshots.length === 0 ? packets : packets.filter(({ type }) => type !== 'snapshot')
     for (const part of inMessages(rest)) this.#send(to, RAFT, part)

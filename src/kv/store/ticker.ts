@@ -58,7 +58,7 @@ export class RaftTicker {
     if (index === 0) return
     for (const peer of group.peers()) {
       const store = peer.id === group.replica ? undefined : group.storeOf(peer.id)
-      if (store !== undefined) this.#context.outbox.send(store, { type: 'everywhere', range: id, index })
+      if (store !== undefined) this.#context.outbox.send(store, { type: 'replicated-index', range: id, index })
     }
   }
 

@@ -120,14 +120,14 @@ test('a packet that older versions cannot decode is sent only when its feature g
   const isOpen = (gate: string) => open.has(gate)
   const links = new StoreLinks({ send } as never, { clock: systemClock, log: silentLogger, isOpen })
   const packets: Packet[] = [
-    { type: 'everywhere', range: 'r1', index: 7 },
+    { type: 'replicated-index', range: 'r1', index: 7 },
     { type: 'gone', range: 'r1', replica: 2 },
   ]
   links.send('n2', packets)
   expect(arrived.splice(0)).toEqual(['gone'])
   open.add(SHORT_LOGS)
   links.send('n2', packets)
-  expect(arrived).toEqual(['everywhere', 'gone'])
+  expect(arrived).toEqual(['replicated-index', 'gone'])
 })
 
 test('a node that sends undecodable frames is logged once a minute', () => {
@@ -298,9 +298,9 @@ describe('the wire format between stores', () => {
   const packets: Packet[] = [
     { type: 'raft', range: 'inbox-1', message: heartbeat },
     { type: 'raft', range: 'dist-1', message: { ...heartbeat, to: 3 } },
-    { type: 'stranger', range: 'inbox-1', replica: 7 },
+    { type: 'descriptor-request', range: 'inbox-1', replica: 7 },
     { type: 'gone', range: 'inbox-1', replica: 8 },
-    { type: 'introduction', descriptor },
+    { type: 'descriptor', descriptor },
     { type: 'snapshot', service: 'retain', toSender: true, message: { type: 'credit', stream: 3, upTo: 9 } },
   ]
 

@@ -25,7 +25,7 @@ export const MATCH_BUGS: Record<string, () => () => void> = {
   },
   'after a merge, leases on the right range are ignored': () =>
     replace(LeasedReplica.prototype, 'merged', { value: () => {} }),
-  'leases stay valid after a suspend': () => replace(LeasedReplica.prototype, 'doubt', { value: () => {} }),
+  'leases stay valid after a suspend': () => replace(LeasedReplica.prototype, 'invalidate', { value: () => {} }),
   'a lease is valid before its index is applied': () =>
     replace(MatchReplica.prototype, 'committed', { value: () => {} }),
 }

@@ -173,7 +173,7 @@ test('a frozen range may be matched only while its left neighbour has a lease to
   const watchers = [left, right].map((replica) => leases.watch(replica as unknown as WatchedReplica))
   let changes = 0
   leases.onChange(() => changes++)
-  for (const watcher of watchers) watcher.ledBy()
+  for (const watcher of watchers) watcher.leaderChanged()
   const held = () => leases.spans().map(({ range, untilMs }) => [range, untilMs > leases.now()])
   expect(changes).toBeGreaterThan(0)
   expect(held()).toEqual([
@@ -211,7 +211,7 @@ test('a suspend of the machine invalidates the leases, and a step of the wall cl
     send: () => {},
   })
   const replica = fake('all', [])
-  leases.watch(replica as unknown as WatchedReplica).ledBy()
+  leases.watch(replica as unknown as WatchedReplica).leaderChanged()
   leases.want()
   const held = () => leases.now() < leases.spans()[0]!.untilMs
   expect(held()).toBe(true)

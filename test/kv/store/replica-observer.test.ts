@@ -36,7 +36,7 @@ function setup(holds = false) {
         replicas.set(`${name} ${replica.id}`, replica)
         record(`${replica.id} opened at ${replica.range.applied.index}`)
         return {
-          ledBy: () => {
+          leaderChanged: () => {
             const { leads, established, leaderStore } = replica.group
             record(`${replica.id} ${leads ? `leads${established ? ', established' : ''}` : `follows ${leaderStore}`}`)
           },
@@ -124,7 +124,7 @@ test('a held response is sent when released, and becomes an error when abandoned
   await world.runUntil(() => held.length > 0)
   expect(held[0]!.index).toBe(replicas.get(`${leader()} inbox-1`)!.range.applied.index)
   const error = Object.assign(new Error('no more'), { code: 'UNAVAILABLE' })
-  held[0]!.answer.giveUp(error as never)
+  held[0]!.answer.reject(error as never)
   expect(third).toEqual([{ error, responses: [] }])
 })
 

@@ -54,7 +54,7 @@ export class ConsistencyCheck {
     const { index, hash } = range.applied
     if (!group.leads || this.#compared.get(id) === index) return
     this.#compared.set(id, index)
-    for (const { store } of others) this.#outbox.send(store, { type: 'audit', range: id, index, hash })
+    for (const { store } of others) this.#outbox.send(store, { type: 'checksum', range: id, index, hash })
   }
 
   /**

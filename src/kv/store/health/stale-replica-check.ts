@@ -47,13 +47,13 @@ export class StaleReplicaCheck {
     const others = replicas.filter(({ store }) => store !== this.#storeId)
     const peers = group.quiescent ? this.#oneOf(others) : others
     for (const { store } of peers) {
-      this.#outbox.send(store, { type: 'stranger', range: id, replica: group.replica })
+      this.#outbox.send(store, { type: 'descriptor-request', range: id, replica: group.replica })
     }
   }
 
   #sendDescriptor(descriptor: RangeDescriptor): void {
     const others = descriptor.replicas.filter(({ store }) => store !== this.#storeId)
-    for (const { store } of this.#oneOf(others)) this.#outbox.send(store, { type: 'introduction', descriptor })
+    for (const { store } of this.#oneOf(others)) this.#outbox.send(store, { type: 'descriptor', descriptor })
   }
 
   #oneOf<Item>(items: readonly Item[]): readonly Item[] {

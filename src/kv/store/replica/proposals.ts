@@ -120,7 +120,7 @@ export class Proposals {
     if (watcher?.answers === undefined || proposal.type === 'admin') return this.#answer(proposal, outcome)
     watcher.answers(outcome.index, {
       release: () => this.#answer(proposal, outcome),
-      giveUp: (error) => this.fail(proposal, error),
+      reject: (error) => this.fail(proposal, error),
     })
   }
 

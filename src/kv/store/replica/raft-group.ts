@@ -227,7 +227,7 @@ export class RaftGroup {
       if (!this.leads || term !== this.#term) this.#established = false
       this.#term = term
       this.#leader = leader
-      this.watcher?.ledBy()
+      this.watcher?.leaderChanged()
     }
     for (const { context, index, term } of ready.accepted) this.#complete(context, { type: 'accepted', index, term })
     for (const { context, code, message } of ready.refused) this.#complete(context, { type: 'refused', code, message })
@@ -258,7 +258,7 @@ export class RaftGroup {
   committed(entry: Entry): void {
     if (!this.#established && this.leads && entry.term === this.#term) {
       this.#established = true
-      this.watcher?.ledBy()
+      this.watcher?.leaderChanged()
     }
     this.watcher?.committed?.(entry)
   }

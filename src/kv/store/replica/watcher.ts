@@ -9,7 +9,7 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 export interface HeldResponse {
   release(): void
   /** Fails the client's request. The client will retry the request, so its commands must be idempotent. */
-  giveUp(error: BrokerError): void
+  reject(error: BrokerError): void
 }
 
 /** Receives one replica's Raft events, in order and before any later message is processed. */
@@ -18,7 +18,7 @@ export interface ReplicaWatcher {
    * Called when the range's leader may have changed, or this leader has committed its first entry. Read the current
    * state from the Raft group.
    */
-  ledBy(): void
+  leaderChanged(): void
   /** Called when a log entry is committed, before any message with the new commit index is sent. */
   committed?(entry: Entry): void
   /**

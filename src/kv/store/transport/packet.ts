@@ -6,9 +6,9 @@ import type { SnapshotMessage } from '../../snapshot/index.ts'
 export type Packet =
   | { type: 'raft'; range: string; message: Message }
   /** Asks for the range's descriptor, because the sender has no such replica or its replica receives no messages. */
-  | { type: 'stranger'; range: string; replica: ReplicaId }
+  | { type: 'descriptor-request'; range: string; replica: ReplicaId }
   /** Carries a range's descriptor, so that the recipient can create its replica. */
-  | { type: 'introduction'; descriptor: RangeDescriptor }
+  | { type: 'descriptor'; descriptor: RangeDescriptor }
   /** Tells the recipient that its replica was permanently removed from the Raft group. */
   | { type: 'gone'; range: string; replica: ReplicaId }
   /** The range was merged into the range `into`, as of that range's boundary version `version`. */
@@ -19,11 +19,11 @@ export type Packet =
    * Carries the leader's checksum of the range's writes up to the log entry at `index`, for followers to compare with
    * theirs.
    */
-  | { type: 'audit'; range: string; index: number; hash: number }
+  | { type: 'checksum'; range: string; index: number; hash: number }
   /** The sender's replica is halted or destroyed, and must be replaced. */
   | { type: 'damaged'; range: string; replica: ReplicaId }
   /** The leader reports that every replica has the log up to `index`, so followers can compact their logs that far. */
-  | { type: 'everywhere'; range: string; index: number }
+  | { type: 'replicated-index'; range: string; index: number }
   /**
    * Carries one message of a snapshot transfer. Reordering aborts the transfer. `toSender` is set on messages addressed
    * to the store that sends the snapshot.

@@ -40,9 +40,9 @@ export class RaftRouter implements ReplicaOpenListener {
     switch (packet.type) {
       case 'raft':
         return this.#onRaftMessage(from, packet.range, packet.message)
-      case 'stranger':
+      case 'descriptor-request':
         return this.#onDescriptorRequest(from, packet.range, packet.replica)
-      case 'introduction':
+      case 'descriptor':
         return this.#onDescriptor(from, packet.descriptor)
       case 'gone': {
         const localReplica = this.#registry.replica(packet.range)
@@ -56,11 +56,11 @@ export class RaftRouter implements ReplicaOpenListener {
       case 'merge-ask':
       case 'merge-answer':
         return this.#context.merges.receive(from, packet)
-      case 'audit':
+      case 'checksum':
         return this.#registry
           .initializedReplica(packet.range)
           ?.applier.expectedChecksum.expect(packet.index, packet.hash)
-      case 'everywhere':
+      case 'replicated-index':
         return this.#registry.initializedReplica(packet.range)?.group.learnReplicatedIndex(packet.index)
       case 'damaged':
         return this.#onDamaged(from, packet.range, packet.replica)
@@ -79,7 +79,7 @@ export class RaftRouter implements ReplicaOpenListener {
     if (absorption !== null) return this.#outbox.send(from, { type: 'merged', range, ...absorption })
     if (localReplica === undefined && message.type === 'vote-request') this.#bufferVote(from, range, message)
     if (localReplica === undefined || localReplica.group.replica < message.to) {
-      const type = (this.#registry.tombstone(range)?.replica ?? 0) >= message.to ? 'damaged' : 'stranger'
+      const type = (this.#registry.tombstone(range)?.replica ?? 0) >= message.to ? 'damaged' : 'descriptor-request'
       return this.#outbox.send(from, { type, range, replica: message.to })
     }
     if (localReplica.group.isGone(message.from))
@@ -136,6 +136,6 @@ export class RaftRouter implements ReplicaOpenListener {
     if (absorption !== null) this.#outbox.send(from, { type: 'merged', range, ...absorption })
     if (localReplica === undefined) return
     if (localReplica.group.isGone(replica)) this.#outbox.send(from, { type: 'gone', range, replica })
-    else this.#outbox.send(from, { type: 'introduction', descriptor: localReplica.range.latest })
+    else this.#outbox.send(from, { type: 'descriptor', descriptor: localReplica.range.latest })
   }
 }
