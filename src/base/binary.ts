@@ -89,7 +89,7 @@ export class BinaryWriter {
     let at = this.#length
     let rest = value
     while (rest >= 128) {
-      bytes[at++] = (rest % 128) | 128
+      bytes[at++] = (rest & 127) | 128
       rest = rest > 0x7fffffff ? Math.floor(rest / 128) : rest >>> 7
     }
     bytes[at++] = rest

@@ -1,4 +1,5 @@
 import type { Write } from '../engine.ts'
+import { viewOf } from './layout.ts'
 
 /**
  * Value deduplication: a value that many keys of one batch share is stored once, and the keys store references to it.
@@ -96,8 +97,4 @@ export function prefixEnd(): Uint8Array {
   const end = Buffer.from(SHARED_PREFIX)
   end[end.length - 1]!++
   return end
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }

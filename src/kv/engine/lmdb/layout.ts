@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib'
+import { viewOf } from '../disk/layout.ts'
 
 /**
  * The layout of keys and values in LMDB, which has one database per column family.
@@ -82,7 +83,3 @@ export function decodeNode(bytes: Uint8Array): number {
 }
 
 const NOTHING = new Uint8Array(0)
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-}
