@@ -31,6 +31,16 @@ export class TokenBucket {
     return true
   }
 
+  /**
+   * Like {@link tryTake}, but refills the bucket only once it is empty. After an idle period, this allows the tokens that were
+   * left over plus one full burst.
+   */
+  tryTakeLazily(nowMs: number): boolean {
+    if (this.#tokens < 1) return this.tryTake(nowMs)
+    this.#tokens--
+    return true
+  }
+
   /** Takes tokens without refilling the bucket first. An overdraft is allowed, and makes later callers wait longer. */
   spend(amount: number): void {
     this.#tokens -= amount

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { TokenBucket } from '../../src/base/token-bucket.ts'
 
-test('allows its average rate, with one second of burst', () => {
+test.each(['tryTake', 'tryTakeLazily'] as const)('%s allows the average rate, with one second of burst', (take) => {
   const bucket = new TokenBucket(10, 0)
   const taken = (nowMs: number) => {
     let count = 0
-    while (bucket.tryTake(nowMs)) count++
+    while (bucket[take](nowMs)) count++
     return count
   }
   expect(taken(0)).toBe(10)
@@ -36,4 +36,9 @@ test('fills up to its burst size, and ignores time going backwards', () => {
   expect(bucket.waitMs(0, Number.MIN_VALUE)).toBe(30)
   expect(bucket.waitMs(3_600_030, Number.MIN_VALUE)).toBe(20)
   expect(bucket.waitMs(3_600_051, Number.MIN_VALUE)).toBe(0)
+})
+
+test.each([['tryTake', 10], ['tryTakeLazily', 20]] as const)('after an idle period, %s allows %i at once', (take, allowed) => {
+const bucket = new TokenBucket(10, 0)
+expect(Array.from({ length: 30 }, () => bucket[take](60_000)).filter(Boolean)).toHaveLength(allowed)
 })

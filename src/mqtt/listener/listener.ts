@@ -236,7 +236,7 @@ export class OpenListener implements Listener {
       this.#logRefusal(client, reason, 'Connection refused: connection limit reached')
       return false
     }
-    if (this.#closed || !this.#bucket.tryTake(clock.monotonic())) {
+    if (this.#closed || !this.#bucket.tryTakeLazily(clock.monotonic())) {
       this.counters.refusedRate++
       const reason = `more than ${connectionRatePerSecond} new connections per second (mqtt.limits.connectionRatePerSecond)`
       this.#logRefusal(client, reason, 'Connection refused: connection rate limit reached')
