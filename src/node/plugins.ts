@@ -1,7 +1,7 @@
 import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
 import { GuardedAuth } from '../auth/guard.ts'
 import type { Clock } from '../base/clock.ts'
-import { BrokerError } from '../base/errors.ts'
+import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { EventLevel } from '../events/catalogue.ts'
 import { EventBus } from '../events/event-bus.ts'
@@ -203,7 +203,7 @@ async function startAuth(auth: GuardedAuth): Promise<void> {
     await auth.start()
   } catch (cause) {
     if (cause instanceof BrokerError) throw cause
-    const why = cause instanceof Error ? cause.message : String(cause)
+    const why = errorMessage(cause)
     throw new BrokerError('PLUGIN_FAILED', `Cannot start auth plugin "${auth.name}": ${why}`, { cause })
   }
 }
