@@ -1,3 +1,4 @@
+import { errorMessage } from '../base/errors.ts'
 import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
@@ -64,7 +65,7 @@ async function attempt(key: string, load: () => unknown): Promise<string[]> {
     await load()
     return []
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error)
+    const message = errorMessage(error)
     return [message.startsWith(key) ? message : `${key}: ${message}`]
   }
 }
