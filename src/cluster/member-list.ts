@@ -1,3 +1,4 @@
+import { compareUtf16 } from '../base/top-k.ts'
 import type { Clock } from '../base/clock.ts'
 import type { HostId } from '../base/ids.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
@@ -61,7 +62,7 @@ export class MemberDirectory {
       return memberOf(host, state, nowMs - (this.#underlay.stateAgeMs(host.id) ?? 0), false)
     })
     const members = [memberOf(self, 'alive', this.#startedMs, true), ...others]
-    members.sort((a, b) => compare(a.name, b.name) || compare(a.id, b.id))
+    members.sort((a, b) => compareUtf16(a.name, b.name) || compareUtf16(a.id, b.id))
     return { cluster: { name: this.#clusterName, id: cluster?.id ?? null }, members }
   }
 }
@@ -77,8 +78,4 @@ function memberOf(
   const since = new Date(sinceMs).toISOString()
   const stopped = state === 'dead' && host.stopped === true
   return { name, id, address, rpc: rpcAddressOf(host), state, stopped, since, version, zone, roles, incarnation, self }
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0
 }
