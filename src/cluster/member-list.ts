@@ -1,6 +1,6 @@
-import { compareUtf16 } from '../base/top-k.ts'
 import type { Clock } from '../base/clock.ts'
 import type { HostId } from '../base/ids.ts'
+import { compareUtf16 } from '../base/top-k.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
 import type { HostView, MemberRecord, MemberState, UnderlayDriver } from './underlay/index.ts'
 

@@ -38,7 +38,10 @@ test('fills up to its burst size, and ignores time going backwards', () => {
   expect(bucket.waitMs(3_600_051, Number.MIN_VALUE)).toBe(0)
 })
 
-test.each([['tryTake', 10], ['tryTakeLazily', 20]] as const)('after an idle period, %s allows %i at once', (take, allowed) => {
-const bucket = new TokenBucket(10, 0)
-expect(Array.from({ length: 30 }, () => bucket[take](60_000)).filter(Boolean)).toHaveLength(allowed)
+test.each([
+  ['tryTake', 10],
+  ['tryTakeLazily', 20],
+] as const)('after an idle period, %s allows %i at once', (take, allowed) => {
+  const bucket = new TokenBucket(10, 0)
+  expect(Array.from({ length: 30 }, () => bucket[take](60_000)).filter(Boolean)).toHaveLength(allowed)
 })
