@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../src/base/clock.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { HostId, InboxId } from '../../src/base/ids.ts'
 import { digestOf } from '../../src/cluster/underlay/core/bootstrap.ts'
 import type { GroupMember } from '../../src/dist/contract.ts'
 import { mix } from '../../src/dist/match/arena.ts'
@@ -21,7 +21,7 @@ function groupMember(publisherKey: string): string {
   const members: GroupMember[] = [
     { kind: 'node', node: 'a', count: 1 },
     { kind: 'node', node: 'b', count: 3 },
-    { kind: 'inbox', inbox: 'c', incarnation: 1 },
+    { kind: 'inbox', inbox: 'c' as InboxId, incarnation: 1 },
   ]
   const options = { ordered: true, publisherKey, random: seededRandom(1), localNode: 'a', creditOf: () => 1 }
   const member = pickMember(members, options)!
