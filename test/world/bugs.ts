@@ -116,7 +116,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M2|M9/,
-    seed: 10,
+    seed: 6,
     where: CUTS,
   },
   'a new connection does not close the older one': {
@@ -135,7 +135,7 @@ export const BUGS: Record<string, Bug> = {
   'DISCONNECT does not discard the will': {
     plant: () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
     breaks: /M6/,
-    seed: 2,
+    seed: 3,
   },
   'a session is detached while its connection is still open': {
     plant: () =>
@@ -150,7 +150,7 @@ export const BUGS: Record<string, Bug> = {
         }),
       ),
     breaks: /M6/,
-    seed: 3,
+    seed: 1,
   },
   'sent messages count as acknowledged when the session resumes': {
     plant: () => {
@@ -212,7 +212,7 @@ export const BUGS: Record<string, Bug> = {
   'a SUBACK is sent before the lease barrier': {
     plant: MATCH_BUGS['responses do not wait for lease holders']!,
     breaks: /M1/,
-    seed: 6,
+    seed: 3,
     // Partitions shorter than a match lease, while the clients subscribe.
     where: { ...BROKEN, durationMs: 1_000, patience: 0.15, meanMs: { 'partial partition': 200 } },
   },
@@ -231,7 +231,7 @@ export const BUGS: Record<string, Bug> = {
   'a message that a member acknowledged returns to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
-    seed: 1,
+    seed: 2,
   },
   'a retained message is acknowledged but not stored': {
     plant: () => {
