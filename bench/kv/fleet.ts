@@ -158,7 +158,7 @@ export class Fleet {
     })
     const all = [...(await this.ranges()).values()].flat()
     const descriptors = all.filter((range) => range.leads).map(({ descriptor }) => descriptor)
-    await this.client.calls.call('landscape', descriptors)
+    await this.client.calls.call('updateRanges', descriptors)
   }
 
   /** Waits until all running replicas of each range have the same applied index and hash. */

@@ -6,7 +6,7 @@
  */
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
 import { BrokerError } from '../../src/base/errors.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import type { RangeTransport } from '../../src/kv/client/transport.ts'
@@ -43,7 +43,7 @@ const [name, incarnation, directory] = process.argv.slice(2) as [string, string,
 const common = { clock: systemClock, random: systemRandom, log: silentLogger }
 const rpc = await startRpc({
   cluster: 'bench',
-  node: name as HostId,
+  node: name as NodeId,
   incarnation: Number(incarnation),
   host: '127.0.0.1',
   port: 0,
@@ -73,7 +73,7 @@ const handlers = {
   /** Sets the current addresses of the other processes. */
   peers: (addresses: Record<string, string>) => {
     for (const [node, address] of Object.entries(addresses)) {
-      if (node !== name) rpc.peers.join({ node: node as HostId, address })
+      if (node !== name) rpc.peers.join({ node: node as NodeId, address })
     }
   },
 
@@ -95,7 +95,7 @@ const handlers = {
   },
 
   /** Supplies the range descriptors, which gossip would do in a real node. */
-  landscape: (descriptors: readonly RangeDescriptor[]) => {
+  updateRanges: (descriptors: readonly RangeDescriptor[]) => {
     knownRanges = descriptors
   },
 

@@ -8,7 +8,7 @@
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import {
   bytesCodec,
@@ -19,8 +19,8 @@ import {
   startRpc,
 } from '../../src/rpc/index.ts'
 
-const A = 'a' as HostId
-const B = 'b' as HostId
+const A = 'a' as NodeId
+const B = 'b' as NodeId
 const bytes = Buffer.alloc(100, 'x')
 const channels = (kind: LinkKind): MessageChannel<Uint8Array> => ({
   type: 'message',
@@ -39,7 +39,7 @@ const echo: RequestChannel<Uint8Array, Uint8Array> = {
   request: bytesCodec,
   answer: bytesCodec,
 }
-const start = (node: HostId) =>
+const start = (node: NodeId) =>
   startRpc({
     cluster: 'bench',
     node,
@@ -141,7 +141,7 @@ async function flood(
   return sent
 }
 
-async function roundTrips(peers: Peers, to: HostId, inFlight: number, ms: number): Promise<number> {
+async function roundTrips(peers: Peers, to: NodeId, inFlight: number, ms: number): Promise<number> {
   const endMs = performance.now() + ms
   let done = 0
   let open = 0

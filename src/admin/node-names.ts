@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../cluster/resolve-member.ts'
 
@@ -21,7 +21,7 @@ export class NodeNames {
   }
 
   /** Finds a node by name, id or id prefix (see {@link resolveMembers}). Throws unless exactly one matches. */
-  find(nameOrId: string): HostId {
+  find(nameOrId: string): NodeId {
     const members = this.#members().filter(({ state }) => state !== 'left')
     const found = resolveMembers(members, nameOrId)
     if (found.length === 1) return found[0]!.id

@@ -4,7 +4,7 @@ export type Brand<Name extends string> = string & { readonly __brand: Name }
 /**
  * Identifies a node in the cluster. It is random, stored in the data directory, and independent of the node's address.
  */
-export type HostId = Brand<'HostId'>
+export type NodeId = Brand<'NodeId'>
 /** Identifies a tenant. Every session, topic and quota belongs to one. */
 export type TenantId = Brand<'TenantId'>
 /** Name of a persistent session's queue: the client id, unique within the tenant. */

@@ -1,13 +1,13 @@
 import type { Clock } from '../base/clock.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import { compareUtf16 } from '../base/top-k.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
-import type { HostView, MemberRecord, MemberState, UnderlayDriver } from './underlay/index.ts'
+import type { MemberRecord, MemberState, UnderlayDriver, UnderlayMember } from './underlay/index.ts'
 
 /** A cluster member, as seen by the local node. */
 export interface Member {
   name: string
-  id: HostId
+  id: NodeId
   /** The node's gossip address. */
   address: string
   /** The node's RPC address, or null if it advertises none. */
@@ -40,7 +40,7 @@ export class MemberDirectory {
    * Tests whether a node was decommissioned. Such a node is shown as `left` even if it died before it could announce
    * that.
    */
-  isDecommissioned: (id: HostId) => boolean = () => false
+  isDecommissioned: (id: NodeId) => boolean = () => false
   readonly #underlay: UnderlayDriver
   readonly #clock: Clock
   readonly #clusterName: string
@@ -68,7 +68,7 @@ export class MemberDirectory {
 }
 
 function memberOf(
-  host: MemberRecord & Pick<HostView, 'stopped'>,
+  host: MemberRecord & Pick<UnderlayMember, 'stopped'>,
   state: MemberState,
   sinceMs: number,
   self: boolean,

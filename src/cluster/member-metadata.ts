@@ -1,4 +1,4 @@
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { MemberRecord, Metadata, UnderlayPort } from './underlay/index.ts'
 import { addressOf, endpointOf } from './underlay/shell/addresses.ts'
 
@@ -47,7 +47,7 @@ export function liveMembers(underlay: Pick<UnderlayPort, 'self' | 'members'>): M
 }
 
 /** True if a node has announced a clean stop or has left the cluster. */
-export function hasStopped(underlay: Pick<UnderlayPort, 'member'>, id: HostId): boolean {
+export function hasStopped(underlay: Pick<UnderlayPort, 'member'>, id: NodeId): boolean {
   const member = underlay.member(id)
   return member !== null && (member.stopped === true || member.state === 'left')
 }

@@ -50,7 +50,7 @@ export interface InboxOptions {
 }
 
 const STANDALONE: LeasePorts = {
-  landscape: () => [],
+  gossipedRanges: () => [],
   send: () => {},
   attach: () => {},
   lonely: () => true,

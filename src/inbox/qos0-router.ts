@@ -9,7 +9,7 @@
  * Hot path: if this node holds the only replica of its ranges, a message goes straight to the open feed (bench: `persistent`).
  */
 import { Fifo } from '../base/fifo.ts'
-import type { HostId, InboxId, TenantId } from '../base/ids.ts'
+import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import type { Done, MutateOptions } from '../kv/client/client.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget } from './contract.ts'
@@ -300,7 +300,7 @@ export class Qos0Router implements InsertLog {
       subscriptionIds,
     }
     if (position !== undefined && isOpen(QOS0_ORDER)) forwarded.position = position
-    forwarder.send(receiver.node as HostId, forwarded)
+    forwarder.send(receiver.node as NodeId, forwarded)
     sentTo?.(receiver.node)
     return 'ok'
   }
@@ -315,7 +315,7 @@ export class Qos0Router implements InsertLog {
     // The lookup may still list a group member that has just disconnected from this node, so check for an open feed.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
-      node === scheduler.node ? isHere : forwarder?.reaches(node as HostId),
+      node === scheduler.node ? isHere : forwarder?.reaches(node as NodeId),
     )
     let candidates = usable.length > 0 ? usable : receivers
     if (isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { MemberDirectory } from '../cluster/member-list.ts'
@@ -79,7 +79,7 @@ export class ClusterNode {
     const identity = { name: node.name, version: context.version, zone: node.zone, roles: node.roles }
     const nameOf = (host: string): string | null => {
       if (host === context.hostId) return node.name
-      const record = underlay.member(host as HostId)
+      const record = underlay.member(host as NodeId)
       return record === null ? null : identityOf(record).name
     }
     const log = memberNameLogger(context.log, nameOf)
@@ -158,7 +158,7 @@ export class ClusterNode {
    * Calls `listener` with the live nodes that have `role`, including this one, now and on every change. Returns a
    * function that unsubscribes.
    */
-  watchAlive(role: string, listener: (nodes: readonly HostId[]) => void): () => void {
+  watchAlive(role: string, listener: (nodes: readonly NodeId[]) => void): () => void {
     return watchAlive(this.underlay, this.peers.clocks, role, listener)
   }
 
@@ -170,7 +170,7 @@ export class ClusterNode {
   withNodeNames(log: Logger): Logger {
     const { underlay } = this
     return memberNameLogger(log, (host) => {
-      const record = host === underlay.self.id ? underlay.self : underlay.member(host as HostId)
+      const record = host === underlay.self.id ? underlay.self : underlay.member(host as NodeId)
       return record === null ? null : identityOf(record).name
     })
   }
@@ -184,14 +184,14 @@ export class ClusterNode {
   announce(draining: boolean): void {
     this.#rpc.setServing(!draining)
     const { config, context } = this.#setup
-    const { id: node, life } = this.underlay.self
+    const { id: node, generation } = this.underlay.self
     for (const service of servicesOf(config.node.roles)) {
       this.registry.announce({
         service,
         node,
         version: context.version,
         draining,
-        id: `${node}.${life.toString(36)}`,
+        id: `${node}.${generation.toString(36)}`,
         tags: this.tags,
         weight: 1,
         load: 0,
@@ -217,7 +217,7 @@ export class ClusterNode {
    * this node unready.
    */
   clocks(): HealthReason[] {
-    const nameOf = (id: HostId): string => {
+    const nameOf = (id: NodeId): string => {
       const host = this.underlay.member(id)
       return host === null ? id : identityOf(host).name
     }

@@ -1,5 +1,5 @@
 import type { Health } from '../base/health.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
@@ -11,7 +11,7 @@ export const CLUSTER_FILE = 'cluster.json'
 export interface NodeContext {
   log: Logger
   /** The node id. It is stored in the data directory and survives restarts. */
-  hostId: HostId
+  hostId: NodeId
   /** Absolute path of the data directory, which this process has locked. */
   dataPath: string
   version: string

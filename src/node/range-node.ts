@@ -1,7 +1,7 @@
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { identityOf } from '../cluster/member-metadata.ts'
@@ -102,7 +102,7 @@ export class RangeNode implements MetricSource {
       clock,
       random,
       log,
-      send: (to, range, message) => this.leaseLinks.send(to as HostId, 'match', range, message),
+      send: (to, range, message) => this.leaseLinks.send(to as NodeId, 'match', range, message),
     })
     this.leaseLinks.attach('match', (from, range, message) => this.matchLeases.received(from, range, message))
     this.store = this.#createStore(defer)
@@ -138,11 +138,11 @@ export class RangeNode implements MetricSource {
   }
 
   /** Opens the local replicas of a service, and returns a client for all its ranges in the cluster. */
-  serve<Command, Response, Query, Answer, Effect>(
-    coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
+  serve<Command, Response, Query, QueryResult, Effect>(
+    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
     options: ServeOptions<Command> = {},
-  ): RangeClient<Command, Response, Query, Answer> {
+  ): RangeClient<Command, Response, Query, QueryResult> {
     const { service } = coprocessor
     this.#splitKeyFinders.set(service, (key) => cutFor(coprocessor, key))
     const stores = this.#mayBootstrap ? [this.#options.cluster.underlay.self.id] : []
@@ -164,7 +164,7 @@ export class RangeNode implements MetricSource {
    */
   #reachableNodes(): ReadonlySet<string> {
     const { peers } = this.#options.cluster
-    const isLinked = (id: string) => ['open', 'idle'].includes(peers.linkState(id as HostId, 'raft'))
+    const isLinked = (id: string) => ['open', 'idle'].includes(peers.linkState(id as NodeId, 'raft'))
     return new Set([...this.#membersIn('alive')].filter(isLinked))
   }
 
@@ -183,11 +183,11 @@ export class RangeNode implements MetricSource {
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
     return {
-      landscape: () => this.storeReports.rangesOf(service),
-      send: (store, range, message) => this.leaseLinks.send(store as HostId, 'node', range, message),
+      gossipedRanges: () => this.storeReports.rangesOf(service),
+      send: (store, range, message) => this.leaseLinks.send(store as NodeId, 'node', range, message),
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
       fastTakeover: () => this.meta.state.isOpen(FAST_TAKEOVER),
-      refusesConnections: (node) => peers.refusesConnections(node as HostId),
+      refusesConnections: (node) => peers.refusesConnections(node as NodeId),
       lonely: () => underlay.cluster?.lonely === true,
     }
   }

@@ -106,11 +106,11 @@ export interface RemoteMqttServers {
 
 /** The range layer on which the services run. */
 export interface RangeLayer extends MetricSource {
-  serve<Command, Response, Query, Answer, Effect>(
-    coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
+  serve<Command, Response, Query, QueryResult, Effect>(
+    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
     options?: ServeOptions<Command>,
-  ): RangeClient<Command, Response, Query, Answer>
+  ): RangeClient<Command, Response, Query, QueryResult>
   /** The ranges of a service that this node leads. If absent, all local ranges count. */
   led?(service: ServiceName): readonly RangeDescriptor[]
   /** Whether a feature gate is open. If this method is absent, all gates are open, because there are no other nodes. */

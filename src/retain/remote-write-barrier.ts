@@ -1,4 +1,4 @@
-import type { HostId, TenantId } from '../base/ids.ts'
+import type { NodeId, TenantId } from '../base/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../rpc/index.ts'
 import { type PendingWrites, WAIT_MS } from './pending-writes.ts'
 
@@ -11,7 +11,7 @@ const STORED: RequestChannel<Uint8Array, Uint8Array> = {
   number: CHANNEL.retained,
   name: 'retained',
   kind: 'deliveries',
-  lapses: true,
+  dropOnDisconnect: true,
   request: bytesCodec,
   answer: bytesCodec,
 }
@@ -55,14 +55,14 @@ export class RemoteWriteBarrier {
     if (this.#nodes.length === 0) return null
     let pending = this.#requests.get(tenant)
     if (pending === undefined) {
-      pending = Promise.all(this.#nodes.map((node) => this.#request(node as HostId, tenant)))
+      pending = Promise.all(this.#nodes.map((node) => this.#request(node as NodeId, tenant)))
       this.#requests.set(tenant, pending)
       this.#peers.beforeFrames(() => void this.#requests.delete(tenant))
     }
     return pending
   }
 
-  #request(node: HostId, tenant: TenantId): Promise<void> {
+  #request(node: NodeId, tenant: TenantId): Promise<void> {
     // Do not wait for an unreachable node, because it cannot have delivered its pending retained messages to this node.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {

@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import { CHANNEL, type IncomingCall, jsonCodec, type Peers, type RequestChannel } from './index.ts'
 
 /** An administrative request to one node. `ask` names the operation, and the other fields are its arguments. */
@@ -49,11 +49,11 @@ export class AdminRpc {
     this.#handlers.set(ask, handler)
   }
 
-  statusOf(node: HostId): Promise<object> {
+  statusOf(node: NodeId): Promise<object> {
     return this.request(node, { ask: 'status' })
   }
 
-  request(node: HostId, request: AdminRequest, deadlineMs = DEADLINE_MS): Promise<object> {
+  request(node: NodeId, request: AdminRequest, deadlineMs = DEADLINE_MS): Promise<object> {
     return new Promise((resolve, reject) => {
       this.#peers.request(node, CONTROL, request, { deadlineMs }, (error, answer) => {
         if (error !== null) reject(error)

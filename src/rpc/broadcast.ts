@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { shownState } from '../cluster/underlay/index.ts'
 import type { AdminRequest, AdminRpc } from './admin-rpc.ts'
@@ -10,14 +10,14 @@ export interface UnreachableNode {
   error: string
 }
 
-export interface BroadcastResult<Answer> {
-  answers: { node: Member; answer: Answer }[]
+export interface BroadcastResult<Response> {
+  answers: { node: Member; answer: Response }[]
   silent: UnreachableNode[]
 }
 
 export interface BroadcastOptions {
   /** Restricts the request to this node. Null means all nodes. */
-  only?: HostId | null
+  only?: NodeId | null
   /** How long to wait for each node before reporting it as unreachable. Default: 1,500. */
   deadlineMs?: number
 }
@@ -39,30 +39,30 @@ export class ClusterBroadcast {
   }
 
   /** The id of the local node. */
-  get self(): HostId {
+  get self(): NodeId {
     return this.#members().find(({ self }) => self)!.id
   }
 
   /** Returns the nodes that this broadcast addresses and that gossip does not report as dead. */
-  alive(): HostId[] {
+  alive(): NodeId[] {
     return this.#targets()
       .filter(({ state }) => state !== 'dead')
       .map(({ id }) => id)
   }
 
   /** Sends the request to the target nodes in parallel. Nodes that fail or time out are listed in `silent`. */
-  async request<Answer extends object>(
+  async request<Response extends object>(
     request: AdminRequest,
     options: BroadcastOptions = {},
-  ): Promise<BroadcastResult<Answer>> {
+  ): Promise<BroadcastResult<Response>> {
     const { only = null, deadlineMs = 1_500 } = options
-    const found: BroadcastResult<Answer> = { answers: [], silent: [] }
+    const found: BroadcastResult<Response> = { answers: [], silent: [] }
     const targets = this.#targets().filter(({ id }) => only === null || id === only)
     await Promise.all(
       targets.map(async (node) => {
         try {
           if (node.state === 'dead') throw new BrokerError('UNAVAILABLE', `it is ${shownState(node)}`)
-          found.answers.push({ node, answer: (await this.#control.request(node.id, request, deadlineMs)) as Answer })
+          found.answers.push({ node, answer: (await this.#control.request(node.id, request, deadlineMs)) as Response })
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error
           found.silent.push({ node: node.name, error: error.message.replaceAll(node.id, node.name) })

@@ -5,7 +5,7 @@
  * not encoded, but has the same deadline, cancellation and error behaviour.
  */
 import type { BrokerError } from '../base/errors.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { MetricSource } from '../base/metrics.ts'
 
 /**
@@ -44,15 +44,15 @@ export interface MessageChannel<Message> extends ChannelBase {
 }
 
 /** A channel for requests with one response each. Requests arrive in order, and responses in any order. */
-export interface RequestChannel<Request, Answer> extends ChannelBase {
+export interface RequestChannel<Request, Response> extends ChannelBase {
   type: 'request'
   request: Codec<Request>
-  answer: Codec<Answer>
+  answer: Codec<Response>
   /**
    * If true, requests that were in flight when a connection broke are dropped instead of being handled after the
    * reconnect. Use it if callers retry by themselves when a link breaks. Default: false.
    */
-  lapses?: boolean
+  dropOnDisconnect?: boolean
 }
 
 /** A channel for requests whose response is a stream of chunks, with credit-based flow control. */
@@ -80,12 +80,12 @@ export interface MessageHandler<Message> {
   /**
    * Called for each message, in the order sent. There is no backpressure, so the handler must bound whatever it queues.
    */
-  received(from: HostId, message: Message): void
+  received(from: NodeId, message: Message): void
 }
 
 export interface DiscardObserver<Message> {
   /** Called for a message that `send` accepted and that will not be sent again. It may or may not have arrived. */
-  discarded(to: HostId, message: Message, reason: DiscardReason): void
+  discarded(to: NodeId, message: Message, reason: DiscardReason): void
 }
 
 /**
@@ -93,7 +93,7 @@ export interface DiscardObserver<Message> {
  * (the peer is gone, and the request may have been applied), OVERLOADED (it was never sent), CANCELLED, CLOSED, or the
  * handler's own error.
  */
-export type ResponseCallback<Answer> = (error: BrokerError | null, answer: Answer | null) => void
+export type ResponseCallback<Response> = (error: BrokerError | null, answer: Response | null) => void
 
 export interface CallOptions {
   /**
@@ -109,20 +109,20 @@ export interface PendingCall {
 }
 
 /** The handler's side of a request. Only the first `answer` or `fail` has an effect. */
-export interface IncomingCall<Answer> {
-  readonly from: HostId
+export interface IncomingCall<Response> {
+  readonly from: NodeId
   /** The monotonic time at which the caller stops waiting. */
   readonly deadlineMs: number
   /** True once the caller has cancelled the request, the deadline has passed, or the caller's node is gone. */
   readonly cancelled: boolean
   /** The handler may set this to be notified when the call is cancelled. */
   onCancel: (() => void) | null
-  answer(value: Answer): void
+  answer(value: Response): void
   /** Fails the call. The caller receives the error's code, message and hint. */
   fail(error: BrokerError): void
 }
 
-export type RequestHandler<Request, Answer> = (request: Request, call: IncomingCall<Answer>) => void
+export type RequestHandler<Request, Response> = (request: Request, call: IncomingCall<Response>) => void
 
 export interface StreamOptions {
   /** Initial credit in bytes. At least one chunk can always be sent. */
@@ -147,7 +147,7 @@ export interface StreamCall {
 
 /** The server's end of an RPC stream, to which the handler writes chunks. */
 export interface StreamSink<Chunk> {
-  readonly from: HostId
+  readonly from: NodeId
   readonly cancelled: boolean
   onCancel: (() => void) | null
   /** Called when the stream can accept chunks again, that is, when {@link ready} changes back to true. */
@@ -163,7 +163,7 @@ export type StreamHandler<Request, Chunk> = (request: Request, sink: StreamSink<
 
 /** A node and its RPC address. */
 export interface PeerAddress {
-  node: HostId
+  node: NodeId
   /** `host:port` of the RPC listener, with an IPv6 address in brackets. */
   address: string
 }
@@ -186,12 +186,12 @@ export interface PeerClocks {
   /**
    * Nodes whose links are refused because of clock skew, with how far their clock is ahead in ms (negative if behind).
    */
-  readonly apart: ReadonlyMap<HostId, number>
+  readonly apart: ReadonlyMap<NodeId, number>
   /**
    * The connected nodes whose wall clock differs from this node's by more than a minute, each with how far its clock is
    * ahead in ms.
    */
-  readonly skewed: ReadonlyMap<HostId, number>
+  readonly skewed: ReadonlyMap<NodeId, number>
   /**
    * Sends this node's hybrid logical clock to all connected nodes, and resolves once their future timestamps will be
    * greater than all that this node has issued. That takes one or two round trips, and at most 200 ms. Returns null if
@@ -211,31 +211,31 @@ export interface PeerClocks {
  */
 export interface Peers extends MetricSource {
   /** The id of the local node. */
-  readonly node: HostId
+  readonly node: NodeId
   readonly clocks: PeerClocks
 
   /** Registers a peer or updates its address. Idempotent. A new address applies from the next connection attempt. */
   join(peer: PeerAddress): void
   /** Removes a peer, and discards and reports everything queued for it. It can be registered again with `join`. */
-  forget(node: HostId): void
+  forget(node: NodeId): void
   /** Removes a decommissioned peer and refuses all future links with its id. */
-  ban(node: HostId): void
+  ban(node: NodeId): void
   /**
    * Reports that a peer has restarted, and drops the messages queued for its old process, whose last incarnation is
    * given.
    */
-  restarted(node: HostId, lastIncarnation: number): void
+  restarted(node: NodeId, lastIncarnation: number): void
   /**
    * Reports that a peer may be reachable again. Links that are backing off reconnect immediately, and open links send a
    * ping.
    */
-  alive(node: HostId): void
+  alive(node: NodeId): void
 
   /** Registers the only handler of a channel. Call it before the first message can arrive. */
   handleMessages<Message>(channel: MessageChannel<Message>, handler: MessageHandler<Message>): void
-  handleRequests<Request, Answer>(
-    channel: RequestChannel<Request, Answer>,
-    handler: RequestHandler<Request, Answer>,
+  handleRequests<Request, Response>(
+    channel: RequestChannel<Request, Response>,
+    handler: RequestHandler<Request, Response>,
   ): void
   handleStreams<Request, Chunk>(channel: StreamChannel<Request, Chunk>, handler: StreamHandler<Request, Chunk>): void
   /** Registers an observer for accepted messages that are later discarded. Without one, they are only counted. */
@@ -245,21 +245,21 @@ export interface Peers extends MetricSource {
    * Queues a one-way message in the frame (batch) that is sent to the peer at the end of this event loop turn. Hot
    * path: it allocates nothing else.
    */
-  send<Message>(to: HostId, channel: MessageChannel<Message>, message: Message): SendResult
+  send<Message>(to: NodeId, channel: MessageChannel<Message>, message: Message): SendResult
   /**
    * Calls `callback` once, just before the messages queued in this event loop turn are sent. Use it to flush a batch as
    * one message.
    */
   beforeFrames(callback: () => void): void
-  request<Request, Answer>(
-    to: HostId,
-    channel: RequestChannel<Request, Answer>,
+  request<Request, Response>(
+    to: NodeId,
+    channel: RequestChannel<Request, Response>,
     request: Request,
     options: CallOptions,
-    callback: ResponseCallback<Answer>,
+    callback: ResponseCallback<Response>,
   ): PendingCall
   open<Request, Chunk>(
-    to: HostId,
+    to: NodeId,
     channel: StreamChannel<Request, Chunk>,
     request: Request,
     options: StreamOptions,
@@ -267,23 +267,23 @@ export interface Peers extends MetricSource {
   ): StreamCall
 
   /** Bytes that the peer has not acknowledged. Use it to apply backpressure before `send` returns `buffer-full`. */
-  bufferedBytes(to: HostId, kind: LinkKind): number
-  linkState(to: HostId, kind: LinkKind): LinkState
+  bufferedBytes(to: NodeId, kind: LinkKind): number
+  linkState(to: NodeId, kind: LinkKind): LinkState
   /**
    * Tests whether the peer's machine refuses a new TCP connection to the RPC port. A refusal means that the peer's
    * process has ended, unless a firewall or proxy rejected the connection. Resolves with false for a peer that is
    * connected, paused or unreachable.
    */
-  refusesConnections(to: HostId): Promise<boolean>
+  refusesConnections(to: NodeId): Promise<boolean>
   /**
    * Call this after abandoning a request. If the link is stalled, its connection is reset, so that requests on channels
-   * with {@link RequestChannel.lapses lapses} are not executed when the network recovers. Other messages on the link
+   * with {@link RequestChannel.dropOnDisconnect} are not executed when the network recovers. Other messages on the link
    * are resent as usual.
    */
-  lapse(to: HostId, kind: LinkKind): void
+  resetIfStalled(to: NodeId, kind: LinkKind): void
   /**
    * Calls `watcher` whenever a link changes state, so that a caller can look for a new leader, for example. Returns a
    * function that removes it.
    */
-  watchLinks(watcher: (node: HostId, kind: LinkKind, state: LinkState) => void): () => void
+  watchLinks(watcher: (node: NodeId, kind: LinkKind, state: LinkState) => void): () => void
 }

@@ -1,4 +1,4 @@
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import { identityOf, liveMembers } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
 import type { PeerClocks } from './index.ts'
@@ -11,7 +11,7 @@ export function watchAlive(
   underlay: UnderlayPort,
   clocks: PeerClocks,
   role: string,
-  listener: (nodes: readonly HostId[]) => void,
+  listener: (nodes: readonly NodeId[]) => void,
 ): () => void {
   let lastReported: string | null = null
   const report = () => {

@@ -1,6 +1,6 @@
 import type { Clock, Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
-import type { HostId } from '../base/ids.ts'
+import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Peers } from './contract.ts'
 import { openAuthenticator, secretAuthenticator } from './grpc/authenticator.ts'
@@ -10,7 +10,7 @@ import { LinkedPeers } from './peers/peers.ts'
 
 export interface RpcOptions {
   cluster: string
-  node: HostId
+  node: NodeId
   /** This node's incarnation, which is higher after each restart. */
   incarnation: number
   host: string
@@ -28,7 +28,7 @@ export interface RpcOptions {
   random: Random
   log: Logger
   /** True if a peer has announced a clean stop or has left, in which case its broken links cause no warning. */
-  hasStopped?: ((node: HostId) => boolean) | undefined
+  hasStopped?: ((node: NodeId) => boolean) | undefined
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger
 }

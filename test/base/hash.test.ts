@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../src/base/clock.ts'
-import type { HostId, InboxId } from '../../src/base/ids.ts'
+import type { InboxId, NodeId } from '../../src/base/ids.ts'
 import { digestOf } from '../../src/cluster/underlay/core/bootstrap.ts'
 import type { GroupMember } from '../../src/dist/contract.ts'
 import { mix } from '../../src/dist/match/arena.ts'
@@ -74,7 +74,7 @@ test.each([
   ['an empty claim', hashClaim('', 0), 2872998923],
   ['a claim', hashClaim('é😀', 2 ** 45 + 7), 85309143],
   ['no node ids', digestOf([]), 2166136261],
-  ['node ids', digestOf(['é', '', 'h1'] as HostId[]), 332484149],
+  ['node ids', digestOf(['é', '', 'h1'] as NodeId[]), 332484149],
   ['two zeros', mix(0, 0), 0],
   ['two integers', mix(-5, 2 ** 31), -178162685],
 ])('the hash of %s', (_, hash, expected) => {

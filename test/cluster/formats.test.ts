@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { LwwMap } from '../../src/cluster/overlay/core/lww-map.ts'
 import { sourceIdOf } from '../../src/cluster/overlay/core/peer-state.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
@@ -37,9 +37,9 @@ frozen(
 
 test('hashes match those of other releases', () => {
   const hints = new LwwMap(1_000)
-  hints.merge({ key: 'k', value: Buffer.from('v'), timestamp: 5 * 1_024, by: 'h1' as HostId, ttlMs: 64 }, 5)
+  hints.merge({ key: 'k', value: Buffer.from('v'), timestamp: 5 * 1_024, by: 'h1' as NodeId, ttlMs: 64 }, 5)
   const sums = [...hints.sum, hints.sums.findIndex((sum) => sum !== 0)]
-  expect([sourceIdOf('h1' as HostId, 7), digestOf(['h2', 'h1'] as HostId[]), ...sums]).toEqual([
+  expect([sourceIdOf('h1' as NodeId, 7), digestOf(['h2', 'h1'] as NodeId[]), ...sums]).toEqual([
     137447242907683, 699883368, 2924286594, 667218364, 252,
   ])
 })

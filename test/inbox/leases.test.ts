@@ -44,7 +44,7 @@ class HolderFixture {
   readonly lost: string[] = []
   readonly suspended = new Set<string>()
   readonly renewed: number[] = []
-  landscape = [range('r', 1)]
+  gossipedRanges = [range('r', 1)]
   lonely = false
   enterAnswer: Response = 'done'
   finishRenewal = () => {}
@@ -62,7 +62,7 @@ class HolderFixture {
       slept: () => {},
       requestLocally: () => {},
       ports: {
-        landscape: () => this.landscape,
+        gossipedRanges: () => this.gossipedRanges,
         lonely: () => this.lonely,
         fastTakeover: () => true,
         refusesConnections: async () => false,
@@ -237,10 +237,10 @@ describe('a lease holder', () => {
     fixture.owns('left', 'a')
     fixture.owns('right', 'z')
     // With only one half known, the owner of the other keys is unknown.
-    fixture.landscape = [range('r', 2, undefined, 'm')]
+    fixture.gossipedRanges = [range('r', 2, undefined, 'm')]
     fixture.pass(1_000)
     expect(fixture.leases.holds(Buffer.from('z'))).toBe(true)
-    fixture.landscape = [range('r', 2, undefined, 'm'), range('s', 2, 'm')]
+    fixture.gossipedRanges = [range('r', 2, undefined, 'm'), range('s', 2, 'm')]
     fixture.requests.length = 0
     fixture.pass(1_000)
     expect(fixture.leases.holds(Buffer.from('z'))).toBe(true)
@@ -318,7 +318,7 @@ describe('a lease that is not renewed', () => {
 
   test('keeps a connection in the child of a split suspended until the parent, which knows of any fence, grants too', () => {
     const fixture = suspendedFixture()
-    fixture.landscape = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
+    fixture.gossipedRanges = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
     fixture.pass(500)
     fixture.requests.splice(
       0,
@@ -334,7 +334,7 @@ describe('a lease that is not renewed', () => {
 
   test('closes suspended connections if their range was split and merged again, which may have erased a fence', () => {
     const fixture = suspendedFixture()
-    fixture.landscape = [range('r', 3)]
+    fixture.gossipedRanges = [range('r', 3)]
     fixture.pass(250)
     expect(fixture.lost).toEqual(['c'])
   })

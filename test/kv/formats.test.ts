@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import type { CommandBatch } from '../../src/kv/client/transport.ts'
 import { encodeNumber, writesOf } from '../../src/kv/engine/disk/layout.ts'
 import { decodeCommands, encodeCommands } from '../../src/kv/meta/codec.ts'
@@ -110,7 +110,7 @@ frozen<Packet>(
 )
 
 const META = { encode: encodeCommands, decode: decodeCommands, values: RESPONSE_CODEC }
-const gone: MetaCommand = { type: 'gone', host: 'h1' as HostId }
+const gone: MetaCommand = { type: 'gone', host: 'h1' as NodeId }
 const run = { stream: 'h1.2', previous: 6, first: 9, count: 1, answered: 5 }
 const batch = { range: 'r1', epochVersion: 2, keys: [bytes('k')], commands: [gone], bytes: 300, early: true }
 type Batch = CommandBatch<MetaCommand> & { receipt: number }
@@ -391,21 +391,21 @@ test('the replica checksum is the same across versions', () => {
 const changes = [{ section: 'tenants', name: 't1', value: bytes('v'), expected: 7 }]
 const commands: EachType<MetaCommand> = {
   found: [
-    { type: 'found', id: 'c1', name: 'flock', founder: 'h1' as HostId, services: ['dist', 'inbox'] },
+    { type: 'found', id: 'c1', name: 'flock', founder: 'h1' as NodeId, services: ['dist', 'inbox'] },
     '01010002633105666c6f636b02683102046469737405696e626f78',
   ],
   assign: [
-    { type: 'assign', service: 'dist', store: 'h2' as HostId, expected: 'h1' as HostId },
+    { type: 'assign', service: 'dist', store: 'h2' as NodeId, expected: 'h1' as NodeId },
     '0101010464697374026832026831',
   ],
-  created: [{ type: 'created', service: 'dist', store: 'h2' as HostId }, '0101020464697374026832'],
+  created: [{ type: 'created', service: 'dist', store: 'h2' as NodeId }, '0101020464697374026832'],
   set: [{ type: 'set', changes }, '010103010774656e616e747302743101017608'],
   register: [
-    { type: 'register', host: 'h1' as HostId, incarnation: 300, features: ['f1'] },
+    { type: 'register', host: 'h1' as NodeId, incarnation: 300, features: ['f1'] },
     '010104026831ac0201026631',
   ],
-  fence: [{ type: 'fence', host: 'h1' as HostId, incarnation: 300 }, '010105026831ac02'],
-  leave: [{ type: 'leave', host: 'h1' as HostId, leaving: true }, '01010602683101'],
+  fence: [{ type: 'fence', host: 'h1' as NodeId, incarnation: 300 }, '010105026831ac02'],
+  leave: [{ type: 'leave', host: 'h1' as NodeId, leaving: true }, '01010602683101'],
   gone: [gone, '010107026831'],
 }
 frozen<MetaCommand>(
@@ -441,11 +441,11 @@ function keyAndValueOf(change: MetaChange): [Uint8Array, Uint8Array] {
 
 const records: Omit<EachType<MetaChange>, 'setting-removed'> = {
   cluster: [
-    { type: 'cluster', cluster: { id: 'c1', name: 'flock', founder: 'h1' as HostId, foundedMs: 1_700_000_000_000 } },
+    { type: 'cluster', cluster: { id: 'c1', name: 'flock', founder: 'h1' as NodeId, foundedMs: 1_700_000_000_000 } },
     '01010102633105666c6f636b02683180d095ffbc31',
   ],
   origin: [
-    { type: 'origin', origin: { service: 'dist', store: 'h1' as HostId, created: true } },
+    { type: 'origin', origin: { service: 'dist', store: 'h1' as NodeId, created: true } },
     '0502646973740102683101',
   ],
   setting: [
@@ -456,11 +456,11 @@ const records: Omit<EachType<MetaChange>, 'setting-removed'> = {
   member: [
     {
       type: 'member',
-      member: { host: 'h1' as HostId, incarnation: 300, fenced: true, leaving: true, features: ['f1'] },
+      member: { host: 'h1' as NodeId, incarnation: 300, fenced: true, leaving: true, features: ['f1'] },
     },
     '0305683101ac020301026631',
   ],
-  gone: [{ type: 'gone', gone: { host: 'h1' as HostId, goneMs: 1_700_000_000_000 } }, '030668310180d095ffbc31'],
+  gone: [{ type: 'gone', gone: { host: 'h1' as NodeId, goneMs: 1_700_000_000_000 } }, '030668310180d095ffbc31'],
 }
 frozen<MetaChange>(
   'a meta record',

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Config } from '../../src/config/index.ts'
 import { LmdbEngine } from '../../src/kv/engine/lmdb/engine.ts'
@@ -27,7 +27,7 @@ async function use(dataPath: string, engine: Config['store']['engine']) {
   const warnings: string[] = []
   const log = { ...silentLogger, warn: (_fields: object, message: string) => warnings.push(message) }
   const options = { engine, cacheBytes: 4 * MIB, memtableBytes: 4 * MIB, hangMs: 1_000, acceptLoss: false }
-  const context = { log, hostId: 'h' as HostId, dataPath, version: '0' }
+  const context = { log, hostId: 'h' as NodeId, dataPath, version: '0' }
   const opened = await openEngine(options, context)
   const put = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
   await opened.write({ writes: [{ family: 'inbox', write: put }], sync: true })

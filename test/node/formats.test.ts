@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { decodeUsageMessage, encodeUsageMessages } from '../../src/admin/tenants/quota-sync.ts'
 import { decodeSettings, encodeSettings } from '../../src/admin/tenants/records.ts'
 import { decodeRule, encodeRule } from '../../src/admin/traffic-rules/records.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { identityOf, metadataOf, type NodeIdentity } from '../../src/cluster/member-metadata.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import type { Address } from '../../src/cluster/underlay/index.ts'
@@ -64,7 +64,7 @@ frozen<NodeIdentity>(
   {
     encode: (identity) => encodeMetadata(metadataOf(identity)),
     decode: (bytes) => {
-      const host = { id: 'h1' as HostId, incarnation: 1, life: 1, address: '10.0.0.1:7946' as Address }
+      const host = { id: 'h1' as NodeId, incarnation: 1, generation: 1, address: '10.0.0.1:7946' as Address }
       return identityOf({ ...host, metadata: decodeMetadata(bytes)! })
     },
   },
@@ -79,14 +79,14 @@ frozen<ServiceInstance>(
   'service instance',
   {
     encode: (instance) => encodeMetadata(registry.metadataOf(instance)),
-    decode: (bytes) => registry.instanceOf('mqtt', 'h1' as HostId, '10.0.0.1:7947', decodeMetadata(bytes)!),
+    decode: (bytes) => registry.instanceOf('mqtt', 'h1' as NodeId, '10.0.0.1:7947', decodeMetadata(bytes)!),
   },
   {
     service: [
       {
         service: 'mqtt',
         id: 'h1.2',
-        node: 'h1' as HostId,
+        node: 'h1' as NodeId,
         address: '10.0.0.1:7947',
         version: '0.1.0',
         tags: ['a', 'b'],

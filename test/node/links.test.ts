@@ -1,22 +1,22 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../src/base/ids.ts'
-import type { Address, HostView, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
+import type { NodeId } from '../../src/base/ids.ts'
+import type { Address, UnderlayMember, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
 import { syncPeersWithMembership } from '../../src/node/links.ts'
 import type { LinkKind, LinkState, Peers } from '../../src/rpc/index.ts'
 
-const id = (name: string) => name as HostId
+const id = (name: string) => name as NodeId
 
-function host(name: string, state: HostView['state'], rpc: string | null = '7947'): HostView {
+function host(name: string, state: UnderlayMember['state'], rpc: string | null = '7947'): UnderlayMember {
   const metadata = new Map(rpc === null ? [] : [['rpc', rpc]])
   const address = '10.0.0.1:7946' as Address
-  return { id: id(name), incarnation: 1, stateIncarnation: 1, life: 1, address, metadata, state }
+  return { id: id(name), incarnation: 1, stateIncarnation: 1, generation: 1, address, metadata, state }
 }
 
 /** A fake underlay and fake peers that record their calls. */
-function world(members: HostView[] = []) {
+function world(members: UnderlayMember[] = []) {
   const told: string[] = []
   let notice: ((notice: UnderlayNotice) => void) | null = null
-  let link: ((node: HostId, kind: LinkKind, state: LinkState) => void) | null = null
+  let link: ((node: NodeId, kind: LinkKind, state: LinkState) => void) | null = null
   const underlay = {
     members: () => members,
     on: (listener: typeof notice) => {
@@ -25,7 +25,7 @@ function world(members: HostView[] = []) {
         notice = null
       }
     },
-    probeNext: (node: HostId) => told.push(`probe ${node}`),
+    probeNext: (node: NodeId) => told.push(`probe ${node}`),
   } as unknown as UnderlayPort
   const peers = {
     join: ({ node, address }) => told.push(`join ${node} ${address}`),

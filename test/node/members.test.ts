@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { formatMembers } from '../../src/cli/commands/members.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import { identityOf, metadataOf, rpcAddressOf } from '../../src/cluster/member-metadata.ts'
@@ -12,7 +12,7 @@ const NOW = Date.parse('2026-01-02T03:04:05Z')
 function member(given: Partial<Member>): Member {
   return {
     name: 'n1',
-    id: '0123456789abcdef' as HostId,
+    id: '0123456789abcdef' as NodeId,
     address: '10.0.0.1:7946',
     rpc: '10.0.0.1:7947',
     state: 'alive',
@@ -54,7 +54,7 @@ test.each([
 })
 
 const record = (metadata: ReadonlyMap<string, string>, address = '10.0.0.1:7946'): MemberRecord => {
-  return { id: 'h' as HostId, incarnation: 1, life: 1, address: address as Address, metadata }
+  return { id: 'h' as NodeId, incarnation: 1, generation: 1, address: address as Address, metadata }
 }
 
 test('member metadata round-trips, and its largest form fits', () => {

@@ -4,7 +4,7 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import type { MetricSink } from '../../src/base/metrics.ts'
 import type { Config } from '../../src/config/index.ts'
 import { openRpc } from '../../src/node/links.ts'
@@ -36,7 +36,7 @@ async function startPeer(name: string, issued: Pem, authority: Authority) {
     rpc: { host: '127.0.0.1', port: 0, tls },
   } as unknown as Config
   const log = recordingLogger()
-  const node = name as HostId
+  const node = name as NodeId
   const rpc = await openRpc(config, {
     node,
     incarnation: 1,

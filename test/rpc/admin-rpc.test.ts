@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { AdminRpc } from '../../src/rpc/admin-rpc.ts'
 import type { IncomingCall, Peers, RequestHandler, ResponseCallback } from '../../src/rpc/index.ts'
 
@@ -18,7 +18,7 @@ function world() {
     handleRequests: (_channel: unknown, given: typeof handler) => {
       handler = given
     },
-    request: (_to: HostId, _channel: unknown, request: object, _options: unknown, callback: ResponseCallback<object>) =>
+    request: (_to: NodeId, _channel: unknown, request: object, _options: unknown, callback: ResponseCallback<object>) =>
       dispatch(request, callback),
   } as unknown as Peers
   return { control: new AdminRpc(peers), dispatch }
@@ -26,11 +26,11 @@ function world() {
 
 test('requests fail while the node is starting or stopping, and succeed in between', async () => {
   const { control } = world()
-  await expect(control.statusOf('n1' as HostId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+  await expect(control.statusOf('n1' as NodeId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   control.serve(() => ({ name: 'n1' }))
-  expect(await control.statusOf('n1' as HostId)).toEqual({ name: 'n1' })
+  expect(await control.statusOf('n1' as NodeId)).toEqual({ name: 'n1' })
   control.serve(null)
-  await expect(control.statusOf('n1' as HostId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+  await expect(control.statusOf('n1' as NodeId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
 
 test.each([[{ ask: 'the moon' }], [{}], [null]])('an unknown operation is refused: %j', (request) => {
@@ -53,7 +53,7 @@ test('registered handlers serve their operations, and their errors are returned'
   control.handle('break', () => {
     throw new TypeError('Oh')
   })
-  const node = 'n1' as HostId
+  const node = 'n1' as NodeId
   expect(await control.request(node, { ask: 'sum', a: 1, b: 2 })).toEqual({ sum: 3 })
   await expect(control.request(node, { ask: 'refuse' })).rejects.toMatchObject({ code: 'NOT_LEADER', message: 'No' })
   await expect(control.request(node, { ask: 'break' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })

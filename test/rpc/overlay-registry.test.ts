@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import type { Agent, AgentMember, Overlay } from '../../src/cluster/overlay/index.ts'
 import type { MemberRecord, Metadata, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
 import type { ServiceInstance } from '../../src/rpc/index.ts'
@@ -8,7 +8,7 @@ import { OverlayRegistry } from '../../src/rpc/registry/overlay-registry.ts'
 const own: ServiceInstance = {
   service: 'dist',
   id: 'n1.7',
-  node: 'n1' as HostId,
+  node: 'n1' as NodeId,
   address: '10.0.0.1:7947',
   version: '1.2.3',
   tags: ['zone=a', 'big'],

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../src/base/logging.ts'
 import type { LinkKind, MessageChannel, RequestChannel, StreamChannel } from '../../src/rpc/contract.ts'
 import { openAuthenticator, secretAuthenticator } from '../../src/rpc/grpc/authenticator.ts'
@@ -54,7 +54,7 @@ export interface TestNodeOptions {
 }
 
 export interface TestNode {
-  id: HostId
+  id: NodeId
   peers: LinkedPeers
   port: number
   address: string
@@ -65,7 +65,7 @@ export interface TestNode {
 const running = new Set<TestNode>()
 
 export async function startNode(name: string, options: TestNodeOptions = {}): Promise<TestNode> {
-  const id = name as HostId
+  const id = name as NodeId
   const { secrets = [] } = options
   const link = { ...LINK_OPTIONS.deliveries, ...options.links }
   const peers = new LinkedPeers({

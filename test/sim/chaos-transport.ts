@@ -46,7 +46,7 @@ export interface ChaosTarget<Command, Response, Query, Answer> {
   /** Returns the current store's transport, or null while the store is down. */
   transport(): RangeTransport<Command, Response, Query, Answer> | null
   /** Returns the last known range descriptors. */
-  landscape(): readonly RangeDescriptor[]
+  gossipedRanges(): readonly RangeDescriptor[]
   /** Called with the routing key of each command. */
   sawKey(key: Uint8Array): void
 }
@@ -89,7 +89,7 @@ export class ChaosTransport<Command, Response, Query, Answer>
   }
 
   knownRanges(): readonly RangeDescriptor[] {
-    return this.#target.landscape()
+    return this.#target.gossipedRanges()
   }
 
   schedule(flush: () => void): void {

@@ -63,7 +63,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     observer: RangeObserver<Effect>
     transport: RangeTransport<Command, Response, Query, Answer>
   } | null = null
-  #landscape: readonly RangeDescriptor[] = []
+  #gossipedRanges: readonly RangeDescriptor[] = []
   #keys: Uint8Array[] = []
   #calm = false
 
@@ -76,14 +76,14 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
       this.world,
       {
         transport: () => this.#running?.transport ?? null,
-        landscape: () => this.#running?.transport.knownRanges() ?? this.#landscape,
+        gossipedRanges: () => this.#running?.transport.knownRanges() ?? this.#gossipedRanges,
         sawKey: (key) => this.#sawKey(key),
       },
       { ...CHAOS_RATES, ...options.rates },
     )
     this.start()
     this.client = new RoutedClient({
-      service: this.#landscape[0]!.service,
+      service: this.#gossipedRanges[0]!.service,
       transport: this.transport,
       incarnation: `client-${options.seed}`,
       clock: this.world.clock,
@@ -127,11 +127,11 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     if (this.#running === null) return
     this.crashes++
     const { store, observer } = this.#running
-    this.#landscape = this.#running.transport.knownRanges()
+    this.#gossipedRanges = this.#running.transport.knownRanges()
     this.#running = null
     store.abandon()
     this.#process.crash()
-    for (const range of this.#landscape) observer.closed(range)
+    for (const range of this.#gossipedRanges) observer.closed(range)
   }
 
   /** Starts the store's process from its disk. */
@@ -154,12 +154,12 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     const logic = typeof coprocessor === 'function' ? new DeterminismCheck(coprocessor(), coprocessor()) : coprocessor
     const transport = store.open(logic, observer, { splits })
     this.#running = { store, engine, observer, transport }
-    this.#landscape = transport.knownRanges()
+    this.#gossipedRanges = transport.knownRanges()
   }
 
   /** Splits at `key` where a range allows it. */
   split(key: Uint8Array): void {
-    const service = this.#landscape[0]!.service
+    const service = this.#gossipedRanges[0]!.service
     this.#running?.store.split(service, key).then(
       () => {
         this.splits++

@@ -184,7 +184,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     const transport: RangeTransport<Command, Response, Query, Answer> = {
       propose: (store, batch, answer) => this.#say(name, store, { type: 'propose', batch, answer }),
       query: (store, request, answer) => this.#say(name, store, { type: 'query', request, answer }),
-      knownRanges: () => this.#landscape(),
+      knownRanges: () => this.#gossipedRanges(),
       schedule: (flush) => world.defer(flush),
     }
     return new RoutedClient({
@@ -239,7 +239,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     else network.stream(from, to, frame)
   }
 
-  #landscape(): RangeDescriptor[] {
+  #gossipedRanges(): RangeDescriptor[] {
     return [...this.#running.values()].flatMap(({ transport }) => transport.knownRanges())
   }
 

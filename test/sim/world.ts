@@ -145,7 +145,7 @@ export class SimulatedProcess {
   readonly stood = { fromMs: Number.NEGATIVE_INFINITY, untilMs: Number.NEGATIVE_INFINITY }
   readonly #world: World
   readonly #disks = new Map<string, SimulatedEngine>()
-  #life = 0
+  #generation = 0
   #alive = true
   /** The callbacks queued while it is paused, or null while it runs. */
   #held: (() => void)[] | null = null
@@ -214,7 +214,7 @@ export class SimulatedProcess {
   crash(options?: CrashOptions): void {
     this.#alive = false
     this.#held = null
-    this.#life++
+    this.#generation++
     this.#world.network.detach(this.name)
     for (const [name, disk] of this.#disks) {
       const survivors = this.#world.random.below(disk.undurable + 1)
@@ -239,9 +239,9 @@ export class SimulatedProcess {
 
   /** Wraps a callback for an external event, so that it is delayed during a pause and dropped after a crash. */
   guard<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
-    const life = this.#life
+    const generation = this.#generation
     const guarded = (...args: Args): void => {
-      if (life !== this.#life) return
+      if (generation !== this.#generation) return
       if (this.#held === null) callback(...args)
       else this.#held.push(() => guarded(...args))
     }

@@ -1,7 +1,7 @@
 import { GuardedAuth } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import type { ClusterClock } from '../../src/base/cluster-clock.ts'
-import type { HostId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { metadataOf } from '../../src/cluster/member-metadata.ts'
 import { Overlay } from '../../src/cluster/overlay/index.ts'
@@ -47,7 +47,7 @@ export class Machine {
   readonly process: SimulatedProcess
   readonly time: MachineClock
   /** The id in its data directory, which changes when the disk is wiped. */
-  hostId: HostId
+  hostId: NodeId
   gossipState = NO_GOSSIP_STATE
   /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
@@ -62,7 +62,7 @@ export class Machine {
     this.rpcAddress = `${this.ip}:${RPC_PORT}`
     this.process = world.world.process(this.gossipAddress)
     this.time = new MachineClock(this.process)
-    this.hostId = `n${index + 1}` as HostId
+    this.hostId = `n${index + 1}` as NodeId
   }
 
   get name(): string {
@@ -82,7 +82,7 @@ export class Machine {
     this.#disks++
     this.lives = 0
     this.time.checkpoint = null
-    this.hostId = `${this.name}-${this.#disks}` as HostId
+    this.hostId = `${this.name}-${this.#disks}` as NodeId
     this.gossipState = NO_GOSSIP_STATE
   }
 }

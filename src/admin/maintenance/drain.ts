@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { BalanceController } from '../../kv/controller/balance-controller.ts'
 import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
@@ -8,7 +8,7 @@ import type { NodeNames } from '../node-names.ts'
 
 export interface DrainInfo {
   node: string
-  id: HostId
+  id: NodeId
   draining: boolean
   /** Clients still connected to the node. */
   connections: number
@@ -29,7 +29,7 @@ export interface DrainOptions {
   /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
   /** Returns the redirect targets for all clients of a node, or null if no other node can take them. */
-  redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null>
+  redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null>
   /** The default number of clients that a draining node disconnects per second. */
   perSecond: number
   log: Logger

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import {
   type ClusterState,
@@ -17,7 +17,7 @@ import type { NodeNames } from '../node-names.ts'
 export interface DecommissionerOptions {
   meta: MetaRanges
   state(): MetaState
-  self: HostId
+  self: NodeId
   names: NodeNames
   clusterState(): ClusterState
   /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
@@ -38,7 +38,7 @@ export interface DecommissionerOptions {
 
 export interface DecommissionInfo {
   node: string
-  id: HostId
+  id: NodeId
   state: 'member' | 'leaving' | 'gone'
   /** The decommission plan, with node names instead of ids in its texts. Null once the node has been removed. */
   plan: DecommissionPlan | null
@@ -107,10 +107,10 @@ export class Decommissioner {
   info(nameOrId: string, unreachable: readonly string[] = []): DecommissionInfo {
     const { state, names } = this.#options
     if (state().gone.has(nameOrId))
-      return { node: names.of(nameOrId), id: nameOrId as HostId, state: 'gone', plan: null }
+      return { node: names.of(nameOrId), id: nameOrId as NodeId, state: 'gone', plan: null }
     // Look up the node in the cluster metadata first: gossip forgets long-dead nodes that may still be listed as
     // replicas.
-    const id = state().members.has(nameOrId) ? (nameOrId as HostId) : names.find(nameOrId)
+    const id = state().members.has(nameOrId) ? (nameOrId as NodeId) : names.find(nameOrId)
     if (state().gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
     const leaving = state().members.get(id)?.leaving === true
     return {
@@ -198,7 +198,7 @@ export class Decommissioner {
   }
 
   /** Finds a member that has no replicas and has been dead for a long time. */
-  #findDeadMember(): HostId | null {
+  #findDeadMember(): NodeId | null {
     const { members } = this.#options.state()
     const { stores, ranges, gaps = [] } = this.#options.clusterState()
     if (gaps.length > 0) return null
@@ -215,7 +215,7 @@ export class Decommissioner {
     return null
   }
 
-  #isResponsibleFor(host: HostId): boolean {
+  #isResponsibleFor(host: NodeId): boolean {
     const { self, leadsMeta, clusterState } = this.#options
     if (host === self) return true
     return leadsMeta() && clusterState().stores.every(({ id, alive }) => id !== host || !alive)
@@ -230,7 +230,7 @@ export class Decommissioner {
     return held() === 0 && clusterState().ranges.length > 0
   }
 
-  async #finish(host: HostId): Promise<void> {
+  async #finish(host: NodeId): Promise<void> {
     const { names, log, self, depart } = this.#options
     try {
       await this.#write({ type: 'gone', host }, names.of(host))
@@ -251,7 +251,7 @@ export class Decommissioner {
     throw new BrokerError('CONFLICT', `Cannot decommission ${node}: ${response.detail}`)
   }
 
-  #plan(host: HostId, unreachable: readonly string[] = []): DecommissionPlan {
+  #plan(host: NodeId, unreachable: readonly string[] = []): DecommissionPlan {
     const { rules, state, clock } = this.#options
     const clusterState = this.#options.clusterState()
     const stores = clusterState.stores.map((store) =>

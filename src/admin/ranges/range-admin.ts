@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
@@ -15,7 +15,7 @@ export interface RangeAdminOptions {
   collector: RangeCollector
   names: NodeNames
   store: Pick<Store, 'ranges' | 'split' | 'transfer' | 'change' | 'merge'>
-  self: HostId
+  self: NodeId
   /** Returns a valid split key near the given key, or null if there is none. */
   splitKeyNear(range: RangeDescriptor, key: Uint8Array): Uint8Array | null
   /** Returns a split key that divides the range's bytes about evenly, or null if there is none. */
@@ -24,11 +24,11 @@ export interface RangeAdminOptions {
    * Whether a node must keep a non-voting replica of the range, because it matches publishes against the subscriptions
    * stored there.
    */
-  needsCopy(range: RangeDescriptor, store: HostId): boolean
+  needsCopy(range: RangeDescriptor, store: NodeId): boolean
   /** Calls every node and returns those that do not respond. */
   unreachable?(): Promise<readonly string[]>
   /** Whether the node is being decommissioned. */
-  isLeaving?(node: HostId): boolean
+  isLeaving?(node: NodeId): boolean
   /** Stops the balancers from changing the range for a few seconds. */
   hold(range: string): void
   clock: Clock
@@ -39,8 +39,8 @@ export interface RangeAdminOptions {
 export type RangeOperation =
   /** `key` is hexadecimal, or null to split in the middle. */
   | { type: 'split'; key: string | null }
-  | { type: 'transfer'; to: HostId }
-  | { type: 'move'; from: HostId; to: HostId }
+  | { type: 'transfer'; to: NodeId }
+  | { type: 'move'; from: NodeId; to: NodeId }
   | { type: 'merge' }
 
 export interface RangeOperationResult {
@@ -75,7 +75,7 @@ export class RangeAdmin {
     if (found.leader === null)
       throw new BrokerError('NO_QUORUM', `Range "${range}" has no leader: retry once it has a quorum`)
     if (act.type === 'move') await this.#checkTarget(range, act.to)
-    const leader = found.leader.id as HostId
+    const leader = found.leader.id as NodeId
     if (leader === self) return await this.#perform(range, act)
     return (await control.request(leader, { ask: OPERATION_REQUEST, range, act }, DEADLINE_MS)) as RangeOperationResult
   }
@@ -84,7 +84,7 @@ export class RangeAdmin {
    * Rejects a replica move to an unreachable or departing node, because a voter on such a node may cost the range its
    * quorum.
    */
-  async #checkTarget(range: string, to: HostId): Promise<void> {
+  async #checkTarget(range: string, to: NodeId): Promise<void> {
     const { names, unreachable, isLeaving } = this.#options
     const refuse = (why: string) =>
       new BrokerError('CONFLICT', `Cannot move range "${range}" to ${names.of(to)}: ${why}`)
@@ -160,7 +160,7 @@ export class RangeAdmin {
     return null
   }
 
-  async #move(descriptor: RangeDescriptor, from: HostId, to: HostId): Promise<RangeOperationResult> {
+  async #move(descriptor: RangeDescriptor, from: NodeId, to: NodeId): Promise<RangeOperationResult> {
     const { names, store, log, clock } = this.#options
     const { id, replicas } = descriptor
     const leaves = replicas.find((replica) => replica.store === from)
@@ -195,7 +195,7 @@ export class RangeAdmin {
   }
 
   /** Waits for the new replica to catch up, then swaps it for the old one. */
-  async #finishMove(id: string, from: HostId, to: HostId, role: 'voter' | 'learner'): Promise<void> {
+  async #finishMove(id: string, from: NodeId, to: NodeId, role: 'voter' | 'learner'): Promise<void> {
     const { store, hold, clock, needsCopy } = this.#options
     const untilMs = clock.monotonic() + COPY_MS_MAX
     for (;;) {

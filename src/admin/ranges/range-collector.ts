@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import { type ClusterState, explain, type Rules } from '../../kv/balance/index.ts'
@@ -96,7 +96,7 @@ export class RangeCollector {
     }
   }
 
-  async #queryRemote(id: HostId, query: RangeQuery): Promise<ReplicaReportPage> {
+  async #queryRemote(id: NodeId, query: RangeQuery): Promise<ReplicaReportPage> {
     const page = (await this.#options.control.request(id, {
       ask: RANGES_REQUEST,
       ...query,

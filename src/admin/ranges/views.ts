@@ -1,4 +1,4 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { compareUtf16 } from '../../base/top-k.ts'
 import { LAG_SMALL, type ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
@@ -46,7 +46,7 @@ export interface ReplicaReportPage {
 /** A node that was queried, with the outcome. */
 export interface QueriedNode {
   name: string
-  id: HostId
+  id: NodeId
   state: string
   /** Why the query failed, or null if the node responded. */
   error: string | null

@@ -2,12 +2,12 @@
  * Plans how many connections each node moves, and where. It is pure, so all nodes derive the same plan from the same
  * counts.
  */
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 
 /** A node that serves clients. */
 export interface NodeLoad {
-  id: HostId
+  id: NodeId
   name: string
   connections: number
   /** The Server Reference that redirects MQTT 5 clients to this node, or null if none is configured. */
@@ -16,7 +16,7 @@ export interface NodeLoad {
 
 /** The connections that one node must move in a rebalance, and their targets. The caller chooses the rate. */
 export interface Move extends Omit<RedirectRequest, 'perSecond'> {
-  from: HostId
+  from: NodeId
 }
 
 /**
@@ -45,7 +45,7 @@ export function planMoves(nodes: readonly NodeLoad[], spreadPercent: number): Mo
  * Plans redirect targets for all clients of a node, so that the other nodes end up even. Returns null if there is no
  * other node.
  */
-export function planDrainTargets(nodes: readonly NodeLoad[], from: HostId): RedirectRequest['to'] | null {
+export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): RedirectRequest['to'] | null {
   const others = nodes.filter(({ id }) => id !== from)
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length

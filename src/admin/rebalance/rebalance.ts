@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Health } from '../../base/health.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
@@ -127,7 +127,7 @@ export class Rebalance {
   }
 
   /** Returns the redirect targets for all clients of a node, or null if no other node accepts clients now. */
-  async redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null> {
+  async redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null> {
     return planDrainTargets((await this.#loads()).loads, node)
   }
 

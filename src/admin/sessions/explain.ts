@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId, InboxId, TenantId } from '../../base/ids.ts'
+import type { InboxId, NodeId, TenantId } from '../../base/ids.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedNode } from '../../dist/index.ts'
 import { groupInbox, type Inbox, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
@@ -141,7 +141,7 @@ export class Explain {
   async #clients(tenant: TenantId, { node, filters }: MatchedNode, silent: UnreachableNode[]): Promise<Receiver[]> {
     const { broadcast, names } = this.#options
     const request = { ask: 'subscribers', tenant, filters, limit: CLIENTS_MAX }
-    const found = await broadcast.request<SessionRpcResponses['subscribers']>(request, { only: node as HostId })
+    const found = await broadcast.request<SessionRpcResponses['subscribers']>(request, { only: node as NodeId })
     silent.push(...found.silent)
     const subscribers = found.answers[0]?.answer.subscribers
     return filters.map((filter, index) => {

@@ -80,7 +80,7 @@ export function handleSessionRequests(control: AdminRpc, sessions: OpenSessions 
   }))
 }
 
-type Reply<Answer> = Answer | Promise<Answer>
+type Reply<Response> = Response | Promise<Response>
 
 /** Returns one page of subscriptions, sorted by filter. */
 export function pageOfFilters(subscriptions: readonly Subscribed[], after: string, limit: number): FilterPage {

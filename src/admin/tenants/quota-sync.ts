@@ -1,4 +1,4 @@
-import type { HostId, TenantId } from '../../base/ids.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { InboxUsageByTenant } from '../../inbox/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
@@ -40,7 +40,7 @@ export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchange
   const send = (report: QuotaReport, whole: boolean) => {
     const messages = encodeUsageMessages(report, whole)
     // A failed send needs no retry, because the next report follows in 250 ms.
-    for (const node of others()) for (const message of messages) peers.send(node as HostId, QUOTAS, message)
+    for (const node of others()) for (const message of messages) peers.send(node as NodeId, QUOTAS, message)
   }
   quotas.connect(
     { send },

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 import type { Agent, AgentEvent, AgentMember } from './contract.ts'
 import type { EntryEvent, MemberView, Write } from './core/index.ts'
@@ -7,7 +7,7 @@ import { encodeMetadata } from './metadata.ts'
 
 /** The operations of the gossip overlay that a service discovery group (an agent) needs. */
 export interface AgentComponents {
-  readonly self: HostId
+  readonly self: NodeId
   members(agent: string): MemberView[]
   write(write: Write): void
   /** Decodes a member's metadata. Malformed bytes yield empty metadata. */

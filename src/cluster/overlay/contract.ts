@@ -3,12 +3,12 @@
  * synchronous, and all data is only eventually consistent. Callers must not modify the byte arrays.
  */
 
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 
 /** A node that has joined an agent (a named group for service discovery). */
 export interface AgentMember {
-  readonly host: HostId
+  readonly host: NodeId
   readonly metadata: Metadata
 }
 
@@ -16,7 +16,7 @@ export type AgentEvent =
   | { type: 'joined'; member: AgentMember }
   | { type: 'changed'; member: AgentMember }
   /** The node is no longer in the group, because it left the group, died, left the cluster or restarted. */
-  | { type: 'left'; host: HostId }
+  | { type: 'left'; host: NodeId }
 
 /** A named group of nodes, used for service discovery. A node can be a member only once. */
 export interface Agent {
@@ -40,7 +40,7 @@ export interface Agent {
 }
 
 export interface KeyEntry {
-  readonly host: HostId
+  readonly host: NodeId
   readonly key: string
   readonly value: Uint8Array
 }
@@ -48,7 +48,7 @@ export interface KeyEntry {
 export type KeyEvent =
   | ({ type: 'set' } & KeyEntry)
   /** The key was deleted, or its owner died, left the cluster or restarted. */
-  | { type: 'deleted'; host: HostId; key: string }
+  | { type: 'deleted'; host: NodeId; key: string }
 
 /**
  * Key-value pairs that each node publishes in its own namespace. They disappear when their owner dies, and it must set
@@ -59,7 +59,7 @@ export interface Keys {
   set(key: string, value: Uint8Array): void
   delete(key: string): void
   /** Returns the value that a node has published under a key, or null. */
-  get(host: HostId, key: string): Uint8Array | null
+  get(host: NodeId, key: string): Uint8Array | null
   entries(prefix: string): KeyEntry[]
   /**
    * Calls `watcher` for each change of a key with this prefix, including local ones. The watcher must not throw.
@@ -69,7 +69,7 @@ export interface Keys {
 }
 
 export type HintEvent =
-  | { type: 'set'; key: string; value: Uint8Array; by: HostId }
+  | { type: 'set'; key: string; value: Uint8Array; by: NodeId }
   /** The entry of the shared map was deleted or has expired. */
   | { type: 'deleted'; key: string }
 

@@ -17,8 +17,10 @@ export function toMembershipInput(notice: UnderlayNotice): MembershipInput | nul
     case 'restarted':
     case 'changed':
     case 'forgotten': {
-      const { id: host, life, state } = notice.host
-      return state === 'alive' || state === 'suspect' ? { type: 'host-up', host, life } : { type: 'host-down', host }
+      const { id: host, generation, state } = notice.host
+      return state === 'alive' || state === 'suspect'
+        ? { type: 'host-up', host, generation }
+        : { type: 'host-down', host }
     }
     default:
       return null

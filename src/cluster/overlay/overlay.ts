@@ -64,8 +64,8 @@ export class Overlay implements MetricSource {
     const { underlay, clock, random } = setup
     this.#underlay = underlay
     this.#clock = clock
-    const { id: host, life } = underlay.self
-    this.#core = new OverlayCore({ options: { ...LAN, ...setup.options }, random, host, life }, this.#now())
+    const { id: host, generation } = underlay.self
+    this.#core = new OverlayCore({ options: { ...LAN, ...setup.options }, random, host, generation }, this.#now())
     this.keys = {
       set: (key, value) => this.#write({ type: 'set', key, value: value.slice() }),
       delete: (key) => this.#write({ type: 'delete', key }),
@@ -80,8 +80,8 @@ export class Overlay implements MetricSource {
       entries: (prefix) => this.#core.hints(prefix),
       watch: (prefix, watcher) => this.#hintWatchers.add(prefix, watcher),
     }
-    for (const { id, life: other, state } of underlay.members()) {
-      if (state === 'alive' || state === 'suspect') this.#step({ type: 'host-up', host: id, life: other })
+    for (const { id, generation: other, state } of underlay.members()) {
+      if (state === 'alive' || state === 'suspect') this.#step({ type: 'host-up', host: id, generation: other })
     }
     this.#unwatch = underlay.on((notice) => {
       const input = toMembershipInput(notice)

@@ -1,9 +1,16 @@
 /** The public interface of the underlay (the SWIM membership layer), and the options of its driver. */
 
 import type { Clock, Random } from '../../base/clock.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { ClusterIdentity, HostView, MemberRecord, Metadata, SwimOptions, UnderlayEvent } from './core/index.ts'
+import type {
+  ClusterIdentity,
+  MemberRecord,
+  Metadata,
+  SwimOptions,
+  UnderlayEvent,
+  UnderlayMember,
+} from './core/index.ts'
 
 /**
  * The membership events that listeners receive. Application payloads are excluded, because they are delivered through
@@ -23,8 +30,8 @@ export interface UnderlayPort {
    */
   readonly cluster: ClusterIdentity | null
   /** Returns all other members. Those that are dead or have left stay listed for a day. */
-  members(): HostView[]
-  member(host: HostId): HostView | null
+  members(): UnderlayMember[]
+  member(host: NodeId): UnderlayMember | null
   /**
    * Calls `listener` for each change, after `members()` reflects it. The listener must not throw. Returns a function
    * that removes it.
@@ -37,14 +44,14 @@ export interface UnderlayPort {
    * otherwise over TCP. Payloads may be lost, duplicated or reordered, and are dropped and counted unless the node is
    * alive or suspect. The bytes are copied before the call returns.
    */
-  sendPayload(to: HostId, payload: Uint8Array): void
+  sendPayload(to: NodeId, payload: Uint8Array): void
   /**
    * Registers the only receiver of the application payloads that other nodes send. The receiver may keep the bytes. A
    * second call fails an assertion.
    */
-  onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void
+  onPayload(receiver: (from: NodeId, payload: Uint8Array) => void): void
   /** Reports that a higher layer has lost its connection to a node, which is then probed next. */
-  probeNext(host: HostId): void
+  probeNext(host: NodeId): void
 }
 
 export interface UnderlayDriverOptions {
@@ -76,7 +83,7 @@ export interface UnderlayDriverOptions {
   /** True if RPC links use mutual TLS, which also allows a non-loopback address without a secret. */
   mutualTls: boolean
   /** The node id, stored in the data directory. */
-  hostId: HostId
+  hostId: NodeId
   /** Path of the file in the data directory that holds the persistent membership state. */
   statePath: string
   metadata: Metadata

@@ -3,7 +3,6 @@ export {
   type Address,
   type ClusterId,
   type ClusterIdentity,
-  type HostView,
   METADATA_BYTES_MAX,
   type MemberRecord,
   type MemberState,
@@ -11,5 +10,6 @@ export {
   PAYLOAD_BYTES_MAX,
   PAYLOAD_DATAGRAM_BYTES,
   shownState,
+  type UnderlayMember,
 } from './core/index.ts'
 export { UnderlayDriver } from './underlay-driver.ts'

@@ -106,7 +106,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
       clusterName,
       clusterId: saved.cluster.id,
       hostId,
-      life: 1 + random.below(4_096),
+      generation: 1 + random.below(4_096),
       ownAddress,
       contacts,
       sockets,

@@ -1,12 +1,11 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { UnderlayDriverOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
 import {
   type Address,
   type ClusterId,
   type ClusterIdentity,
-  type HostView,
   type Input,
   LAN,
   METADATA_BYTES_MAX,
@@ -17,6 +16,7 @@ import {
   type Ready,
   type SwimOptions,
   Underlay,
+  type UnderlayMember,
 } from './core/index.ts'
 import type { Lookup } from './shell/address-resolver.ts'
 import { MembershipLog } from './shell/event-log.ts'
@@ -82,7 +82,7 @@ export class UnderlayLoop implements UnderlayPort {
   readonly #membershipLog: MembershipLog
   readonly #state: StateStore
   readonly #listeners = new Set<(notice: UnderlayNotice) => void>()
-  #receiver: ((from: HostId, payload: Uint8Array) => void) | null = null
+  #receiver: ((from: NodeId, payload: Uint8Array) => void) | null = null
   #running: Running | null = null
   #saved: SavedState | null = null
   #lastSelf: MemberRecord | null = null
@@ -157,16 +157,16 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core.healthScore ?? 0
   }
 
-  members(): HostView[] {
+  members(): UnderlayMember[] {
     return this.#running?.core.members() ?? []
   }
 
-  member(host: HostId): HostView | null {
+  member(host: NodeId): UnderlayMember | null {
     return this.#running?.core.member(host) ?? null
   }
 
   /** Returns how long a member has been in its state in the local view, or null if it is unknown. */
-  stateAgeMs(host: HostId): number | null {
+  stateAgeMs(host: NodeId): number | null {
     return this.#running?.core.stateAgeMs(host, this.#options.clock.monotonic()) ?? null
   }
 
@@ -175,12 +175,12 @@ export class UnderlayLoop implements UnderlayPort {
     return () => this.#listeners.delete(listener)
   }
 
-  onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void {
+  onPayload(receiver: (from: NodeId, payload: Uint8Array) => void): void {
     assert(this.#receiver === null, 'Only one payload receiver may be registered')
     this.#receiver = receiver
   }
 
-  sendPayload(to: HostId, payload: Uint8Array): void {
+  sendPayload(to: NodeId, payload: Uint8Array): void {
     this.step({ type: 'send', to, payload })
   }
 
@@ -189,7 +189,7 @@ export class UnderlayLoop implements UnderlayPort {
     this.step({ type: 'update', metadata })
   }
 
-  probeNext(host: HostId): void {
+  probeNext(host: NodeId): void {
     this.step({ type: 'probe-next', host })
   }
 
@@ -388,7 +388,7 @@ export class UnderlayLoop implements UnderlayPort {
   }
 }
 
-export function duplicateError(hostId: HostId, address: Address): BrokerError {
+export function duplicateError(hostId: NodeId, address: Address): BrokerError {
   return new BrokerError(
     'CONFLICT',
     `Cannot start: node id "${hostId}" is in use at ${address}, so this data directory is a copy of that node's; ` +

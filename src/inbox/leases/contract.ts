@@ -4,7 +4,7 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 /** The cluster services that node leases depend on. A standalone node does not need them. */
 export interface LeasePorts {
   /** Returns all `inbox` ranges known to this node, possibly with several versions of the same range. */
-  landscape(): readonly RangeDescriptor[]
+  gossipedRanges(): readonly RangeDescriptor[]
   send(store: string, range: string, message: MatchMessage): void
   /** Registers the receiver of lease messages from other nodes. */
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void

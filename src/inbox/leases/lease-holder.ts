@@ -302,7 +302,7 @@ export class InboxLeaseHolder implements LeaseWatch {
 
   #learnRanges(): void {
     const { ports, here } = this.#options
-    const spans = coveringRanges([...ports.landscape(), ...here()])
+    const spans = coveringRanges([...ports.gossipedRanges(), ...here()])
     if (spans === null) return
     const before = this.#spans
     this.#carryOver(before, spans)

@@ -8,7 +8,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
  * or out of order. The client handles redirects, epoch changes and splits; the caller gets a response, or a BrokerError
  * after the deadline.
  */
-export interface RangeClient<Command, Response, Query, Answer> {
+export interface RangeClient<Command, Response, Query, QueryResult> {
   /** Runs `command` on the range that contains `key`. Commands for the same key are applied in call order. */
   mutate(key: Uint8Array, command: Command, options?: MutateOptions): Promise<Response>
   /**
@@ -17,7 +17,7 @@ export interface RangeClient<Command, Response, Query, Answer> {
    */
   mutateWith(key: Uint8Array, command: Command, done: Done<Response>, options?: MutateOptions, tag?: number): void
   /** Reads from the range that holds `key`. */
-  query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer>
+  query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<QueryResult>
   /**
    * Returns the cached descriptor of the range that contains `key`, which may be stale. For services that scan range by
    * range.

@@ -19,7 +19,7 @@ interface QueriesContext {
   now(): number
 }
 
-interface Pending<Query, Answer> {
+interface Pending<Query, QueryResult> {
   readonly key: Uint8Array
   readonly query: Query
   readonly linearizable: boolean
@@ -29,34 +29,34 @@ interface Pending<Query, Answer> {
   attempt: number
   sentMs: number
   lastError: BrokerError | null
-  readonly resolve: (answer: Answer) => void
+  readonly resolve: (answer: QueryResult) => void
   readonly reject: (error: Error) => void
 }
 
 /** Tracks pending queries and retries them, following redirects, until they succeed or reach their deadline. */
-export class Queries<Query, Answer> {
-  readonly #transport: RangeTransport<unknown, unknown, Query, Answer>
+export class Queries<Query, QueryResult> {
+  readonly #transport: RangeTransport<unknown, unknown, Query, QueryResult>
   readonly #clock: Clock
   readonly #random: Random
   readonly #limits: { deadlineMs: number; attemptMs: number; backoffMsMin: number; backoffMsMax: number }
   readonly #context: QueriesContext
-  readonly #pending = new Set<Pending<Query, Answer>>()
+  readonly #pending = new Set<Pending<Query, QueryResult>>()
 
   constructor(
-    options: { transport: RangeTransport<never, unknown, Query, Answer>; clock: Clock; random: Random },
+    options: { transport: RangeTransport<never, unknown, Query, QueryResult>; clock: Clock; random: Random },
     limits: { deadlineMs: number; attemptMs: number; backoffMsMin: number; backoffMsMax: number },
     context: QueriesContext,
   ) {
-    this.#transport = options.transport as RangeTransport<unknown, unknown, Query, Answer>
+    this.#transport = options.transport as RangeTransport<unknown, unknown, Query, QueryResult>
     this.#clock = options.clock
     this.#random = options.random
     this.#limits = limits
     this.#context = context
   }
 
-  submit(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer> {
+  submit(key: Uint8Array, query: Query, options?: QueryOptions): Promise<QueryResult> {
     return new Promise((resolve, reject) => {
-      const pending: Pending<Query, Answer> = {
+      const pending: Pending<Query, QueryResult> = {
         key,
         query,
         resolve,
@@ -101,7 +101,7 @@ export class Queries<Query, Answer> {
     for (const pending of [...this.#pending]) this.#reject(pending, error)
   }
 
-  #send(pending: Pending<Query, Answer>): void {
+  #send(pending: Pending<Query, QueryResult>): void {
     const attempt = ++pending.attempt
     pending.sentMs = this.#context.now()
     const range = this.#context.locate(pending.key)
@@ -118,12 +118,12 @@ export class Queries<Query, Answer> {
       if (!this.#pending.has(pending)) return
       if (error === null) {
         this.#pending.delete(pending)
-        pending.resolve(answer as Answer)
+        pending.resolve(answer as QueryResult)
       } else if (attempt === pending.attempt) this.#failed(pending, error)
     })
   }
 
-  #failed(pending: Pending<Query, Answer>, error: BrokerError): void {
+  #failed(pending: Pending<Query, QueryResult>, error: BrokerError): void {
     if (ERRORS[error.code].retry === 'never') {
       this.#reject(pending, error)
       return
@@ -143,7 +143,7 @@ export class Queries<Query, Answer> {
     })
   }
 
-  #reject(pending: Pending<Query, Answer>, error: Error): void {
+  #reject(pending: Pending<Query, QueryResult>, error: Error): void {
     this.#pending.delete(pending)
     pending.reject(error)
   }

@@ -12,9 +12,9 @@ import { Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
-export interface RoutedClientOptions<Command, Response, Query, Answer> {
+export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
   service: ServiceName
-  transport: RangeTransport<Command, Response, Query, Answer>
+  transport: RangeTransport<Command, Response, Query, QueryResult>
   /** A globally unique id, used as the prefix of this client's stream ids. */
   incarnation: string
   clock: Clock
@@ -78,12 +78,14 @@ const REFRESH_INTERVAL_MS = 100
  * serves all calls) and, with `mutateWith`, no promise. From call to response with the memory engine, a command takes
  * 1.2 us in batches of 16 or more, and 6 us alone (`bench/micro/store.ts`).
  */
-export class RoutedClient<Command, Response, Query, Answer> implements RangeClient<Command, Response, Query, Answer> {
-  readonly #options: RoutedClientOptions<Command, Response, Query, Answer>
+export class RoutedClient<Command, Response, Query, QueryResult>
+  implements RangeClient<Command, Response, Query, QueryResult>
+{
+  readonly #options: RoutedClientOptions<Command, Response, Query, QueryResult>
   readonly #limits: ClientLimits
   readonly #rangeCache = new RangeCache()
   readonly #proposalStreams = new ProposalStreams<Command, Response>()
-  readonly #queries: Queries<Query, Answer>
+  readonly #queries: Queries<Query, QueryResult>
   readonly #leaders = new LeaderCache()
   #dirty: ProposalStream<Command, Response>[] = []
   #unrouted: Call<Command, Response>[] = []
@@ -99,7 +101,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    */
   #nextRefreshMs = 0
 
-  constructor(options: RoutedClientOptions<Command, Response, Query, Answer>) {
+  constructor(options: RoutedClientOptions<Command, Response, Query, QueryResult>) {
     this.#options = options
     this.#limits = { ...CLIENT_LIMITS, ...options.limits }
     this.#rangeCache.update(options.transport.knownRanges())
@@ -145,7 +147,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
-  query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer> {
+  query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<QueryResult> {
     if (this.#closed) return Promise.reject(this.#closedError())
     const answer = this.#queries.submit(key, query, options)
     this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())

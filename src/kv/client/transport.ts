@@ -9,9 +9,9 @@ import type { Run } from '../range/entry.ts'
  * A response may be lost, delayed or duplicated; the client handles that with sequence numbers and deadlines. Callbacks
  * are never invoked synchronously.
  */
-export interface RangeTransport<Command, Response, Query, Answer> {
+export interface RangeTransport<Command, Response, Query, QueryResult> {
   propose(store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void
-  query(store: string, request: QueryRequest<Query>, answer: QueryCallback<Answer>): void
+  query(store: string, request: QueryRequest<Query>, answer: QueryCallback<QueryResult>): void
   /** The local store's id; absent if there are no other stores. */
   readonly here?: string
   /** Returns all ranges of the service that this node knows. The result may be stale. */
@@ -70,4 +70,4 @@ export type BatchCallback<Response> = (
   responses: readonly (Response | typeof LOST)[] | null,
 ) => void
 
-export type QueryCallback<Answer> = (error: BrokerError | null, answer: Answer | null) => void
+export type QueryCallback<QueryResult> = (error: BrokerError | null, answer: QueryResult | null) => void

@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import {
@@ -23,14 +23,14 @@ import { UnknownStores } from './unknown-stores.ts'
 
 export interface BalanceControllerOptions {
   store: Store
-  underlay: UnderlayPort & { stateAgeMs(host: HostId): number | null }
+  underlay: UnderlayPort & { stateAgeMs(host: NodeId): number | null }
   storeReports: StoreReports
   clock: Clock
   log: Logger
   /** True if the node is alive but excluded from RPC because of clock skew. */
-  hasClockSkew(host: HostId): boolean
+  hasClockSkew(host: NodeId): boolean
   /** True if the Raft link to the node is open. */
-  isLinked(host: HostId): boolean
+  isLinked(host: NodeId): boolean
   leaderless(): Leaderless
   rules(): Rules
   meta(): MetaState
@@ -181,7 +181,7 @@ export class BalanceController {
     const { store, isLinked } = this.#options
     const led = store.ranges().filter(({ leads }) => leads)
     return led.map((range) => {
-      const lag = Object.entries(range.lag).map(([host, entries]) => [host, isLinked(host as HostId) ? entries : null])
+      const lag = Object.entries(range.lag).map(([host, entries]) => [host, isLinked(host as NodeId) ? entries : null])
       return { ...range, lag: Object.fromEntries(lag) }
     })
   }
@@ -215,7 +215,7 @@ export class BalanceController {
   }
 
   #unknownStoreView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
-    const decommissioning = this.#options.meta().members.get(id as HostId)?.leaving ?? false
+    const decommissioning = this.#options.meta().members.get(id as NodeId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
     // The roles of an unknown store are inferred from the replicas that it holds.
     const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
@@ -368,7 +368,7 @@ function perform(store: Store, { range, service, action }: Proposal): Promise<vo
 }
 
 /** Returns the nodes that an action affects. */
-function hostsOf(action: Action): HostId[] {
-  if (action.type === 'transfer') return [action.to as HostId]
-  return action.type === 'change' ? action.changes.map(({ store }) => store as HostId) : []
+function hostsOf(action: Action): NodeId[] {
+  if (action.type === 'transfer') return [action.to as NodeId]
+  return action.type === 'change' ? action.changes.map(({ store }) => store as NodeId) : []
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { RangeClient } from '../client/client.ts'
@@ -98,7 +98,7 @@ export class MetaBootstrap {
     }
   }
 
-  async #register(host: HostId, incarnation: number, features: readonly string[]): Promise<boolean> {
+  async #register(host: NodeId, incarnation: number, features: readonly string[]): Promise<boolean> {
     const answer = await this.#mutate({ type: 'register', host, incarnation, features })
     if (answer.type === 'done') return true
     const { reason, detail } = answer

@@ -1,12 +1,12 @@
 import type { Clock } from '../../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../../base/health.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { identityOf, liveMembers } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import type { HostView, MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { MetaState } from '../meta/index.ts'
 import type { Store } from '../store/store.ts'
@@ -51,7 +51,7 @@ export class Readiness implements MetricSource {
   readonly #options: ReadinessOptions
   readonly #checks: (() => HealthReason[])[] = []
   /** When the link to each live node was first seen down, in monotonic ms. */
-  #linkDownSinceMs = new Map<HostId, number>()
+  #linkDownSinceMs = new Map<NodeId, number>()
   #worseSinceMs: number | null = null
   /**
    * True until the node has been ready once. A starting node has no clients to keep, so a fault fails its readiness
@@ -170,7 +170,7 @@ export class Readiness implements MetricSource {
     return view
   }
 
-  #peerView(host: HostView): NodeView {
+  #peerView(host: UnderlayMember): NodeView {
     // A node that gossip suspects still counts as up while its links work, because it will probably refute the
     // suspicion.
     const up = host.state === 'alive' || (host.state === 'suspect' && !this.#isLinkDown(host.id))
@@ -193,7 +193,7 @@ export class Readiness implements MetricSource {
     }
   }
 
-  #isLinkDown(host: HostId): boolean {
+  #isLinkDown(host: NodeId): boolean {
     return LINK_KINDS.some((kind) => !['open', 'idle'].includes(this.#options.peers.linkState(host, kind)))
   }
 

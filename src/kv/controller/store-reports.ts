@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import {
@@ -13,7 +13,7 @@ import {
 
 /** A leader's report on its range, with the time since this node saw its descriptor and its leader change. */
 export interface ReportedRange extends RangeLeaderReport {
-  leader: HostId
+  leader: NodeId
   changedForMs: number
   ledForMs: number
 }
@@ -52,7 +52,7 @@ export class StoreReports {
   /**
    * A cache of the latest gossiped report of each range. Null when a report has changed and the cache must be rebuilt.
    */
-  #latest: Map<string, { leader: HostId; report: RangeLeaderReport }> | null = null
+  #latest: Map<string, { leader: NodeId; report: RangeLeaderReport }> | null = null
   readonly #rangesByService = new Map<ServiceName, RangeDescriptor[]>()
 
   constructor(keys: Keys, clock: Clock) {
@@ -102,13 +102,13 @@ export class StoreReports {
   }
 
   /** Returns a node's store report, or null if it has none or the format is unknown. */
-  store(host: HostId): StoreStateReport | null {
+  store(host: NodeId): StoreStateReport | null {
     const bytes = this.#keys.get(host, STORE)
     return bytes === null ? null : decodeStoreReport(bytes)
   }
 
   /** Returns the nodes that have published a store report. */
-  stores(): HostId[] {
+  stores(): NodeId[] {
     return this.#keys.entries(STORE).map(({ host }) => host)
   }
 
@@ -142,9 +142,9 @@ export class StoreReports {
     this.#unwatch()
   }
 
-  #ranges(): Map<string, { leader: HostId; report: RangeLeaderReport }> {
+  #ranges(): Map<string, { leader: NodeId; report: RangeLeaderReport }> {
     if (this.#latest !== null) return this.#latest
-    const reported = new Map<string, { leader: HostId; report: RangeLeaderReport }>()
+    const reported = new Map<string, { leader: NodeId; report: RangeLeaderReport }>()
     for (const { host, value } of this.#keys.entries(RANGE)) {
       const report = decodeRangeReport(value)
       if (report === null) continue

@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { MetaCommand, SettingChange } from './contract.ts'
 
@@ -88,7 +88,7 @@ export function decodeCommands(entry: Uint8Array): MetaCommand[] {
 function readCommand(reader: BinaryReader): MetaCommand {
   const op = reader.u8()
   const type = OPS[op]
-  const host = () => reader.strictText() as HostId
+  const host = () => reader.strictText() as NodeId
   switch (type) {
     case 'found':
       return { type, id: reader.strictText(), name: reader.strictText(), founder: host(), services: readTexts(reader) }

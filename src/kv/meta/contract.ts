@@ -1,10 +1,10 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 
 /** The cluster's identity, written once by the node that founded the cluster. */
 export interface ClusterRecord {
   id: string
   name: string
-  founder: HostId
+  founder: NodeId
   /** When the cluster was founded, as Unix time in ms. */
   foundedMs: number
 }
@@ -12,7 +12,7 @@ export interface ClusterRecord {
 /** The only store that may create the first range of a service. */
 export interface Origin {
   service: string
-  store: HostId
+  store: NodeId
   /**
    * True once the service's first range has been created. That range must never be created again, even if the store has
    * lost it.
@@ -32,7 +32,7 @@ export interface Setting {
 
 /** A node that belongs to the cluster. */
 export interface MetaMember {
-  host: HostId
+  host: NodeId
   /** The node's latest registered incarnation number. Requests from all earlier incarnations are rejected (fenced). */
   incarnation: number
   /**
@@ -46,8 +46,8 @@ export interface MetaMember {
 }
 
 /** A decommissioned node. Its id is never accepted again. */
-export interface GoneHost {
-  host: HostId
+export interface RemovedNode {
+  host: NodeId
   /** When the node was decommissioned, as Unix time in ms. */
   goneMs: number
 }
@@ -60,7 +60,7 @@ export type MetaChange =
   | { type: 'setting-removed'; section: string; name: string }
   | { type: 'gate'; gate: string }
   | { type: 'member'; member: MetaMember }
-  | { type: 'gone'; gone: GoneHost }
+  | { type: 'gone'; gone: RemovedNode }
 
 export interface SettingChange {
   section: string
@@ -73,20 +73,20 @@ export interface SettingChange {
 
 export type MetaCommand =
   /** Records the identity of a new cluster. This is the first command that any cluster applies. */
-  | { type: 'found'; id: string; name: string; founder: HostId; services: readonly string[] }
+  | { type: 'found'; id: string; name: string; founder: NodeId; services: readonly string[] }
   /** Reassigns the creation of a service's first range from `expected`, which has not created it, to `store`. */
-  | { type: 'assign'; service: string; store: HostId; expected: HostId | null }
-  | { type: 'created'; service: string; store: HostId }
+  | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }
+  | { type: 'created'; service: string; store: NodeId }
   /** Changes several settings atomically. */
   | { type: 'set'; changes: readonly SettingChange[] }
   /** Registers a new incarnation of a node, which fences all earlier ones. */
-  | { type: 'register'; host: HostId; incarnation: number; features: readonly string[] }
+  | { type: 'register'; host: NodeId; incarnation: number; features: readonly string[] }
   /** Fences the given incarnation of a node and all earlier ones, so that their requests are rejected. */
-  | { type: 'fence'; host: HostId; incarnation: number }
+  | { type: 'fence'; host: NodeId; incarnation: number }
   /** Starts decommissioning a node, so that its replicas move away. `leaving: false` cancels it. */
-  | { type: 'leave'; host: HostId; leaving: boolean }
+  | { type: 'leave'; host: NodeId; leaving: boolean }
   /** Completes the decommissioning of a node that has no replicas left. */
-  | { type: 'gone'; host: HostId }
+  | { type: 'gone'; host: NodeId }
 
 export type MetaRefusal =
   | 'founded'

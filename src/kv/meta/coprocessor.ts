@@ -1,11 +1,10 @@
 import { unreachable } from '../../base/assert.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type {
-  GoneHost,
   MetaChange,
   MetaCommand,
   MetaMember,
@@ -14,6 +13,7 @@ import type {
   MetaRefusal,
   MetaResponse,
   Origin,
+  RemovedNode,
   Setting,
 } from './contract.ts'
 import { META_LIMITS } from './limits.ts'
@@ -231,7 +231,7 @@ class Entry {
     return null
   }
 
-  #fence(host: HostId, incarnation: number): MetaResponse | null {
+  #fence(host: NodeId, incarnation: number): MetaResponse | null {
     const known = this.#member(host)
     if (known === null) return this.#refuse('unknown', `node "${host}" is not a member`)
     if (incarnation > known.incarnation) {
@@ -241,7 +241,7 @@ class Entry {
     return null
   }
 
-  #leave(host: HostId, leaving: boolean): MetaResponse | null {
+  #leave(host: NodeId, leaving: boolean): MetaResponse | null {
     if (this.#get(goneKey(host)) !== null) return this.#refuse('gone', `node "${host}" was decommissioned`)
     const known = this.#member(host)
     if (known === null) return this.#refuse('unknown', `node "${host}" is not a member`)
@@ -249,9 +249,9 @@ class Entry {
     return null
   }
 
-  #gone(host: HostId): MetaResponse | null {
+  #gone(host: NodeId): MetaResponse | null {
     if (this.#get(goneKey(host)) !== null) return null
-    const gone: GoneHost = { host, goneMs: this.#context.nowMs }
+    const gone: RemovedNode = { host, goneMs: this.#context.nowMs }
     this.#pending.push({ type: 'delete', key: memberKey(host) })
     this.#put(goneKey(host), goneValue(gone), { type: 'gone', gone })
     this.#openGates()

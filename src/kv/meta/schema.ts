@@ -1,8 +1,8 @@
 import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
-import type { ClusterRecord, GoneHost, MetaChange, MetaMember, Origin, Setting } from './contract.ts'
+import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /**
  * The key layout of the cluster metadata. Names are UTF-8 and never contain U+0000:
@@ -101,7 +101,7 @@ export function memberValue({ incarnation, fenced, leaving, features }: MetaMemb
   return writer.view()
 }
 
-export function goneValue({ goneMs }: GoneHost): Uint8Array {
+export function goneValue({ goneMs }: RemovedNode): Uint8Array {
   const writer = begin()
   writer.varint(goneMs)
   return writer.view()
@@ -144,21 +144,21 @@ export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
     case GATE:
       return { type: 'gate', gate: read(value, () => name) }
     case MEMBER:
-      return { type: 'member', member: read(value, (reader) => readMember(name as HostId, reader)) }
+      return { type: 'member', member: read(value, (reader) => readMember(name as NodeId, reader)) }
     case GONE:
-      return { type: 'gone', gone: read(value, (reader) => ({ host: name as HostId, goneMs: reader.varint() })) }
+      return { type: 'gone', gone: read(value, (reader) => ({ host: name as NodeId, goneMs: reader.varint() })) }
     default:
       throw damaged(`a record has the unknown kind ${key[0]}`)
   }
 }
 
 function readCluster(reader: BinaryReader): ClusterRecord {
-  const [id, name, founder] = [reader.strictText(), reader.strictText(), reader.strictText() as HostId]
+  const [id, name, founder] = [reader.strictText(), reader.strictText(), reader.strictText() as NodeId]
   return { id, name, founder, foundedMs: reader.varint() }
 }
 
 function readOrigin(service: string, reader: BinaryReader): Origin {
-  return { service, store: reader.strictText() as HostId, created: reader.u8() === 1 }
+  return { service, store: reader.strictText() as NodeId, created: reader.u8() === 1 }
 }
 
 function readSetting(path: string, reader: BinaryReader): Setting {
@@ -168,7 +168,7 @@ function readSetting(path: string, reader: BinaryReader): Setting {
   return { section: path.slice(0, cut), name: path.slice(cut + 1), value: reader.bytes().slice(), version }
 }
 
-function readMember(host: HostId, reader: BinaryReader): MetaMember {
+function readMember(host: NodeId, reader: BinaryReader): MetaMember {
   const incarnation = reader.varint()
   const flags = reader.u8()
   const features = Array.from({ length: reader.varint() }, () => reader.strictText())

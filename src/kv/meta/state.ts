@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { ClusterRecord, GoneHost, MetaChange, MetaMember, Origin, Setting } from './contract.ts'
+import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /** An in-memory copy of the cluster metadata at one revision. */
 export class MetaState {
@@ -10,7 +10,7 @@ export class MetaState {
   readonly settings = new Map<string, Map<string, Setting>>()
   readonly gates = new Set<string>()
   readonly members = new Map<string, MetaMember>()
-  readonly gone = new Map<string, GoneHost>()
+  readonly gone = new Map<string, RemovedNode>()
 
   apply(change: MetaChange): void {
     switch (change.type) {

@@ -114,7 +114,7 @@ export interface ReceivedMessage extends Envelope {
   index: number
 }
 
-export interface AppendAnswer extends Envelope {
+export interface AppendResponse extends Envelope {
   type: 'append-answer'
   accepted: boolean
   /**
@@ -139,7 +139,7 @@ export interface HeartbeatMessage extends Envelope {
   quiesce: boolean
 }
 
-export interface HeartbeatAnswer extends Envelope {
+export interface HeartbeatResponse extends Envelope {
   type: 'heartbeat-answer'
   round: number
 }
@@ -164,7 +164,7 @@ export interface VoteRequest extends VoteEnvelope {
   transfer: boolean
 }
 
-export interface VoteAnswer extends VoteEnvelope {
+export interface VoteResponse extends VoteEnvelope {
   type: 'vote-answer'
   pre: boolean
   granted: boolean
@@ -191,12 +191,12 @@ export interface WakeMessage extends Envelope {
 
 export type Message =
   | AppendMessage
-  | AppendAnswer
+  | AppendResponse
   | ReceivedMessage
   | HeartbeatMessage
-  | HeartbeatAnswer
+  | HeartbeatResponse
   | VoteRequest
-  | VoteAnswer
+  | VoteResponse
   | SnapshotMessage
   | TimeoutNow
   | WakeMessage

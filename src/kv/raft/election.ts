@@ -1,4 +1,4 @@
-import type { ReplicaId, VoteAnswer, VoteRequest } from './contract.ts'
+import type { ReplicaId, VoteRequest, VoteResponse } from './contract.ts'
 import type { Quorum, VoteOutcome } from './quorum.ts'
 import type { RaftState } from './state.ts'
 
@@ -102,7 +102,7 @@ function isCandidateUpToDate({ log, floor }: RaftState, { lastIndex, lastTerm }:
 function answer(replica: RaftState, { from: to, term, pre }: VoteRequest, granted: boolean): void {
   const { id: from, out, term: own } = replica
   const what = { term: granted ? term : own, pre, granted }
-  const answer: VoteAnswer = { type: 'vote-answer', from, to, ...what, ...committed(replica) }
+  const answer: VoteResponse = { type: 'vote-answer', from, to, ...what, ...committed(replica) }
   if (pre) out.send(answer)
   else out.sendAfterPersist(answer)
 }

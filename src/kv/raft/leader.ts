@@ -1,9 +1,9 @@
 import { unreachable } from '../../base/assert.ts'
 import type {
-  AppendAnswer,
+  AppendResponse,
   ConfigChange,
   Entry,
-  HeartbeatAnswer,
+  HeartbeatResponse,
   Input,
   PeerStatus,
   ReceivedMessage,
@@ -106,7 +106,7 @@ export class Leader {
     this.#replication.snapshotReport(id, arrived)
   }
 
-  handleAppendResponse(answer: AppendAnswer): void {
+  handleAppendResponse(answer: AppendResponse): void {
     if (this.#replication.handleAppendResponse(answer)) this.stored()
   }
 
@@ -127,7 +127,7 @@ export class Leader {
     return receipts.takeQuorumIndex(membership.quorum, stored)
   }
 
-  handleHeartbeatResponse(answer: HeartbeatAnswer): void {
+  handleHeartbeatResponse(answer: HeartbeatResponse): void {
     this.#replication.handleHeartbeatResponse(answer)
     this.#grantReads()
   }

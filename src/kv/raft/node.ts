@@ -15,8 +15,8 @@ import type {
   SnapshotMessage,
   SnapshotMeta,
   Status,
-  VoteAnswer,
   VoteRequest,
+  VoteResponse,
 } from './contract.ts'
 import {
   answerVote,
@@ -302,7 +302,7 @@ export class RaftNode {
    * Adopts the commit index in a vote message. If it advances, the voter set may change, so a running campaign is
    * abandoned and retried soon.
    */
-  #learnCommit(message: VoteRequest | VoteAnswer): void {
+  #learnCommit(message: VoteRequest | VoteResponse): void {
     const replica = this.#replica
     if (!learnCommit(replica, message) || (this.#campaign ?? this.#preVote) === null) return
     this.#becomeFollower(replica.term, null)
@@ -328,7 +328,7 @@ export class RaftNode {
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 
-  #handleVoteResponse(answer: VoteAnswer): void {
+  #handleVoteResponse(answer: VoteResponse): void {
     const campaign = answer.pre ? this.#preVote : this.#campaign
     if (campaign === null || (answer.granted && answer.term !== campaign.term)) return
     campaign.record(answer.from, answer.granted)

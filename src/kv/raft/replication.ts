@@ -1,4 +1,4 @@
-import type { AppendAnswer, AppendMessage, Entry, HeartbeatAnswer, PeerStatus, ReplicaId } from './contract.ts'
+import type { AppendMessage, AppendResponse, Entry, HeartbeatResponse, PeerStatus, ReplicaId } from './contract.ts'
 import { Inflights, Progress } from './progress.ts'
 import { ReceivedIndexTracker } from './received-index.ts'
 import type { RaftState } from './state.ts'
@@ -53,7 +53,7 @@ export class Replication {
   }
 
   /** Handles an append response. Returns true if the follower's match index advanced. */
-  handleAppendResponse(answer: AppendAnswer): boolean {
+  handleAppendResponse(answer: AppendResponse): boolean {
     const peer = this.peers.get(answer.from)
     if (peer === undefined) return false
     peer.lastResponseTick = this.#tick
@@ -70,7 +70,7 @@ export class Replication {
   }
 
   /** Handles a heartbeat response. A follower that is behind is sent an append, which reveals any lost messages. */
-  handleHeartbeatResponse(answer: HeartbeatAnswer): void {
+  handleHeartbeatResponse(answer: HeartbeatResponse): void {
     const peer = this.peers.get(answer.from)
     if (peer === undefined) return
     peer.lastResponseTick = this.#tick

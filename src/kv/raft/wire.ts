@@ -193,7 +193,7 @@ function readMessage(cursor: BinaryReader, kind: number): Message {
     case KINDS.append:
       return readAppend(cursor, from, to, term)
     case KINDS['append-answer']:
-      return readAppendAnswer(cursor, from, to, term)
+      return readAppendResponse(cursor, from, to, term)
     case KINDS.heartbeat: {
       const commit = cursor.varint()
       const round = cursor.varint()
@@ -246,7 +246,7 @@ function readAppend(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: 
   return { type: 'append', from, to, term, previousIndex, previousTerm, entries, commit, answer }
 }
 
-function readAppendAnswer(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: number): Message {
+function readAppendResponse(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: number): Message {
   const accepted = cursor.flag()
   const index = cursor.varint()
   const hintIndex = accepted ? 0 : cursor.varint()

@@ -14,7 +14,7 @@ export type ServiceName = (typeof SERVICE_NAMES)[number]
  * they are proposed, because an exception in {@link mutate} halts the range. One entry carries a batch of commands, and
  * the responses are returned in the same order.
  */
-export interface Coprocessor<Command, Response, Query, Answer, Effect> {
+export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   readonly service: ServiceName
   /** Version of the coprocessor's logic. Every log entry records it. */
   readonly version: number
@@ -42,7 +42,7 @@ export interface Coprocessor<Command, Response, Query, Answer, Effect> {
   /**
    * Executes a read-only query. It must paginate: each result is bounded in bytes and carries a continuation cursor.
    */
-  query(query: Query, reader: Reader, context: QueryContext): Answer
+  query(query: Query, reader: Reader, context: QueryContext): QueryResult
   /** Returns the keys that a query will scan, so that cold data can be prefetched from disk. Null means no prefetch. */
   scanOf?(query: Query): Scan | null
   /**

@@ -21,8 +21,8 @@ import { applyMerge, encodeMergeState, type MergeState, NO_MERGE } from './merge
 import { PendingWritesReader } from './pending-writes-reader.ts'
 import { type AppliedState, appliedKey, descriptorKey, encodeApplied, encodeDescriptor, mergeKey } from './schema.ts'
 
-export interface RangeOptions<Command, Response, Query, Answer, Effect> {
-  coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
+export interface RangeOptions<Command, Response, Query, QueryResult, Effect> {
+  coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>
   descriptor: RangeDescriptor
   applied: AppliedState
   /** Reads the service's whole column family from the engine, without pending writes. */
@@ -70,10 +70,10 @@ const CHILDREN_MAX = 16
  * A single voter may apply an entry before it is committed, because persisting the entry commits it and its writes are
  * in the same batch. Queries do not see those writes until the batch is written.
  */
-export class Range<Command, Response, Query, Answer, Effect> {
+export class Range<Command, Response, Query, QueryResult, Effect> {
   readonly streams: ClientSessions
-  readonly #coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
-  readonly #options: RangeOptions<Command, Response, Query, Answer, Effect>
+  readonly #coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>
+  readonly #options: RangeOptions<Command, Response, Query, QueryResult, Effect>
   readonly #overlay: PendingWritesReader
   readonly #appliedKey: Uint8Array
   #descriptor: RangeDescriptor
@@ -106,7 +106,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     cursor: (bounds) => this.#visibleReader().cursor(bounds),
   }
 
-  constructor(options: RangeOptions<Command, Response, Query, Answer, Effect>, streams?: ClientSessions) {
+  constructor(options: RangeOptions<Command, Response, Query, QueryResult, Effect>, streams?: ClientSessions) {
     this.#options = options
     this.#coprocessor = options.coprocessor
     this.#overlay = new PendingWritesReader(options.stored)
@@ -304,7 +304,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   /** Runs a query against the committed state. */
-  query(query: Query, nowMs: number): Answer {
+  query(query: Query, nowMs: number): QueryResult {
     return this.#coprocessor.query(query, this.#visibleReader(), { nowMs, boundary: this.#published.descriptor })
   }
 

@@ -1,5 +1,5 @@
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
@@ -19,7 +19,7 @@ const LEASE: MessageChannel<Uint8Array> = {
 export type LeaseKind = 'match' | 'node'
 
 /** Handles a lease message from another node. */
-export type LeaseReceiver = (from: HostId, range: string, message: MatchMessage) => void
+export type LeaseReceiver = (from: NodeId, range: string, message: MatchMessage) => void
 
 interface LeaseEnvelope {
   kind: LeaseKind
@@ -35,7 +35,7 @@ export class LeaseLinks {
   malformed = 0
   readonly #peers: Peers
   readonly #receivers = new Map<LeaseKind, LeaseReceiver>()
-  #outgoing = new Map<HostId, LeaseEnvelope[]>()
+  #outgoing = new Map<NodeId, LeaseEnvelope[]>()
 
   constructor(peers: Peers) {
     this.#peers = peers
@@ -53,7 +53,7 @@ export class LeaseLinks {
     this.#receivers.set(kind, receiver)
   }
 
-  send(to: HostId, kind: LeaseKind, range: string, message: MatchMessage): void {
+  send(to: NodeId, kind: LeaseKind, range: string, message: MatchMessage): void {
     if (this.#outgoing.size === 0) this.#peers.beforeFrames(() => this.#flush())
     const envelope = { kind, range, message }
     const known = this.#outgoing.get(to)

@@ -1,4 +1,4 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
 /** Identifies a batch by its globally unique stream id and the number that its sender assigned. */
@@ -57,7 +57,7 @@ export class MemoryAcks {
     this.#expected.delete(number)
   }
 
-  send(to: HostId, stream: string, number: number): void {
+  send(to: NodeId, stream: string, number: number): void {
     this.#peers.send(to, RECEIVED, { stream, number })
   }
 

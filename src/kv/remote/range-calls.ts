@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { createFrameReader } from '../raft/frame-bytes.ts'
@@ -23,7 +23,7 @@ const PROPOSE: RequestChannel<Uint8Array, Uint8Array> = {
   number: CHANNEL.propose,
   name: 'propose',
   kind: 'deliveries',
-  lapses: true,
+  dropOnDisconnect: true,
   request: BYTES,
   answer: BYTES,
 }
@@ -33,7 +33,7 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
   number: CHANNEL.query,
   name: 'query',
   kind: 'deliveries',
-  lapses: true,
+  dropOnDisconnect: true,
   request: BYTES,
   answer: BYTES,
 }
@@ -80,12 +80,12 @@ export class RangeCalls {
    *
    * @param knownRanges returns all ranges known to this node; it may be stale
    */
-  join<Command, Response, Query, Answer>(
+  join<Command, Response, Query, QueryResult>(
     service: ServiceName,
-    local: RangeTransport<Command, Response, Query, Answer>,
+    local: RangeTransport<Command, Response, Query, QueryResult>,
     codec: CallCodec<Command>,
     knownRanges: () => readonly RangeDescriptor[],
-  ): RangeTransport<Command, Response, Query, Answer> {
+  ): RangeTransport<Command, Response, Query, QueryResult> {
     this.#served.set(service, { transport: local as AnyTransport, codec: codec as CallCodec<unknown> })
     const isHere = (store: string) => store === this.#peers.node || store === ''
     return {
@@ -99,7 +99,7 @@ export class RangeCalls {
         else this.#sendQuery(service, store, request, codec.values, answer)
       },
       abandon: ({ replicas }) => {
-        for (const { store } of replicas) this.#peers.lapse(store as HostId, PROPOSE.kind)
+        for (const { store } of replicas) this.#peers.resetIfStalled(store as NodeId, PROPOSE.kind)
       },
       knownRanges: () => [...knownRanges(), ...local.knownRanges()],
       schedule: (flush) => local.schedule(flush),
@@ -122,15 +122,15 @@ export class RangeCalls {
     })
   }
 
-  #sendQuery<Query, Answer>(
+  #sendQuery<Query, QueryResult>(
     service: ServiceName,
     store: string,
     request: QueryRequest<Query>,
     values: ResponseCodec,
-    answer: QueryCallback<Answer>,
+    answer: QueryCallback<QueryResult>,
   ): void {
     const frame = encodeRequest(service, request, values)
-    this.#call(store, QUERY, frame, (bytes) => values.decode(bytes)[0] as Answer, answer)
+    this.#call(store, QUERY, frame, (bytes) => values.decode(bytes)[0] as QueryResult, answer)
   }
 
   #call<Value>(
@@ -142,13 +142,13 @@ export class RangeCalls {
   ): void {
     // Fail the call immediately while the link to the node is down. Retries are deduplicated, and finding another
     // leader is quicker than reconnecting.
-    if (this.#peers.linkState(store as HostId, channel.kind) === 'waiting') {
+    if (this.#peers.linkState(store as NodeId, channel.kind) === 'waiting') {
       this.#defer(() => answer(linkDownError(store), null))
       return
     }
     const waiting = this.#waitingFor(store)
     const options = { deadlineMs: CALL_MS_MAX }
-    const pending = this.#peers.request(store as HostId, channel, frame, options, (error, bytes) => {
+    const pending = this.#peers.request(store as NodeId, channel, frame, options, (error, bytes) => {
       if (!waiting.delete(abort)) return
       if (error !== null || bytes === null) return answer(error === null ? unreadable() : asRetryable(error), null)
       let value: Value

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { Store } from '../store/store.ts'
@@ -53,7 +53,7 @@ export class StoreLinks {
   readonly #log: Logger
   readonly #isOpen: (gate: string) => boolean
   /** When each node's undecodable frames were last logged. */
-  readonly #warnedMs = new Map<HostId, number>()
+  readonly #warnedMs = new Map<NodeId, number>()
   /** The number of messages that a link rejected. Raft resends what is needed. */
   refused = 0
   /** The number of frames that could not be decoded. */
@@ -71,7 +71,7 @@ export class StoreLinks {
    * possibly failed.
    */
   attach(store: Store): void {
-    const received = (from: HostId, frame: Uint8Array) => {
+    const received = (from: NodeId, frame: Uint8Array) => {
       let packets: Packet[]
       try {
         packets = decodePackets(frame)
@@ -102,7 +102,7 @@ export class StoreLinks {
    * Logs an undecodable frame. Without this warning both nodes would look healthy while their replicas cannot
    * communicate.
    */
-  #warnUndecodable(from: HostId, error: unknown): void {
+  #warnUndecodable(from: NodeId, error: unknown): void {
     const nowMs = this.#clock.monotonic()
     if (nowMs - (this.#warnedMs.get(from) ?? Number.NEGATIVE_INFINITY) < WARN_INTERVAL_MS) return
     this.#warnedMs.set(from, nowMs)
@@ -111,7 +111,7 @@ export class StoreLinks {
   }
 
   #send(to: string, channel: MessageChannel<Uint8Array>, packets: readonly Packet[]): void {
-    if (this.#peers.send(to as HostId, channel, encodePackets(packets)) !== 'accepted') this.refused++
+    if (this.#peers.send(to as NodeId, channel, encodePackets(packets)) !== 'accepted') this.refused++
   }
 }
 

@@ -37,24 +37,24 @@ export class Store implements MetricSource {
   }
 
   /** Opens or creates the ranges of a service, and returns an in-process client. */
-  serve<Command, Response, Query, Answer, Effect>(
-    coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
+  serve<Command, Response, Query, QueryResult, Effect>(
+    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
     options: ServeOptions<Command> = {},
-  ): RangeClient<Command, Response, Query, Answer> {
+  ): RangeClient<Command, Response, Query, QueryResult> {
     const { initialSplits: splits = [], watch } = options
     return this.client(coprocessor, this.open(coprocessor, observer, { splits, watch }), options)
   }
 
   /** Creates a client that reaches a service's ranges, local or remote, through `transport`. */
-  client<Command, Response, Query, Answer, Effect>(
-    coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
-    transport: RangeTransport<Command, Response, Query, Answer>,
+  client<Command, Response, Query, QueryResult, Effect>(
+    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
+    transport: RangeTransport<Command, Response, Query, QueryResult>,
     options: ServeOptions<Command> = {},
-  ): RangeClient<Command, Response, Query, Answer> {
+  ): RangeClient<Command, Response, Query, QueryResult> {
     const { engine, storeId, clock, random, log, freeSpace } = this.#context
     const grows = (command: Command) => coprocessor.grows?.(command) ?? true
-    const client = new RoutedClient<Command, Response, Query, Answer>({
+    const client = new RoutedClient<Command, Response, Query, QueryResult>({
       service: coprocessor.service,
       transport,
       clock,
@@ -73,18 +73,18 @@ export class Store implements MetricSource {
   }
 
   /** Opens or creates the ranges of a service, and returns the in-process transport to their local replicas. */
-  open<Command, Response, Query, Answer, Effect>(
-    coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
+  open<Command, Response, Query, QueryResult, Effect>(
+    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
     { watch, ...beginning }: OpenOptions = {},
-  ): RangeTransport<Command, Response, Query, Answer> {
+  ): RangeTransport<Command, Response, Query, QueryResult> {
     assert(!this.#registry.services.has(coprocessor.service), `Service "${coprocessor.service}" is opened twice`)
     const service = new ReplicaSet(coprocessor as ErasedCoprocessor, observer, watch, this.#context, this.#router)
     this.#registry.services.set(coprocessor.service, service)
     const { meta, raft } = this.#context.batches.writeBatch
     service.open({ splits: [], stores: [this.#context.storeId], ...beginning }, meta, raft)
     this.#context.runQueue.schedule()
-    return new LocalTransport(service, this.#context) as RangeTransport<Command, Response, Query, Answer>
+    return new LocalTransport(service, this.#context) as RangeTransport<Command, Response, Query, QueryResult>
   }
 
   /** Creates the initial ranges of an open service that has none. Only one node in a cluster may ever do this. */

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../base/binary.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { HostId, TenantId } from '../../base/ids.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import { decodeMessages, encodeMessages } from './message.ts'
@@ -183,7 +183,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     )
   }
 
-  #received(from: HostId, bytes: Uint8Array): void {
+  #received(from: NodeId, bytes: Uint8Array): void {
     const decoded = decodeMessages(asBuffer(bytes))
     if (decoded === null) {
       this.malformed++
@@ -242,7 +242,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     const { peers, incarnation } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
       // A batch that the link drops is not retried: the next periodic checksum detects the loss and triggers a resync.
-      peers.send(node as HostId, CLIENTS, encodeMessages(incarnation, messages))
+      peers.send(node as NodeId, CLIENTS, encodeMessages(incarnation, messages))
     }
   }
 

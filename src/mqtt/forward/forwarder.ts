@@ -1,6 +1,6 @@
 import { asBuffer } from '../../base/binary.ts'
 import type { Clock, Random } from '../../base/clock.ts'
-import type { HostId, TenantId } from '../../base/ids.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
 import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
@@ -211,7 +211,7 @@ export class Forwarder implements OtherNodes, MetricSource {
         nowMs: () => clock.monotonic(),
         reaches: (node) => this.#senders.get(node)?.state === 'joined',
         request: (node, batch, onResponse) =>
-          void peers.request(node as HostId, GROUP, batch, { deadlineMs: RESPONSE_TIMEOUT_MS }, onResponse),
+          void peers.request(node as NodeId, GROUP, batch, { deadlineMs: RESPONSE_TIMEOUT_MS }, onResponse),
         pending: () => {
           this.#dispatchPending = true
           this.#scheduleFlush()
@@ -228,10 +228,10 @@ export class Forwarder implements OtherNodes, MetricSource {
       activeSenders: () =>
         [...this.#senders.values()].filter(
           ({ node, state, heldBytes, busy }) =>
-            state === 'joined' && (busy || heldBytes + peers.bufferedBytes(node as HostId, 'deliveries') > 0),
+            state === 'joined' && (busy || heldBytes + peers.bufferedBytes(node as NodeId, 'deliveries') > 0),
         ),
       request: (node, batch, deadlineMs, onResponse) =>
-        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, onResponse),
+        void peers.request(node as NodeId, GROUP, batch, { deadlineMs }, onResponse),
       pending: () => this.#scheduleFlush(),
       clock,
     })
@@ -242,11 +242,11 @@ export class Forwarder implements OtherNodes, MetricSource {
     return new Receipts(incarnation, {
       isFlowing: (node) => {
         const sender = this.#sender(node)
-        const link = peers.linkState(node as HostId, 'deliveries')
+        const link = peers.linkState(node as NodeId, 'deliveries')
         return sender.state === 'joined' && !sender.busy && link !== 'waiting' && link !== 'refused'
       },
       request: (node, batch, deadlineMs, onResponse) =>
-        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, onResponse),
+        void peers.request(node as NodeId, GROUP, batch, { deadlineMs }, onResponse),
       pending: () => this.#scheduleFlush(),
     })
   }
@@ -263,8 +263,8 @@ export class Forwarder implements OtherNodes, MetricSource {
   #createSender(node: string): PeerSender {
     const { peers, clock, incarnation } = this.#options
     const link = {
-      send: (batch: Buffer) => peers.send(node as HostId, DELIVER, batch),
-      bufferedBytes: () => peers.bufferedBytes(node as HostId, 'deliveries'),
+      send: (batch: Buffer) => peers.send(node as NodeId, DELIVER, batch),
+      bufferedBytes: () => peers.bufferedBytes(node as NodeId, 'deliveries'),
       nowMs: () => clock.monotonic(),
       pending: (sender: PeerSender) => {
         this.#pending.push(sender)

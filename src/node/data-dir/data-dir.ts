@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { dataDirectoryError } from './errors.ts'
 import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
@@ -23,7 +23,7 @@ import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './
 /** A data directory that this process has locked until `lock.release()`. */
 export interface DataDirectory {
   path: string
-  hostId: HostId
+  hostId: NodeId
   lock: DirectoryLock
 }
 
@@ -117,7 +117,7 @@ function makeDirectory(path: string): void {
 }
 
 /** Reads the node id from `flockmq.json`. Returns null if that file does not exist yet. */
-function readFormat(path: string): HostId | null {
+function readFormat(path: string): NodeId | null {
   const file = join(path, FORMAT_FILE)
   let text: string
   try {
@@ -144,15 +144,15 @@ function readFormat(path: string): HostId | null {
       `Cannot use the data directory "${path}": its ${FORMAT_FILE} is damaged or not from FlockMQ; restore it or choose another directory`,
     )
   }
-  return content.hostId as HostId
+  return content.hostId as NodeId
 }
 
 /**
  * Creates `flockmq.json` with a new node id. The content is written to a temporary file and renamed, so that a crash
  * cannot leave a partial file.
  */
-function writeFormat(path: string): HostId {
-  const hostId = randomUUID() as string as HostId
+function writeFormat(path: string): NodeId {
+  const hostId = randomUUID() as string as NodeId
   const content = { format: FORMAT, hostId, createdAt: new Date().toISOString() }
   const file = join(path, FORMAT_FILE)
   try {

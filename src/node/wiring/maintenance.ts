@@ -3,7 +3,7 @@ import { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { NodeNames } from '../../admin/node-names.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Config } from '../../config/index.ts'
 import type { MqttServer, RedirectRequest } from '../../mqtt/index.ts'
 import { ClusterBroadcast } from '../../rpc/broadcast.ts'
@@ -19,7 +19,7 @@ export interface MaintenanceParts {
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
   plugins: Plugins
-  redirectTargetsFor(node: HostId): Promise<RedirectRequest['to'] | null>
+  redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null>
   log: LeveledLogger
 }
 

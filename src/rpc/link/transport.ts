@@ -1,4 +1,4 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { LinkKind } from '../contract.ts'
 
 /** The write side of a link's connection. It preserves order, but does not guarantee delivery. */
@@ -35,7 +35,7 @@ export interface DialEvents extends WireEvents {
 }
 
 export interface DialTarget {
-  node: HostId
+  node: NodeId
   address: string
   kind: LinkKind
 }

@@ -40,11 +40,11 @@ export class ClientCalls {
     return this.#waiting.size
   }
 
-  request<Request, Answer>(
-    channel: { number: number; name: string; request: Codec<Request>; answer: Codec<Answer> },
+  request<Request, Response>(
+    channel: { number: number; name: string; request: Codec<Request>; answer: Codec<Response> },
     request: Request,
     deadlineMs: number,
-    callback: ResponseCallback<Answer>,
+    callback: ResponseCallback<Response>,
   ): PendingCall {
     const { deadlines, nowMs } = this.#context
     const call = new WaitingCall(this, this.#nextId(), channel, callback as ResponseCallback<unknown>)

@@ -1,5 +1,5 @@
 import type { ClusterClock } from '../../base/cluster-clock.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { PeerClocks, Peers } from '../contract.ts'
 import { CLOCK_SKEW_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
@@ -7,8 +7,8 @@ import { ClockSync } from './clock-sync.ts'
 
 /** Tracks the clock skew that links have measured to each peer, and logs each change once. */
 export class ClockSkewMonitor implements PeerClocks {
-  readonly apart = new Map<HostId, number>()
-  readonly skewed = new Map<HostId, number>()
+  readonly apart = new Map<NodeId, number>()
+  readonly skewed = new Map<NodeId, number>()
   readonly #watchers = new Set<() => void>()
   readonly #log: Logger
   #cluster: { clock: ClusterClock; sync: ClockSync } | null = null
@@ -36,13 +36,13 @@ export class ClockSkewMonitor implements PeerClocks {
   }
 
   /** Drops the state of a node that was removed. */
-  forget(host: HostId): void {
+  forget(host: NodeId): void {
     this.skewed.delete(host)
     this.#cluster?.sync.nodes.delete(host)
     if (this.apart.delete(host)) this.#notify()
   }
 
-  compared(host: HostId, { agree, aheadMs, peer }: ClockVerdict): void {
+  compared(host: NodeId, { agree, aheadMs, peer }: ClockVerdict): void {
     const wasRefused = this.apart.has(host)
     if (agree) {
       this.#adopt(host, peer)
@@ -54,7 +54,7 @@ export class ClockSkewMonitor implements PeerClocks {
     this.#notify()
   }
 
-  #adopt(host: HostId, { wallMs, time }: ClockVerdict['peer']): void {
+  #adopt(host: NodeId, { wallMs, time }: ClockVerdict['peer']): void {
     if (this.#cluster === null) return
     const { clock, sync } = this.#cluster
     if (time === undefined) {
@@ -67,7 +67,7 @@ export class ClockSkewMonitor implements PeerClocks {
     }
   }
 
-  #noteSkew(host: HostId, aheadMs: number): void {
+  #noteSkew(host: NodeId, aheadMs: number): void {
     const wasSkewed = this.skewed.has(host)
     if (Math.abs(aheadMs) > CLOCK_SKEW_MS_MAX) {
       this.skewed.set(host, Math.round(aheadMs))

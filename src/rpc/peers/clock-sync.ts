@@ -1,5 +1,5 @@
 import type { ClockSample, ClusterClock } from '../../base/cluster-clock.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL } from '../channels.ts'
 import type { Codec, Peers, RequestChannel } from '../contract.ts'
 import { compareClocks } from '../link/core/index.ts'
@@ -43,7 +43,7 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
   number: CHANNEL.clock,
   name: 'clock',
   kind: 'raft',
-  lapses: true,
+  dropOnDisconnect: true,
   request: clockReportCodec,
   answer: clockReportCodec,
 }
@@ -64,10 +64,10 @@ const ROUND_MS_MAX = 100
  */
 export class ClockSync {
   /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
-  readonly nodes = new Set<HostId>()
+  readonly nodes = new Set<NodeId>()
   readonly #peers: Peers
   readonly #clock: ClusterClock
-  readonly #wallCompared: (host: HostId, aheadMs: number) => void
+  readonly #wallCompared: (host: NodeId, aheadMs: number) => void
   readonly #unwatch: () => void
   #cancelTimer: () => void = () => {}
   #isRunning = false
@@ -77,7 +77,7 @@ export class ClockSync {
    */
   #next: { done: Promise<void>; resolve: () => void } | null = null
 
-  constructor(peers: Peers, clock: ClusterClock, wallCompared: (host: HostId, aheadMs: number) => void) {
+  constructor(peers: Peers, clock: ClusterClock, wallCompared: (host: NodeId, aheadMs: number) => void) {
     this.#peers = peers
     this.#clock = clock
     this.#wallCompared = wallCompared

@@ -1,6 +1,6 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import type { ClusterClock } from '../../base/cluster-clock.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { LinkKind, LinkState } from '../contract.ts'
 import type { Authenticator, ClockVerdict, LinkMetrics, LinkOptions } from '../link/core/index.ts'
@@ -11,7 +11,7 @@ import type { Handlers } from './handlers.ts'
 
 export interface PeersOptions {
   cluster: string
-  node: HostId
+  node: NodeId
   /** This node's incarnation, which is higher after each restart. */
   incarnation: number
   authenticator: Authenticator
@@ -22,7 +22,7 @@ export interface PeersOptions {
   random: Random
   log: Logger
   /** True if a peer has announced a clean stop or has left, in which case its broken links cause no warning. */
-  hasStopped?: ((node: HostId) => boolean) | undefined
+  hasStopped?: ((node: NodeId) => boolean) | undefined
   /** Runs the callback at the end of this event loop turn, as setImmediate does. */
   defer: (work: () => void) => void
   links: { readonly [Kind in LinkKind]: LinkOptions }
@@ -43,12 +43,12 @@ export interface PeersContext extends PeersOptions {
   deadlines: Deadlines
   /** Schedules a link's queued messages to be sent at the end of this event loop turn. */
   schedule: (sender: FrameSender) => void
-  stateChanged: (peer: HostId, kind: LinkKind, state: LinkState) => void
-  clockCompared: (peer: HostId, verdict: ClockVerdict) => void
+  stateChanged: (peer: NodeId, kind: LinkKind, state: LinkState) => void
+  clockCompared: (peer: NodeId, verdict: ClockVerdict) => void
   unreadable: () => void
   unknown: () => void
   unanswered: () => void
   draining: () => boolean
   /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
-  admits: (node: HostId) => boolean
+  admits: (node: NodeId) => boolean
 }

@@ -32,7 +32,10 @@ export class Handlers {
     entry.received = handler as MessageHandler<unknown>
   }
 
-  requests<Request, Answer>(channel: RequestChannel<Request, Answer>, handler: RequestHandler<Request, Answer>): void {
+  requests<Request, Response>(
+    channel: RequestChannel<Request, Response>,
+    handler: RequestHandler<Request, Response>,
+  ): void {
     const entry = this.#entry(channel as RequestChannel<unknown, unknown>)
     assert(entry.request === null, `Channel "${channel.name}" already has a handler`)
     entry.request = handler as RequestHandler<unknown, unknown>

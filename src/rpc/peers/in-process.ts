@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type {
   Codec,
   IncomingCall,
@@ -16,7 +16,7 @@ import type { Deadlines, Timed } from './deadlines.ts'
 import { type Handlers, runRequest, runStream } from './handlers.ts'
 
 export interface InProcessContext {
-  node: HostId
+  node: NodeId
   handlers: Handlers
   deadlines: Deadlines
   nowMs: () => number
@@ -42,11 +42,11 @@ export class InProcessCalls {
     this.#context = context
   }
 
-  request<Request, Answer>(
-    channel: RequestChannel<Request, Answer>,
+  request<Request, Response>(
+    channel: RequestChannel<Request, Response>,
     request: Request,
     deadlineMs: number,
-    callback: ResponseCallback<Answer>,
+    callback: ResponseCallback<Response>,
   ): PendingCall {
     const { node, deadlines, nowMs, handlers } = this.#context
     this.calls++
@@ -129,14 +129,14 @@ class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
   slot = -1
   earlier: Timed | null = null
   later: Timed | null = null
-  readonly from: HostId
+  readonly from: NodeId
   readonly callback: ResponseCallback<unknown>
   readonly #local: InProcessCalls
   readonly #name: string
 
   constructor(
     local: InProcessCalls,
-    from: HostId,
+    from: NodeId,
     deadlineMs: number,
     name: string,
     callback: ResponseCallback<unknown>,
@@ -190,7 +190,7 @@ class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
   slot = -1
   earlier: Timed | null = null
   later: Timed | null = null
-  readonly from: HostId
+  readonly from: NodeId
   readonly #local: InProcessCalls
   readonly #channel: { name: string; chunk: Codec<unknown> }
   readonly #options: StreamOptions
@@ -202,7 +202,7 @@ class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
 
   constructor(
     local: InProcessCalls,
-    from: HostId,
+    from: NodeId,
     channel: { name: string; chunk: Codec<unknown> },
     options: StreamOptions,
     receiver: StreamReceiver<unknown>,

@@ -1,5 +1,5 @@
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { type AcceptedSession, Acceptor, type AcceptorInput } from '../link/core/index.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
 import type { PeersContext } from './context.ts'
@@ -67,7 +67,7 @@ export class IncomingLinks {
     }
   }
 
-  forget(peer: HostId): void {
+  forget(peer: NodeId): void {
     this.#step({ type: 'forget', peer })
   }
 

@@ -1,4 +1,4 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../contract.ts'
 import type { PeersOptions } from './context.ts'
 
@@ -16,7 +16,7 @@ export const LINK_DOWN_WARN_MS = 5_000
  */
 export class LinkLog {
   readonly #options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>
-  readonly #host: HostId
+  readonly #host: NodeId
   readonly #kind: LinkKind
   #isOpen = false
   // The remaining fields describe the current outage, and are reset when the link opens.
@@ -25,7 +25,7 @@ export class LinkLog {
   #warnedDown = false
   #warnedRefused = false
 
-  constructor(options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>, host: HostId, kind: LinkKind) {
+  constructor(options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>, host: NodeId, kind: LinkKind) {
     this.#options = options
     this.#host = host
     this.#kind = kind

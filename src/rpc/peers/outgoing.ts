@@ -1,6 +1,6 @@
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
 import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } from '../link/core/index.ts'
 import type { DialledWire } from '../link/transport.ts'
@@ -15,7 +15,7 @@ export class OutgoingLink {
   readonly caller: ClientCalls
   readonly kind: LinkKind
   readonly #context: PeersContext
-  readonly #peer: HostId
+  readonly #peer: NodeId
   readonly #addressOf: () => string
   readonly #machine: Initiator
   readonly #sender: FrameSender
@@ -27,7 +27,7 @@ export class OutgoingLink {
   #wire: DialledWire | null = null
   #connection = 0
 
-  constructor(context: PeersContext, peer: HostId, kind: LinkKind, addressOf: () => string) {
+  constructor(context: PeersContext, peer: NodeId, kind: LinkKind, addressOf: () => string) {
     this.#context = context
     this.#peer = peer
     this.kind = kind
@@ -79,9 +79,9 @@ export class OutgoingLink {
     this.#step({ type: 'hint' })
   }
 
-  lapse(): void {
+  resetIfStalled(): void {
     this.flush()
-    this.#step({ type: 'lapse' })
+    this.#step({ type: 'resetIfStalled' })
   }
 
   flush(): void {

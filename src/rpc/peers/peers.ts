@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type {
   CallOptions,
@@ -40,7 +40,7 @@ interface Peer {
   links: Map<LinkKind, OutgoingLink>
 }
 
-type LinkWatcher = (node: HostId, kind: LinkKind, state: LinkState) => void
+type LinkWatcher = (node: NodeId, kind: LinkKind, state: LinkState) => void
 
 const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
 
@@ -49,14 +49,14 @@ const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
  * the links.
  */
 export class LinkedPeers implements Peers {
-  readonly node: HostId
+  readonly node: NodeId
   readonly clocks: ClockSkewMonitor
   readonly #context: PeersContext
   readonly #incoming: IncomingLinks
   readonly #local: InProcessCalls
   readonly #probe: PortProbe
-  readonly #peers = new Map<HostId, Peer>()
-  readonly #banned = new Set<HostId>()
+  readonly #peers = new Map<NodeId, Peer>()
+  readonly #banned = new Set<NodeId>()
   readonly #watchers = new Set<LinkWatcher>()
   readonly #counts = { unreadable: 0, unknown: 0, unanswered: 0 }
   #flushing: FrameSender[] = []
@@ -103,7 +103,7 @@ export class LinkedPeers implements Peers {
     }
   }
 
-  forget(node: HostId): void {
+  forget(node: NodeId): void {
     const peer = this.#peers.get(node)
     this.#peers.delete(node)
     this.clocks.forget(node)
@@ -111,16 +111,16 @@ export class LinkedPeers implements Peers {
     this.#incoming.forget(node)
   }
 
-  ban(node: HostId): void {
+  ban(node: NodeId): void {
     this.#banned.add(node)
     this.forget(node)
   }
 
-  restarted(node: HostId, lastIncarnation: number): void {
+  restarted(node: NodeId, lastIncarnation: number): void {
     for (const link of this.#peers.get(node)?.links.values() ?? []) link.restarted(lastIncarnation)
   }
 
-  alive(node: HostId): void {
+  alive(node: NodeId): void {
     for (const link of this.#peers.get(node)?.links.values() ?? []) link.hint()
   }
 
@@ -128,9 +128,9 @@ export class LinkedPeers implements Peers {
     this.#context.handlers.messages(channel, handler)
   }
 
-  handleRequests<Request, Answer>(
-    channel: RequestChannel<Request, Answer>,
-    handler: RequestHandler<Request, Answer>,
+  handleRequests<Request, Response>(
+    channel: RequestChannel<Request, Response>,
+    handler: RequestHandler<Request, Response>,
   ): void {
     this.#context.handlers.requests(channel, handler)
   }
@@ -143,7 +143,7 @@ export class LinkedPeers implements Peers {
     this.#context.handlers.discards(channel, observer)
   }
 
-  send<Message>(to: HostId, channel: MessageChannel<Message>, message: Message): SendResult {
+  send<Message>(to: NodeId, channel: MessageChannel<Message>, message: Message): SendResult {
     if (to === this.node) return this.#sendLocal(channel, message)
     const link = this.#link(to, channel.kind)
     if (link === null) return this.#closed ? 'closed' : 'unknown-peer'
@@ -155,12 +155,12 @@ export class LinkedPeers implements Peers {
     this.#planFlush()
   }
 
-  request<Request, Answer>(
-    to: HostId,
-    channel: RequestChannel<Request, Answer>,
+  request<Request, Response>(
+    to: NodeId,
+    channel: RequestChannel<Request, Response>,
     request: Request,
     options: CallOptions,
-    callback: ResponseCallback<Answer>,
+    callback: ResponseCallback<Response>,
   ): PendingCall {
     const { deadlineMs } = options
     assert(deadlineMs > 0, 'The deadline of a call must be positive')
@@ -176,7 +176,7 @@ export class LinkedPeers implements Peers {
   }
 
   open<Request, Chunk>(
-    to: HostId,
+    to: NodeId,
     channel: StreamChannel<Request, Chunk>,
     request: Request,
     options: StreamOptions,
@@ -193,20 +193,20 @@ export class LinkedPeers implements Peers {
     return link.caller.open(channel, request, options, receiver)
   }
 
-  bufferedBytes(to: HostId, kind: LinkKind): number {
+  bufferedBytes(to: NodeId, kind: LinkKind): number {
     return this.#peers.get(to)?.links.get(kind)?.bufferedBytes ?? 0
   }
 
-  lapse(to: HostId, kind: LinkKind): void {
-    this.#peers.get(to)?.links.get(kind)?.lapse()
+  resetIfStalled(to: NodeId, kind: LinkKind): void {
+    this.#peers.get(to)?.links.get(kind)?.resetIfStalled()
   }
 
-  linkState(to: HostId, kind: LinkKind): LinkState {
+  linkState(to: NodeId, kind: LinkKind): LinkState {
     if (to === this.node) return 'open'
     return this.#peers.get(to)?.links.get(kind)?.state ?? 'idle'
   }
 
-  async refusesConnections(to: HostId): Promise<boolean> {
+  async refusesConnections(to: NodeId): Promise<boolean> {
     const peer = this.#peers.get(to)
     if (peer === undefined || this.#closed || this.linkState(to, 'raft') === 'open') return false
     return await this.#probe.isRefused({ node: to, address: peer.address, kind: 'raft' })
@@ -270,7 +270,7 @@ export class LinkedPeers implements Peers {
     return 'accepted'
   }
 
-  #link(to: HostId, kind: LinkKind): OutgoingLink | null {
+  #link(to: NodeId, kind: LinkKind): OutgoingLink | null {
     const peer = this.#peers.get(to)
     if (peer === undefined || this.#closed) return null
     let link = peer.links.get(kind)
@@ -281,7 +281,7 @@ export class LinkedPeers implements Peers {
     return link
   }
 
-  #unreachable(to: HostId, name: string): BrokerError {
+  #unreachable(to: NodeId, name: string): BrokerError {
     if (this.#closed) return new BrokerError('CLOSED', `Cannot send "${name}": this node is closing`)
     return new BrokerError('UNAVAILABLE', `Cannot send "${name}": node "${to}" is not a known peer`)
   }
@@ -324,7 +324,7 @@ export class LinkedPeers implements Peers {
     })
   }
 
-  #stateChanged(peer: HostId, kind: LinkKind, state: LinkState): void {
+  #stateChanged(peer: NodeId, kind: LinkKind, state: LinkState): void {
     for (const watcher of this.#watchers) watcher(peer, kind, state)
   }
 }

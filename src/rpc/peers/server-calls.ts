@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import type { Codec, IncomingCall, StreamSink } from '../contract.ts'
 import { errorCodec } from './error-codec.ts'
 import type { FrameSender } from './frame-sender.ts'
@@ -8,7 +8,7 @@ import { type Handlers, runRequest, runStream } from './handlers.ts'
 import { type BodyReader, TYPE } from './message.ts'
 
 export interface ServerCallsContext {
-  from: HostId
+  from: NodeId
   sender: FrameSender
   handlers: Handlers
   nowMs: () => number
@@ -135,7 +135,7 @@ export class ServerCalls {
       return
     }
     const { channel } = entry
-    if (late && channel.lapses === true) return
+    if (late && channel.dropOnDisconnect === true) return
     const value = this.#read(channel.request, message)
     if (value === UNREADABLE) return
     const call = new Call(this, message.id, from, nowMs() + message.extra, channel.answer)
@@ -216,12 +216,12 @@ class Call implements IncomingCall<unknown> {
   cancelled = false
   onCancel: (() => void) | null = null
   readonly id: number
-  readonly from: HostId
+  readonly from: NodeId
   readonly deadlineMs: number
   readonly #serverCalls: ServerCalls
   readonly #codec: Codec<unknown>
 
-  constructor(serverCalls: ServerCalls, id: number, from: HostId, deadlineMs: number, codec: Codec<unknown>) {
+  constructor(serverCalls: ServerCalls, id: number, from: NodeId, deadlineMs: number, codec: Codec<unknown>) {
     this.#serverCalls = serverCalls
     this.id = id
     this.from = from
@@ -248,7 +248,7 @@ class Sink implements StreamSink<unknown> {
   onCancel: (() => void) | null = null
   onReady: (() => void) | null = null
   readonly id: number
-  readonly from: HostId
+  readonly from: NodeId
   readonly #serverCalls: ServerCalls
   readonly #codec: Codec<unknown>
   #credit: number
@@ -256,7 +256,7 @@ class Sink implements StreamSink<unknown> {
   /** True if the stream last reported that it cannot accept chunks, so `onReady` must be called when it can again. */
   #waiting = false
 
-  constructor(serverCalls: ServerCalls, id: number, from: HostId, credit: number, codec: Codec<unknown>) {
+  constructor(serverCalls: ServerCalls, id: number, from: NodeId, credit: number, codec: Codec<unknown>) {
     this.#serverCalls = serverCalls
     this.id = id
     this.from = from

@@ -1,4 +1,4 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 
 /**
  * One instance of a service, as advertised through gossip. The information may be stale: the instance may have stopped
@@ -9,7 +9,7 @@ export interface ServiceInstance {
   service: string
   /** The instance's id, which is unique within the service and never reused. */
   id: string
-  node: HostId
+  node: NodeId
   /** `host:port` of the node's RPC listener. */
   address: string
   /** The FlockMQ version that the node runs. */

@@ -1,4 +1,4 @@
-import type { HostId } from '../../base/ids.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { rpcAddressOf } from '../../cluster/member-metadata.ts'
 import type { Agent, AgentMember, Overlay } from '../../cluster/overlay/index.ts'
 import type { Metadata, UnderlayPort } from '../../cluster/underlay/index.ts'
@@ -82,7 +82,7 @@ export function metadataOf({ id, version, tags, reference, weight, draining, loa
   ])
 }
 
-export function instanceOf(service: string, node: HostId, address: string, metadata: Metadata): ServiceInstance | null {
+export function instanceOf(service: string, node: NodeId, address: string, metadata: Metadata): ServiceInstance | null {
   const id = metadata.get('id')
   if (id === undefined) return null
   return {

@@ -201,8 +201,8 @@ export class QuotaAllocator {
     this.#reallocatedAtMs = nowMs
     this.#dropStaleReports(nowMs)
     const reports = this.#others.flatMap((node) => {
-      const heard = this.#reports.get(node)
-      return heard !== undefined && nowMs - heard.atMs < REPORT_STALE_MS ? [heard.report] : []
+      const received = this.#reports.get(node)
+      return received !== undefined && nowMs - received.atMs < REPORT_STALE_MS ? [received.report] : []
     })
     const reportedFraction = (reports.length + 1) / this.#nodes
     const given = this.#others.length === 0 ? 1 : reportedFraction * OVERBOOKED

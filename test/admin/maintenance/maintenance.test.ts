@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { Drain } from '../../../src/admin/maintenance/drain.ts'
 import { LogLevels } from '../../../src/admin/maintenance/log-levels.ts'
 import { NodeNames } from '../../../src/admin/node-names.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
@@ -21,7 +21,7 @@ function flock() {
     answerers.set(id, own)
     const control = {
       handle: (ask: string, answerer: AdminHandler) => void own.set(ask, answerer),
-      request: async (to: HostId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
+      request: async (to: NodeId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
     } as unknown as AdminRpc
     const log = { ...recordingLogger(), level: 'info' }
     const broadcast = new ClusterBroadcast(control, () => MEMBERS, null)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { NodeNames } from '../../../src/admin/node-names.ts'
 import { Decommissioner } from '../../../src/admin/ranges/decommission.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { ClusterState } from '../../../src/kv/balance/index.ts'
@@ -10,13 +10,13 @@ import { rulesFromTexts } from '../../../src/kv/controller/rules.ts'
 import { META_LIMITS, type MetaCommand, MetaObserver, type MetaResponse } from '../../../src/kv/meta/index.ts'
 import { World } from '../../sim/world.ts'
 
-const HOSTS = ['A', 'B', 'C', 'D'] as HostId[]
+const HOSTS = ['A', 'B', 'C', 'D'] as NodeId[]
 
 /** Node A in a cluster of four named nodes. The one range is on the first three unless `on` is changed. */
 function world(leadsMeta = false) {
   const time = new World({ seed: 1 })
   const { state } = new MetaObserver()
-  const register = (host: HostId, leaving: boolean) =>
+  const register = (host: NodeId, leaving: boolean) =>
     state.apply({ type: 'member', member: { host, incarnation: 1, fenced: false, features: [], leaving } })
   for (const host of HOSTS) register(host, false)
   const written: MetaCommand[] = []
@@ -133,7 +133,7 @@ test('a leaving node removes itself only once it has no replicas', async () => {
 
 test('a dead node that gossip has forgotten can be decommissioned by id', async () => {
   const { departure, view, state, time } = world(true)
-  const member = { host: 'F' as HostId, incarnation: 1, fenced: false, features: [], leaving: false }
+  const member = { host: 'F' as NodeId, incarnation: 1, fenced: false, features: [], leaving: false }
   state.apply({ type: 'member', member })
   Object.assign(view, { hosts: [...HOSTS, 'F'], dead: ['F'], on: ['A', 'B', 'F'] })
   expect(await departure.begin('F', true)).toMatchObject({ node: 'F', state: 'leaving' })
@@ -146,7 +146,7 @@ test('nodes replaced without a decommission are pruned to free member slots', as
   const { view, state, time } = world(true)
   const join = (from: number, to: number) => {
     for (let i = from; i < to; i++) {
-      const member = { host: `pod-${i}` as HostId, incarnation: 1, fenced: false, features: [], leaving: false }
+      const member = { host: `pod-${i}` as NodeId, incarnation: 1, fenced: false, features: [], leaving: false }
       state.apply({ type: 'member', member })
     }
   }
@@ -155,7 +155,7 @@ test('nodes replaced without a decommission are pruned to free member slots', as
   await time.run(4_000_000)
   expect(state.members.size).toBe(100 + HOSTS.length)
   // Three must be kept: one is alive, one is still in gossip, and a range names the third.
-  const known = [...HOSTS, 'pod-7', 'pod-8', 'pod-9'] as HostId[]
+  const known = [...HOSTS, 'pod-7', 'pod-8', 'pod-9'] as NodeId[]
   // Like the balance controller's view, this includes the members that are leaving.
   const leaving = () => [...state.members.values()].flatMap((member) => (member.leaving ? [member.host] : []))
   Object.defineProperty(view, 'hosts', { get: () => [...known, ...leaving()] })
@@ -172,7 +172,7 @@ test('nodes replaced without a decommission are pruned to free member slots', as
 
 test('a container that rejoins as a new node every few seconds does not fill the member list', async () => {
   const { view, state, time } = world(true)
-  const pods = Array.from({ length: META_LIMITS.membersMax - HOSTS.length }, (_, i) => `pod-${i}` as HostId)
+  const pods = Array.from({ length: META_LIMITS.membersMax - HOSTS.length }, (_, i) => `pod-${i}` as NodeId)
   for (const host of pods) {
     state.apply({ type: 'member', member: { host, incarnation: 1, fenced: false, features: [], leaving: false } })
   }
@@ -183,7 +183,7 @@ test('a container that rejoins as a new node every few seconds does not fill the
   await time.run(120_000)
   expect(state.members.size).toBeLessThan(META_LIMITS.membersMax * 0.875)
   expect(state.members.size).toBeGreaterThan(META_LIMITS.membersMax * 0.8)
-  expect(state.members.has('pod-9' as HostId)).toBe(true)
+  expect(state.members.has('pod-9' as NodeId)).toBe(true)
 })
 
 test('an impossible decommission is refused, and a risky one needs --yes', async () => {
@@ -231,7 +231,7 @@ test('a member that neither gossip nor any range names can be decommissioned by 
   const { departure, state, time } = world(true)
   state.apply({
     type: 'member',
-    member: { host: 'F' as HostId, incarnation: 1, fenced: false, features: [], leaving: false },
+    member: { host: 'F' as NodeId, incarnation: 1, fenced: false, features: [], leaving: false },
   })
   expect(await departure.begin('F', false)).toMatchObject({ state: 'leaving' })
   await time.run(10_000)

@@ -2,15 +2,15 @@ import { expect, test } from 'vitest'
 import { NodeNames } from '../../../src/admin/node-names.ts'
 import { RangeAdmin, type RangeOperation } from '../../../src/admin/ranges/range-admin.ts'
 import type { RangeCollector } from '../../../src/admin/ranges/range-collector.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 
-const [A, B, C] = ['A', 'B', 'C'] as HostId[] as [HostId, HostId, HostId]
+const [A, B, C] = ['A', 'B', 'C'] as NodeId[] as [NodeId, NodeId, NodeId]
 
 /** Store A, which leads the range unless `leader` names another. `needs` is a node that must always keep a replica. */
-function world(leader: HostId | null = A, needs: HostId | null = null) {
+function world(leader: NodeId | null = A, needs: NodeId | null = null) {
   const did: unknown[] = []
   const note =
     (name: string) =>
@@ -34,7 +34,7 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
     handle: (_ask: string, given: AdminHandler) => {
       answerer = given
     },
-    request: async (to: HostId, question: AdminRequest) => {
+    request: async (to: NodeId, question: AdminRequest) => {
       did.push(['ask', to, question.act])
       return { done: true, message: 'told' }
     },
@@ -142,6 +142,6 @@ test.each([
   ['leaving', 'the node is being decommissioned'],
 ])('a replica is not moved to a node that is %s', async (to, reason) => {
   const { byHand, did } = world()
-  await expect(byHand.act('dist-1', { type: 'move', from: B, to: to as HostId })).rejects.toThrow(reason)
+  await expect(byHand.act('dist-1', { type: 'move', from: B, to: to as NodeId })).rejects.toThrow(reason)
   expect(did).toEqual([])
 })

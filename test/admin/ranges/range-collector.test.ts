@@ -3,7 +3,7 @@ import { NodeNames } from '../../../src/admin/node-names.ts'
 import { PAGE_MAX, RangeCollector } from '../../../src/admin/ranges/range-collector.ts'
 import type { ReplicaReportPage } from '../../../src/admin/ranges/views.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { RULES } from '../../../src/kv/balance/index.ts'
 import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
@@ -11,7 +11,7 @@ import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admi
 function member(name: string, given: Partial<Member> = {}): Member {
   return {
     name,
-    id: `id-${name}` as HostId,
+    id: `id-${name}` as NodeId,
     address: '',
     rpc: null,
     state: 'alive',
@@ -31,7 +31,7 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
   const answerers = new Map<string, AdminHandler>()
   const control = {
     handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
-    request: (to: HostId) => answer(to),
+    request: (to: NodeId) => answer(to),
   } as unknown as AdminRpc
   const collector = new RangeCollector({
     control,
@@ -81,12 +81,12 @@ test("the page size of another node's query is clamped", () => {
 test('nodes are found by name or id', () => {
   const names = new NodeNames(() => [
     member('n1'),
-    member('twin', { id: 'a' as HostId, state: 'dead' }),
-    member('twin', { id: 'b' as HostId }),
+    member('twin', { id: 'a' as NodeId, state: 'dead' }),
+    member('twin', { id: 'b' as NodeId }),
   ])
   expect([names.find('n1'), names.find('id-n1'), names.find('b')]).toEqual(['id-n1', 'id-n1', 'b'])
   const long = new NodeNames(() =>
-    ['2c41d86b-1', '2c41d86b-2', 'e07a5f39-3'].map((id) => member('n', { id: id as HostId })),
+    ['2c41d86b-1', '2c41d86b-2', 'e07a5f39-3'].map((id) => member('n', { id: id as NodeId })),
   )
   // The id prefix that `flockmq members` shows.
   expect(long.find('e07a5f39')).toBe('e07a5f39-3')
@@ -100,8 +100,8 @@ test('nodes are found by name or id', () => {
   expect([names.of('a'), long.replaceIds('e07a5f39-3 leads')]).toEqual(['twin (a)', 'n (e07a5f39) leads'])
   // A node that has left frees its name for a new node.
   const heirs = new NodeNames(() => [
-    member('n', { id: 'old' as HostId, state: 'left' }),
-    member('n', { id: 'new' as HostId }),
+    member('n', { id: 'old' as NodeId, state: 'left' }),
+    member('n', { id: 'new' as NodeId }),
   ])
   expect([heirs.of('old'), heirs.of('new')]).toEqual(['n (old)', 'n'])
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { mergePages, pageOf, type QueriedNode, type RangeQuery, rangeOf } from '../../../src/admin/ranges/views.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { formatExplained, formatRanges } from '../../../src/cli/commands/ranges.ts'
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
@@ -56,7 +56,7 @@ function gossiped(id: string): ReportedRange {
     middleKey: null,
     lag: {},
     busy: false,
-    leader: 'A' as HostId,
+    leader: 'A' as NodeId,
     changedForMs: 0,
     ledForMs: 0,
   }
@@ -147,7 +147,7 @@ test('formats the range table and the explanation of one range', () => {
   const { groups } = mergePages(pages, [gossiped('dist-1')], ALL)
   const range = rangeOf(groups[0]!, nameOf, (store) => store !== 'C')
   const node = (id: string, error: string | null): QueriedNode => {
-    return { name: nameOf(id), id: id as HostId, state: 'alive', error }
+    return { name: nameOf(id), id: id as NodeId, state: 'alive', error }
   }
   const nodes = [node('A', null), node('B', null), node('C', 'too late')]
   expect(formatRanges({ nodes, ranges: [range] })).toBe(

@@ -6,10 +6,10 @@ import {
   planMoves,
   REBALANCE_CHECK_MS,
 } from '../../../src/admin/rebalance/plan.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 
 const load = (id: string, connections: number, reference: string | null = null): NodeLoad => {
-  return { id: id as HostId, name: id, connections, reference }
+  return { id: id as NodeId, name: id, connections, reference }
 }
 
 const cases: [string, number[], number, (number | null)[]][] = [
@@ -52,13 +52,13 @@ test("clients are redirected in proportion to each node's shortfall", () => {
 
 test('a drained node redirects to all others, most to the least loaded', () => {
   const nodes = [load('a', 90, 'a:1'), load('b', 0, 'b:1'), load('c', 30, 'c:1'), load('d', 60)]
-  expect(planDrainTargets(nodes, 'a' as HostId)).toEqual([
+  expect(planDrainTargets(nodes, 'a' as NodeId)).toEqual([
     { reference: 'b:1', count: 60 },
     { reference: 'c:1', count: 30 },
   ])
   // Even an empty node needs a target for the clients that connect later.
-  expect(planDrainTargets([load('a', 0), load('b', 9, 'b:1')], 'a' as HostId)).toEqual([{ reference: 'b:1', count: 1 }])
-  expect(planDrainTargets([load('a', 90, 'a:1')], 'a' as HostId)).toBeNull()
+  expect(planDrainTargets([load('a', 0), load('b', 9, 'b:1')], 'a' as NodeId)).toEqual([{ reference: 'b:1', count: 1 }])
+  expect(planDrainTargets([load('a', 90, 'a:1')], 'a' as NodeId)).toBeNull()
 })
 
 test('for any counts, the plan evens the nodes out and moves no more connections than exist', () => {

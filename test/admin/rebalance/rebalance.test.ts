@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Rebalance } from '../../../src/admin/rebalance/rebalance.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatRebalance } from '../../../src/cli/commands/rebalance.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -32,7 +32,7 @@ function flock(
     const answerers = new Map<string, AdminHandler>()
     const control = {
       handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
-      request: async (to: HostId, question: AdminRequest) => nodes.get(to)!.answer(question),
+      request: async (to: NodeId, question: AdminRequest) => nodes.get(to)!.answer(question),
     } as unknown as AdminRpc
     const orders: Node['orders'] = []
     const node: Node = {

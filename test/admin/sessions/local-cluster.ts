@@ -1,6 +1,6 @@
 import { NodeNames } from '../../../src/admin/node-names.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
@@ -18,7 +18,7 @@ export interface LocalAdminNode {
 /** Creates nodes that exchange admin requests as JSON. Node `n1` has the id `id-n1`. */
 export function localAdminCluster(...names: string[]): LocalAdminNode[] {
   const nodes = new Map<string, { node: LocalAdminNode; answerers: Map<string, AdminHandler> }>()
-  const ask = async (to: HostId, question: AdminRequest, deadlineMs = 3_000) => {
+  const ask = async (to: NodeId, question: AdminRequest, deadlineMs = 3_000) => {
     const { node, answerers } = nodes.get(to)!
     if (!node.up) throw new BrokerError('UNAVAILABLE', 'it is away')
     if ((node.takesMs[question.ask] ?? 0) > deadlineMs) throw new BrokerError('TIMEOUT', 'No answer in time')

@@ -3,7 +3,7 @@ import { NodeNames } from '../../../src/admin/node-names.ts'
 import { followRules } from '../../../src/admin/traffic-rules/records.ts'
 import { TrafficBalancer } from '../../../src/admin/traffic-rules/traffic-balancer.ts'
 import { TrafficRulesAdmin } from '../../../src/admin/traffic-rules/traffic-rules-admin.ts'
-import type { HostId, TenantId } from '../../../src/base/ids.ts'
+import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { formatTraffic } from '../../../src/cli/commands/traffic-rules.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } from '../../../src/kv/meta/index.ts'
@@ -15,7 +15,7 @@ function instance(node: string, tags: string[], reference: string | null = `${no
   return {
     service: 'mqtt',
     id: `${node}.1`,
-    node: node as HostId,
+    node: node as NodeId,
     address: '',
     version: '',
     tags,

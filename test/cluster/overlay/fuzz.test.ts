@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Hint } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { LAN } from '../../../src/cluster/overlay/core/options.ts'
@@ -52,7 +52,7 @@ test(`${PAYLOADS} payloads from a faulty member`, { timeout: 600_000 }, () => {
 })
 
 function anything(random: Random): Message {
-  const host = ['h0', 'h1', 'h2', 'h9'][random.below(4)]! as HostId
+  const host = ['h0', 'h1', 'h2', 'h9'][random.below(4)]! as NodeId
   const version = [1, 2, 3, 50, 2 ** 20, 2 ** 44][random.below(6)]!
   const kind = random.below(5)
   if (kind === 0) {
@@ -81,7 +81,7 @@ function anything(random: Random): Message {
   return {
     type: 'delta',
     host,
-    life: 1,
+    generation: 1,
     from,
     to: from + version,
     last: from + version + random.below(3),

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { bucketOf, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from '../../../src/cluster/overlay/core/lww-map.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from '../../../src/cluster/overlay/core/options.ts'
 import { seeds } from '../../sim/seeds.ts'
@@ -8,8 +8,8 @@ import { bytes } from './sim-overlay.ts'
 
 const NOW = 1_000_000_000_000
 const DRIFT_MS = 1_000
-const h1 = 'h1' as HostId
-const h2 = 'h2' as HostId
+const h1 = 'h1' as NodeId
+const h2 = 'h2' as NodeId
 
 function hint(fields: Partial<Hint>): Hint {
   return { key: 'x', value: bytes('v'), timestamp: NOW * 1024, by: h1, ttlMs: 10_000, ...fields }

@@ -1,4 +1,4 @@
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { bytes } from './sim-overlay.ts'
 
@@ -21,8 +21,8 @@ export const MESSAGES: [string, Message, string][] = [
     'delta: a key, and a member that left',
     {
       type: 'delta',
-      host: 'h1' as HostId,
-      life: 9,
+      host: 'h1' as NodeId,
+      generation: 9,
       from: 3,
       to: 7,
       last: 9,
@@ -47,8 +47,8 @@ export const MESSAGES: [string, Message, string][] = [
       more: false,
       buckets: [1, 255],
       hints: [
-        { key: 'x', value: bytes('v'), timestamp: 300, by: 'h1' as HostId, ttlMs: 64 },
-        { key: 'y', value: null, timestamp: 1, by: 'h2' as HostId, ttlMs: 1 },
+        { key: 'x', value: bytes('v'), timestamp: 300, by: 'h1' as NodeId, ttlMs: 64 },
+        { key: 'y', value: null, timestamp: 1, by: 'h2' as NodeId, ttlMs: 1 },
       ],
     },
     '04 00000016 | 01 02 01ff | 0178 ac02 026831 8001 0176 | 0179 01 026832 03',

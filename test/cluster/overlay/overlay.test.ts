@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { bucketOf as bucket } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Delta, Message } from '../../../src/cluster/overlay/core/message.ts'
 import { HINT_TTL_MS_MAX, LAN, VALUE_BYTES_MAX } from '../../../src/cluster/overlay/core/options.ts'
@@ -44,8 +44,8 @@ describe('members and keys', () => {
     wires.run(500)
     for (const node of wires.nodes) {
       expect(keys(node, 'range/').sort()).toEqual(['range/1 h0 h0', 'range/1 h1 h1', 'range/1 h2 h2'])
-      expect(text(node.core.get('h0' as HostId, 'other')!)).toBe('x')
-      expect(node.core.get('h1' as HostId, 'other')).toBeNull()
+      expect(text(node.core.get('h0' as NodeId, 'other')!)).toBe('x')
+      expect(node.core.get('h1' as NodeId, 'other')).toBeNull()
     }
     wires.nodes[1]!.step({ type: 'delete', key: 'range/1' })
     wires.run(500)
@@ -143,7 +143,7 @@ describe('hosts', () => {
     b!.set('k')
     wires.run(500)
     a!.takeEvents()
-    const again = { id: b!.id, life: 2 }
+    const again = { id: b!.id, generation: 2 }
     a!.up(again)
     expect(a!.takeEvents()).toEqual(['member-left mqtt h1', 'key-deleted k h1'])
     wires.run(5_000)
@@ -151,7 +151,7 @@ describe('hosts', () => {
     const late: Delta = {
       type: 'delta',
       host: b!.id,
-      life: 1,
+      generation: 1,
       from: 0,
       to: 1,
       last: 1,
@@ -160,7 +160,7 @@ describe('hosts', () => {
     }
     a!.step({ type: 'payload', from: c!.id, payload: encodePayload([late]) })
     expect([keys(a!), a!.core.counters.foreignDeltas]).toEqual([[], 1])
-    a!.step({ type: 'payload', from: c!.id, payload: encodePayload([{ ...late, life: 2 }]) })
+    a!.step({ type: 'payload', from: c!.id, payload: encodePayload([{ ...late, generation: 2 }]) })
     expect(keys(a!)).toEqual(['x h1 1'])
   })
 
@@ -169,21 +169,21 @@ describe('hosts', () => {
     const [a] = wires.nodes
     const delta: Delta = {
       type: 'delta',
-      host: 'h9' as HostId,
-      life: 1,
+      host: 'h9' as NodeId,
+      generation: 1,
       from: 0,
       to: 1,
       last: 1,
       purgedVersion: 0,
       entries: [{ key: 'kx', value: bytes('1'), version: 1 }],
     }
-    a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([delta]) })
+    a!.step({ type: 'payload', from: 'h1' as NodeId, payload: encodePayload([delta]) })
     expect(a!.core.counters.foreignDeltas).toBe(1)
-    const other: Delta = { ...delta, host: 'h1' as HostId }
-    a!.step({ type: 'payload', from: 'h9' as HostId, payload: encodePayload([other]) })
+    const other: Delta = { ...delta, host: 'h1' as NodeId }
+    a!.step({ type: 'payload', from: 'h9' as NodeId, payload: encodePayload([other]) })
     expect(a!.core.counters.fromNonMembers).toBe(1)
     expect(keys(a!)).toEqual([])
-    a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([other]) })
+    a!.step({ type: 'payload', from: 'h1' as NodeId, payload: encodePayload([other]) })
     expect(keys(a!)).toEqual(['x h1 1'])
   })
 
@@ -220,8 +220,8 @@ describe('hosts', () => {
 describe('lies', () => {
   const lie = (fields: Partial<Delta>): Message => ({
     type: 'delta',
-    host: 'h0' as HostId,
-    life: 1,
+    host: 'h0' as NodeId,
+    generation: 1,
     from: 0,
     to: 50,
     last: 50,
@@ -235,7 +235,7 @@ describe('lies', () => {
     const [a, b, ...others] = wires.nodes
     a!.set('x', 'truth')
     wires.run(500)
-    b!.step({ type: 'payload', from: 'h2' as HostId, payload: encodePayload([lie({ from: 1 })]) })
+    b!.step({ type: 'payload', from: 'h2' as NodeId, payload: encodePayload([lie({ from: 1 })]) })
     expect(keys(b!)).toEqual(['x h0 lie'])
     wires.run(3_000)
     for (const node of [a!, b!, ...others]) expect(keys(node)).toEqual(['x h0 truth'])
@@ -256,7 +256,7 @@ describe('lies', () => {
         hints: null,
       },
     ] satisfies Message[]) {
-      a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([message]) })
+      a!.step({ type: 'payload', from: 'h1' as NodeId, payload: encodePayload([message]) })
     }
     expect([keys(a!), a!.core.counters.refutations]).toEqual([['x h0 truth'], 0])
   })
@@ -273,7 +273,7 @@ describe('lies', () => {
       }
     }
     const deliverMessage = (message: Message) => {
-      a!.step({ type: 'payload', from: 'h1' as HostId, payload: encodePayload([message]) })
+      a!.step({ type: 'payload', from: 'h1' as NodeId, payload: encodePayload([message]) })
       return a!.core.counters.refutations
     }
     expect([
@@ -303,7 +303,7 @@ describe('lies', () => {
     }
     const sums: Message = { type: 'hint-sums', sums: new Uint32Array(256) }
     const payload = encodePayload([digest, digest, sums, sums, digest])
-    a!.step({ type: 'payload', from: 'h1' as HostId, payload })
+    a!.step({ type: 'payload', from: 'h1' as NodeId, payload })
     const answers = wires.sent.filter(
       ({ to, messages }) => to === 'h1' && messages.some(({ type }) => type === 'delta'),
     )

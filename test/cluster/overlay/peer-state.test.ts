@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { LocalState } from '../../../src/cluster/overlay/core/local-state.ts'
 import type { Delta } from '../../../src/cluster/overlay/core/message.ts'
 import {
@@ -14,7 +14,7 @@ import type { Entry } from '../../../src/cluster/overlay/core/versioned-map.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes, text } from './sim-overlay.ts'
 
-const OWNER = 'h1' as HostId
+const OWNER = 'h1' as NodeId
 const KEEP_MS = 1_000
 
 function owner(): LocalState {
@@ -44,7 +44,7 @@ function line(entry: Entry): string {
 
 function delta(part: Partial<Delta>): Delta {
   const { to = 0, last = to } = part
-  return { type: 'delta', host: OWNER, life: 7, from: 0, to, last, purgedVersion: 0, entries: [], ...part }
+  return { type: 'delta', host: OWNER, generation: 7, from: 0, to, last, purgedVersion: 0, entries: [], ...part }
 }
 
 const entry = (key: string, version: number, value = `${version}`): Entry => ({ key, version, value: bytes(value) })

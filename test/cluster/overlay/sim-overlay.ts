@@ -1,4 +1,4 @@
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { OverlayOptions, Write } from '../../../src/cluster/overlay/core/index.ts'
 import { Overlay } from '../../../src/cluster/overlay/index.ts'
 import type { Metadata } from '../../../src/cluster/underlay/index.ts'
@@ -80,7 +80,7 @@ export class OverlayHost {
     this.host = host
   }
 
-  get id(): HostId {
+  get id(): NodeId {
     return this.host.id
   }
 
@@ -188,7 +188,7 @@ export class OverlayHost {
   }
 
   /** True if this node holds any entry of the other. */
-  knows(id: HostId): boolean {
+  knows(id: NodeId): boolean {
     return [...this.#entries().keys()].some((key) => key.endsWith(` ${id}`))
   }
 

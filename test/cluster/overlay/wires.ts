@@ -1,5 +1,5 @@
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import {
   type Input,
   LAN,
@@ -20,19 +20,19 @@ export class Wires {
   nowMs = 0
   readonly nodes: WiredNode[] = []
   /** What was sent, oldest first. */
-  readonly sent: { from: HostId; to: HostId; bytes: Uint8Array; messages: Message[] }[] = []
+  readonly sent: { from: NodeId; to: NodeId; bytes: Uint8Array; messages: Message[] }[] = []
   /** Returns false to drop a payload. */
-  passes: (from: HostId, to: HostId) => boolean = () => true
+  passes: (from: NodeId, to: NodeId) => boolean = () => true
   readonly options: Partial<OverlayOptions>
   readonly random = seededRandom(1)
 
   constructor(count: number, options: Partial<OverlayOptions> = {}) {
     this.options = options
-    for (let index = 0; index < count; index++) this.nodes.push(new WiredNode(this, `h${index}` as HostId, 1))
+    for (let index = 0; index < count; index++) this.nodes.push(new WiredNode(this, `h${index}` as NodeId, 1))
     for (const node of this.nodes) for (const other of this.nodes) if (other !== node) node.up(other)
   }
 
-  node(id: HostId): WiredNode | undefined {
+  node(id: NodeId): WiredNode | undefined {
     return this.nodes.find((node) => node.id === id)
   }
 
@@ -56,18 +56,18 @@ export class Wires {
 }
 
 export class WiredNode {
-  readonly id: HostId
-  readonly life: number
+  readonly id: NodeId
+  readonly generation: number
   readonly core: OverlayCore
   readonly events: OverlayEvent[] = []
   readonly #wires: Wires
 
-  constructor(wires: Wires, id: HostId, life: number) {
+  constructor(wires: Wires, id: NodeId, generation: number) {
     this.#wires = wires
     this.id = id
-    this.life = life
+    this.generation = generation
     const { random } = wires
-    this.core = new OverlayCore({ options: { ...LAN, ...wires.options }, random, host: id, life }, this.#now())
+    this.core = new OverlayCore({ options: { ...LAN, ...wires.options }, random, host: id, generation }, this.#now())
   }
 
   step(input: Input): void {
@@ -77,11 +77,11 @@ export class WiredNode {
     this.#wires.deliver(this, payloads)
   }
 
-  up(other: { id: HostId; life: number }): void {
-    this.step({ type: 'host-up', host: other.id, life: other.life })
+  up(other: { id: NodeId; generation: number }): void {
+    this.step({ type: 'host-up', host: other.id, generation: other.generation })
   }
 
-  down(other: { id: HostId }): void {
+  down(other: { id: NodeId }): void {
     this.step({ type: 'host-down', host: other.id })
   }
 

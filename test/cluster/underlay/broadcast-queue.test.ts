@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { BroadcastQueue } from '../../../src/cluster/underlay/core/broadcast-queue.ts'
 import { decodePacket, encodeHeader, joinPacket } from '../../../src/cluster/underlay/core/wire.ts'
 
-const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'h1' as HostId, life: 1 })
-const host = (index: number) => `h${index}` as HostId
+const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'h1' as NodeId, generation: 1 })
+const host = (index: number) => `h${index}` as NodeId
 const dead = (index: number, incarnation = 1) =>
-  ({ type: 'dead', id: host(index), incarnation, by: 'h1' as HostId }) as const
+  ({ type: 'dead', id: host(index), incarnation, by: 'h1' as NodeId }) as const
 const suspect = (index: number, by: number, incarnation = 1) =>
   ({ type: 'suspect', id: host(index), incarnation, by: host(by) }) as const
 

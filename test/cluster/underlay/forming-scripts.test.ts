@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { describe } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { ClusterBootstrap } from '../../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../../src/cluster/underlay/core/index.ts'
 import { goldenScripts } from '../../golden.ts'
@@ -10,15 +10,15 @@ describe('forming', () => goldenScripts(join(import.meta.dirname, 'forming-scrip
 
 interface Host {
   name: string
-  id: HostId
-  life: number
+  id: NodeId
+  generation: number
   forming: ClusterBootstrap
 }
 
 /**
  * Interprets the cluster formation scripts. Hellos arrive immediately unless the path is cut. Commands:
  *
- * - `host h1 seeds=h1,h2 expect=3` starts a node. Further options: `seeds=none`, `id=h1 life=5`, and its persisted
+ * - `host h1 seeds=h1,h2 expect=3` starts a node. Further options: `seeds=none`, `id=h1 generation=5`, and its persisted
  *   state as in `cluster=c1 formed=5 lonely data`.
  * - `found h1 h2` resolves a node's seeds, and `at 3000` advances time on all nodes.
  * - `meet h1 h2` delivers a packet of h1's cluster to h2.
@@ -49,7 +49,7 @@ function interpreter(): (command: string) => string[] {
           const clusterId = host.forming.cluster?.id ?? ''
           if (target === host) target.forming.step({ type: 'self', from }, now)
           else {
-            const header = { clusterName: 'test', clusterId, sender: host.id, life: host.life } as const
+            const header = { clusterName: 'test', clusterId, sender: host.id, generation: host.generation } as const
             target.forming.step({ type: 'hello', from, header, hello }, now)
           }
         }
@@ -59,14 +59,14 @@ function interpreter(): (command: string) => string[] {
   const add = (name: string, words: string[]) => {
     const option = (key: string) => words.find((word) => word.startsWith(`${key}=`))?.slice(key.length + 1)
     const seeds = option('seeds') ?? 'none'
-    const id = (option('id') ?? name) as HostId
-    const life = Number(option('life') ?? 1_000 + hosts.size)
+    const id = (option('id') ?? name) as NodeId
+    const generation = Number(option('generation') ?? 1_000 + hosts.size)
     const cluster = option('cluster')
     const formedAtMs = Number(option('formed') ?? 0)
     const forming = new ClusterBootstrap(
       {
         self: id,
-        life,
+        generation,
         startedMs: 1_000_000 + now,
         address: placeOf(name),
         seeded: seeds !== 'none',
@@ -80,7 +80,7 @@ function interpreter(): (command: string) => string[] {
       },
       now,
     )
-    hosts.set(name, { name, id, life, forming })
+    hosts.set(name, { name, id, generation, forming })
     if (seeds === 'none' || seeds === 'unknown') return
     const addresses = seeds.split(',').map((seed): Address => placeOf(seed))
     forming.step({ type: 'seeds', addresses, complete: !words.includes('incomplete') }, now)

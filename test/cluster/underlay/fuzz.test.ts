@@ -24,7 +24,7 @@ test(`${PACKETS} fuzzed packets`, { timeout: 600_000 }, () => {
     clusterName: 'test',
     clusterId: underlay.cluster!.id,
     sender: cluster.hosts[0]!.id,
-    life: cluster.hosts[0]!.underlay.self.life,
+    generation: cluster.hosts[0]!.underlay.self.generation,
   })
   const messages = MESSAGES.map(([message]) => encodeMessage(message))
   let [sentMax, bytesMax, answered, fooled] = [0, 0, 0, 0]

@@ -1,11 +1,11 @@
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Address, MemberRecord } from '../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../src/cluster/underlay/core/message.ts'
 
 export const record = (metadata: Record<string, string> = {}): MemberRecord => ({
-  id: 'h2' as HostId,
+  id: 'h2' as NodeId,
   incarnation: 3,
-  life: 2 ** 52 + 1,
+  generation: 2 ** 52 + 1,
   address: '10.0.0.2:7946' as Address,
   metadata: new Map(Object.entries(metadata)),
 })
@@ -25,13 +25,13 @@ export function hex(...lines: string[]): Uint8Array {
 
 /** Every message, and its bytes. */
 export const MESSAGES: [Message, string[]][] = [
-  [{ type: 'ping', seq: 7, target: 'h2' as HostId }, ['01 0007', '00000007', '02 6832']],
+  [{ type: 'ping', seq: 7, target: 'h2' as NodeId }, ['01 0007', '00000007', '02 6832']],
   [{ type: 'ping', seq: 7, target: '' }, ['01 0005', '00000007', '00 | anybody']],
   [
-    { type: 'ping-req', seq: 8, target: 'h2' as HostId, address: '10.0.0.2:7946' as Address },
+    { type: 'ping-req', seq: 8, target: 'h2' as NodeId, address: '10.0.0.2:7946' as Address },
     ['02 0015', '00000008', '02 6832', '0d 31302e302e302e323a37393436 | 10.0.0.2:7946'],
   ],
-  [{ type: 'ack', seq: 0xffffffff, id: 'h2' as HostId }, ['03 0007', 'ffffffff', '02 6832']],
+  [{ type: 'ack', seq: 0xffffffff, id: 'h2' as NodeId }, ['03 0007', 'ffffffff', '02 6832']],
   [{ type: 'nack', seq: 9 }, ['04 0004', '00000009']],
   [
     { type: 'alive', record: record({ zone: 'é' }) },
@@ -39,7 +39,7 @@ export const MESSAGES: [Message, string[]][] = [
       '05 002b',
       '02 6832           | id',
       '000000000003      | incarnation',
-      '0010000000000001  | life',
+      '0010000000000001  | generation',
       '0d 31302e302e302e323a37393436',
       '000a              | metadata',
       '0004 7a6f6e65     | "zone"',
@@ -47,14 +47,14 @@ export const MESSAGES: [Message, string[]][] = [
     ],
   ],
   [
-    { type: 'suspect', id: 'h2' as HostId, incarnation: 3, by: 'h3' as HostId },
+    { type: 'suspect', id: 'h2' as NodeId, incarnation: 3, by: 'h3' as NodeId },
     ['06 000c', '02 6832', '000000000003', '02 6833'],
   ],
   [
-    { type: 'dead', id: 'h2' as HostId, incarnation: 2 ** 47, by: 'h3' as HostId },
+    { type: 'dead', id: 'h2' as NodeId, incarnation: 2 ** 47, by: 'h3' as NodeId },
     ['07 000c', '02 6832', '800000000000', '02 6833'],
   ],
-  [{ type: 'left', id: 'h2' as HostId, incarnation: 3 }, ['08 0009', '02 6832', '000000000003']],
+  [{ type: 'left', id: 'h2' as NodeId, incarnation: 3 }, ['08 0009', '02 6832', '000000000003']],
   [{ type: 'push-pull' }, ['09 0000']],
   [
     { type: 'state', state: 'dead', incarnation: 4, ageSeconds: 60, record: record() },
@@ -72,7 +72,7 @@ export const MESSAGES: [Message, string[]][] = [
       address: '[::1]:1' as Address,
       seq: 1,
       echo: 2,
-      supports: 'h1' as HostId,
+      supports: 'h1' as NodeId,
       expect: 3,
       sees: 2,
       digest: 0xdeadbeef,

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type {
   Address,
@@ -141,7 +141,7 @@ class InspectableLoop extends UnderlayLoop {
 export class SimHost {
   readonly cluster: SimCluster
   readonly index: number
-  id: HostId
+  id: NodeId
   address: Address
   up = false
   /** Wiped together with the id by {@link wipe}. */
@@ -155,7 +155,7 @@ export class SimHost {
   upSinceMs = 0
   /** If false, the test must reply to `dissolve` events itself. */
   answersDissolve = true
-  #life = 0
+  #generation = 0
   #handlers!: TransportHandlers
   /** Timers that became due during a stall. */
   #overdue = new Set<() => void>()
@@ -168,14 +168,14 @@ export class SimHost {
     this.cluster = cluster
     this.index = index
     const { idLength } = cluster.options
-    this.id = (idLength === undefined ? `h${index}` : `h${index}-`.padEnd(idLength, '0')) as HostId
+    this.id = (idLength === undefined ? `h${index}` : `h${index}-`.padEnd(idLength, '0')) as NodeId
     this.address = addressOf(index)
   }
 
   start(): void {
     const { world, options } = this.cluster
     this.up = true
-    this.#life++
+    this.#generation++
     this.upSinceMs = this.cluster.now
     this.#queue = []
     this.#stalledUntilMs = 0
@@ -231,14 +231,14 @@ export class SimHost {
   /** Returns a clock for the current process. Its timers wait during a stall, and never fire after a crash. */
   clock(): Clock {
     const { clock } = this.cluster.world
-    const life = this.#life
+    const generation = this.#generation
     return {
       now: () => clock.now(),
       monotonic: () => this.cluster.now,
       after: (ms, callback) => {
         const fire = () => callback()
         const cancel = clock.after(ms, () => {
-          if (life !== this.#life) return
+          if (generation !== this.#generation) return
           if (this.stalled) this.#overdue.add(fire)
           else fire()
         })
@@ -253,14 +253,14 @@ export class SimHost {
   /** Kills the process. Its machine then resets incoming connections. */
   crash(): void {
     this.up = false
-    this.#life++
+    this.#generation++
     this.cluster.world.network.detach(this.address)
   }
 
   /** Empties the node's disk, so that it starts with a new id. */
   wipe(): void {
     this.disk = { incarnation: 0, cluster: null, peers: [] }
-    this.id = `${this.id}x` as HostId
+    this.id = `${this.id}x` as NodeId
   }
 
   /** Changes the node's address from its next start. */
@@ -274,9 +274,9 @@ export class SimHost {
   /** Stalls the event loop. Packets are buffered, and timers fire late. */
   stall(ms: number): void {
     this.#stalledUntilMs = Math.max(this.#stalledUntilMs, this.cluster.now + ms)
-    const life = this.#life
+    const generation = this.#generation
     this.cluster.world.clock.after(ms, () => {
-      if (life === this.#life && !this.stalled) this.#wake()
+      if (generation === this.#generation && !this.stalled) this.#wake()
     })
   }
 
@@ -301,8 +301,10 @@ export class SimHost {
     const here = this.underlay.members().filter((host) => host.state === 'alive' || host.state === 'suspect')
     return [mine, ...here]
       .map((host) => {
-        const { id, life, address, state, stateIncarnation } = host
-        return what === 'here' ? `${id} ${life} ${address}` : `${id} ${life} ${address} ${state} ${stateIncarnation}`
+        const { id, generation, address, state, stateIncarnation } = host
+        return what === 'here'
+          ? `${id} ${generation} ${address}`
+          : `${id} ${generation} ${address} ${state} ${stateIncarnation}`
       })
       .sort()
       .join('\n')
@@ -359,17 +361,17 @@ export class SimHost {
    */
   #exchange(exchange: Exchange): void {
     const { world } = this.cluster
-    const life = this.#life
+    const generation = this.#generation
     let over = false
     const finish = (bytes: Uint8Array | null) => {
-      if (over || life !== this.#life || !exchange.answered) return
+      if (over || generation !== this.#generation || !exchange.answered) return
       over = true
       this.#arrives(() => this.#handlers.exchanged(exchange.exchange, bytes))
     }
     world.clock.after(exchange.timeoutMs, () => finish(null))
     world.clock.after(this.#wayMs(1_000) + this.#wayMs(1_000) + this.#wayMs(200), () => {
       const target = this.cluster.hostAt(exchange.to)
-      if (over || life !== this.#life) return
+      if (over || generation !== this.#generation) return
       const machine = this.cluster.hosts.find((host) => host.address === exchange.to)
       if (machine !== undefined && !this.#reaches(machine)) return
       if (target === undefined) return finish(null)

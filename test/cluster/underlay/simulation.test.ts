@@ -119,7 +119,7 @@ describe('partitions', () => {
 })
 
 describe('ids and addresses', () => {
-  test('a restart with the same address and id changes only the life', () => {
+  test('a restart with the same address and id changes only the generation', () => {
     const cluster = quietCluster({ seed: 1, hosts: 4 })
     const start = cluster.now
     cluster.hosts[2]!.crash()
@@ -163,10 +163,11 @@ describe('ids and addresses', () => {
     host.disk = { ...host.disk, incarnation: 0 }
     host.start()
     expect(cluster.until(() => cluster.whole, 3_000)).not.toBeNull()
-    const life = host.underlay.self.life
+    const generation = host.underlay.self.generation
     expect(
       cluster.until(
-        () => cluster.hosts.every((other) => other === host || other.underlay.member(host.id)!.life === life),
+        () =>
+          cluster.hosts.every((other) => other === host || other.underlay.member(host.id)!.generation === generation),
         3_000,
       ),
     ).not.toBeNull()

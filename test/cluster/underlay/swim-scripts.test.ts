@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { describe } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import {
   type Address,
   type ClusterId,
@@ -61,12 +61,12 @@ function interpreter(): (command: string) => string[] {
       ...(ready.persist === null ? [] : [`${at}  ! persist ${showPersistent(ready.persist)}`]),
     ]
   }
-  const packet = (sender: string, life: string | undefined, messages: string) => {
+  const packet = (sender: string, generation: string | undefined, messages: string) => {
     const header = {
       clusterName: 'test',
       clusterId: CLUSTER,
-      sender: sender as HostId,
-      life: Number(life ?? Number(sender.slice(1)) * 1_000),
+      sender: sender as NodeId,
+      generation: Number(generation ?? Number(sender.slice(1)) * 1_000),
     }
     const parsed: Message[] = messages.split(',').map((message) => text.parse(message))
     return joinPacket(encodeHeader(header), parsed.map(encodeMessage))
@@ -90,7 +90,7 @@ function interpreter(): (command: string) => string[] {
         swim: LAN,
         random: seededRandom(1),
         clusterName: 'test',
-        hostId: 'h1' as HostId,
+        hostId: 'h1' as NodeId,
         incarnation: 1,
         startedMs: 1_000_000_000_000,
         address: placeOf('h1'),
@@ -130,7 +130,7 @@ function interpreter(): (command: string) => string[] {
   const run = (command: string): string[] => {
     const [head = '', messages = ''] = command.split(': ')
     const [name = '', ...words] = head.split(' ')
-    const life = words.includes('life') ? words[words.indexOf('life') + 1] : undefined
+    const generation = words.includes('generation') ? words[words.indexOf('generation') + 1] : undefined
     switch (name) {
       case 'start':
         return start(words)
@@ -138,14 +138,14 @@ function interpreter(): (command: string) => string[] {
         return until(Number(words[0]))
       case 'hear': {
         const from = placeOf(words.includes('from') ? words[words.indexOf('from') + 1]! : words[0]!)
-        return step({ type: 'datagram', from, bytes: packet(words[0]!, life, messages) })
+        return step({ type: 'datagram', from, bytes: packet(words[0]!, generation, messages) })
       }
       case 'request':
-        return step({ type: 'request', request: 7, bytes: packet(words[0]!, life, messages) })
+        return step({ type: 'request', request: 7, bytes: packet(words[0]!, generation, messages) })
       case 'exchanged': {
         const exchange = Number(words[0])
         const failed = words[1] === 'failed'
-        return step({ type: 'exchanged', exchange, bytes: failed ? null : packet(words[1]!, life, messages) })
+        return step({ type: 'exchanged', exchange, bytes: failed ? null : packet(words[1]!, generation, messages) })
       }
       case 'asleep':
         now = Number(words[1])
@@ -157,12 +157,12 @@ function interpreter(): (command: string) => string[] {
       case 'lag':
         return step({ type: 'lag', lagMs: Number(words[0]) })
       case 'probe-next':
-        return step({ type: 'probe-next', host: words[0] as HostId })
+        return step({ type: 'probe-next', host: words[0] as NodeId })
       case 'update':
         if (words[0] === 'at') return step({ type: 'update', address: placeOf(words[1]!) })
         return step({ type: 'update', metadata: new Map(words.map((word) => word.split('=') as [string, string])) })
       case 'send':
-        return step({ type: 'send', to: words[0] as HostId, payload: new Uint8Array(Number(words[1])) })
+        return step({ type: 'send', to: words[0] as NodeId, payload: new Uint8Array(Number(words[1])) })
       case 'leave':
         return step({ type: 'leave', forever: words[0] === 'forever' })
       case 'seeds':

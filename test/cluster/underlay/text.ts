@@ -1,13 +1,13 @@
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Address, MemberRecord, MemberState } from '../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../src/cluster/underlay/core/message.ts'
 import { addressOf } from './sim-cluster.ts'
 
 /**
- * Parses and prints messages in the scripts' notation. By default, node `h3` has address 3 and life 3000; `at h9` and
- * `life 7` override them. Sequence numbers are shown as `#1`, `#2`, ... in order of first use.
+ * Parses and prints messages in the scripts' notation. By default, node `h3` has address 3 and generation 3000; `at h9` and
+ * `generation 7` override them. Sequence numbers are shown as `#1`, `#2`, ... in order of first use.
  *
- * `ping #1 h2`, `ping-req #1 h2`, `ack #1 h2`, `nack #1`, `alive h2@3 at h9 life 7 zone=b`, `suspect h2@3 by h1`, `left
+ * `ping #1 h2`, `ping-req #1 h2`, `ack #1 h2`, `nack #1`, `alive h2@3 at h9 generation 7 zone=b`, `suspect h2@3 by h1`, `left
  * h2@3`, `push-pull`, `state dead h2@3 alive@2 age 5`, `payload 100`
  */
 export class Text {
@@ -101,7 +101,8 @@ export function showRecord(record: MemberRecord): string {
   const index = record.id.replace(/^h/, '')
   const parts = [`${record.id}@${record.incarnation}`]
   if (record.address !== addressOf(Number(index))) parts.push(`at ${place(record.address)}`)
-  if (record.life !== Number(index) * 1_000 && record.life < 1e9) parts.push(`life ${record.life}`)
+  if (record.generation !== Number(index) * 1_000 && record.generation < 1e9)
+    parts.push(`generation ${record.generation}`)
   for (const [key, value] of record.metadata) parts.push(`${key}=${value}`)
   return parts.join(' ')
 }
@@ -116,11 +117,11 @@ export function placeOf(host: string): Address {
   return addressOf(Number(host.replace(/^h/, '')))
 }
 
-function idOf(text: string): HostId {
-  return text as HostId
+function idOf(text: string): NodeId {
+  return text as NodeId
 }
 
-function subjectOf(text: string): { id: HostId; incarnation: number } {
+function subjectOf(text: string): { id: NodeId; incarnation: number } {
   const [id = '', incarnation = '1'] = text.split('@')
   return { id: idOf(id), incarnation: Number(incarnation) }
 }
@@ -130,8 +131,8 @@ function recordOf(words: string[]): MemberRecord {
   const metadata = new Map(
     words.filter((word) => word.includes('=')).map((word) => word.split('=') as [string, string]),
   )
-  const life = Number(after(words, 'life') ?? Number(id.slice(1)) * 1_000)
-  return { id, incarnation, life, address: placeOf(after(words, 'at') ?? id), metadata }
+  const generation = Number(after(words, 'generation') ?? Number(id.slice(1)) * 1_000)
+  return { id, incarnation, generation, address: placeOf(after(words, 'at') ?? id), metadata }
 }
 
 function after(words: string[], word: string): string | undefined {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { LAN } from '../../../src/cluster/underlay/core/index.ts'
 import { LocalHealth } from '../../../src/cluster/underlay/core/local-health.ts'
-import { isAddress, lifeOf, overrides } from '../../../src/cluster/underlay/core/member.ts'
+import { generationOf, isAddress, overrides } from '../../../src/cluster/underlay/core/member.ts'
 import { checkSwimOptions } from '../../../src/cluster/underlay/core/options.ts'
 import {
   lagPenalty,
@@ -126,10 +126,10 @@ describe('names', () => {
     expect(isAddress(text)).toBe(valid)
   })
 
-  test('a later start has a higher life number, which is a safe integer', () => {
+  test('a later start has a higher generation number, which is a safe integer', () => {
     const now = 1_790_000_000_000
-    expect(lifeOf(now + 1, 0)).toBeGreaterThan(lifeOf(now, 4_095))
-    expect(lifeOf(now, 1) - lifeOf(now, 0)).toBe(1)
-    expect(lifeOf(Number.MAX_SAFE_INTEGER, 4_095)).toBeLessThanOrEqual(Number.MAX_SAFE_INTEGER)
+    expect(generationOf(now + 1, 0)).toBeGreaterThan(generationOf(now, 4_095))
+    expect(generationOf(now, 1) - generationOf(now, 0)).toBe(1)
+    expect(generationOf(Number.MAX_SAFE_INTEGER, 4_095)).toBeLessThanOrEqual(Number.MAX_SAFE_INTEGER)
   })
 })

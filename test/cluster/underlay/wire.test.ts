@@ -1,18 +1,18 @@
 import { describe, expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Address, ClusterId, MemberRecord } from '../../../src/cluster/underlay/core/index.ts'
 import { KNOWN_MAX, type Message, type Packet } from '../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../src/cluster/underlay/core/wire.ts'
 import { expectFrozen } from '../../formats.ts'
 import { hex, MESSAGES, record } from './messages.ts'
 
-const HEADER = { clusterName: 'test', clusterId: 'c1' as ClusterId, sender: 'h1' as HostId, life: 4_097 }
+const HEADER = { clusterName: 'test', clusterId: 'c1' as ClusterId, sender: 'h1' as NodeId, generation: 4_097 }
 const HEADER_HEX = [
   '01                       | version',
   '04 74657374              | cluster name "test"',
   '02 6331                  | cluster id "c1"',
   '02 6831                  | sender "h1"',
-  '0000000000001001         | life',
+  '0000000000001001         | generation',
 ]
 
 function decoded(bytes: Uint8Array, bytesMax = 1_400): Packet {
@@ -54,13 +54,18 @@ describe('bytes', () => {
   test('the largest record fits into the smallest datagram', () => {
     const long = 'x'.repeat(64)
     const largest: MemberRecord = {
-      id: long as HostId,
+      id: long as NodeId,
       incarnation: 2 ** 47,
-      life: Number.MAX_SAFE_INTEGER,
+      generation: Number.MAX_SAFE_INTEGER,
       address: `[${'f'.repeat(4)}:${'0'.repeat(35)}]:65535` as Address,
       metadata: new Map([['k', 'v'.repeat(512 - 5)]]),
     }
-    const header = encodeHeader({ clusterName: long, clusterId: long as ClusterId, sender: long as HostId, life: 1 })
+    const header = encodeHeader({
+      clusterName: long,
+      clusterId: long as ClusterId,
+      sender: long as NodeId,
+      generation: 1,
+    })
     const state: Message = { type: 'state', state: 'alive', incarnation: 2 ** 47, ageSeconds: 1, record: largest }
     const bytes = joinPacket(header, [encodeMessage(state)])
     expect(bytes.length).toBeLessThanOrEqual(1_200)
@@ -78,7 +83,7 @@ describe('invalid packets', () => {
     ['no sender', hex('01', '04 74657374', '00', '00', '0000000000000000'), 'malformed'],
     ['a name with a space', hex('01', '01 20', '00', '02 6831', '0000000000000000'), 'malformed'],
     ['a name of 65 letters', hex(`01 41 ${'61'.repeat(65)} 00 02 6831 0000000000000000`), 'malformed'],
-    ['a life above 2^53', hex(...HEADER_HEX.slice(0, 4), '0020000000000000'), 'malformed'],
+    ['a generation above 2^53', hex(...HEADER_HEX.slice(0, 4), '0020000000000000'), 'malformed'],
     ['a header that ends early', hex(...HEADER_HEX.slice(0, 4), '00'), 'malformed'],
     ['a message that ends early', whole('01 0007 0000'), 'malformed'],
     ['a message without a length', whole('01 00'), 'malformed'],

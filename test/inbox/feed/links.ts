@@ -1,5 +1,5 @@
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type {
   LinkKind,
   LinkState,
@@ -111,7 +111,7 @@ export class SimLinks {
 }
 
 class SimSink implements StreamSink<unknown> {
-  readonly from: HostId
+  readonly from: NodeId
   cancelled = false
   onCancel: (() => void) | null = null
   onReady: (() => void) | null = null
@@ -120,7 +120,7 @@ class SimSink implements StreamSink<unknown> {
   #credit: number
   #waiting = false
 
-  constructor(from: HostId, credit: number) {
+  constructor(from: NodeId, credit: number) {
     this.from = from
     this.#credit = credit
   }
@@ -165,7 +165,7 @@ class SimSink implements StreamSink<unknown> {
 
 /** One node's end of the links, with the part of `Peers` that feeds use. */
 export class SimPeers {
-  readonly node: HostId
+  readonly node: NodeId
   readonly streams = new Map<number, StreamHandler<unknown, unknown>>()
   /** The streams that other nodes opened here, in order. */
   readonly sinks: SimSink[] = []
@@ -176,10 +176,10 @@ export class SimPeers {
   readonly #messages = new Map<number, MessageHandler<unknown>>()
   readonly #links: SimLinks
   readonly #times: Times
-  #watcher: (node: HostId, kind: LinkKind, state: LinkState) => void = () => {}
+  #watcher: (node: NodeId, kind: LinkKind, state: LinkState) => void = () => {}
 
   constructor(node: string, links: SimLinks, times: Times) {
-    this.node = node as HostId
+    this.node = node as NodeId
     this.#links = links
     this.#times = times
   }
@@ -199,7 +199,7 @@ export class SimPeers {
     })
   }
 
-  send<Message>(to: HostId, channel: MessageChannel<Message>, message: Message): 'accepted' {
+  send<Message>(to: NodeId, channel: MessageChannel<Message>, message: Message): 'accepted' {
     const bytes = Buffer.from(message as Uint8Array)
     const target = this.#links.node(to)
     this.#links.deliver(this.node, to, () => target.#messages.get(channel.number)?.received(this.node, bytes))
@@ -207,7 +207,7 @@ export class SimPeers {
   }
 
   open<Request, Chunk>(
-    to: HostId,
+    to: NodeId,
     channel: StreamChannel<Request, Chunk>,
     request: Request,
     options: StreamOptions,
@@ -220,7 +220,7 @@ export class SimPeers {
     this.#times.defer(callback)
   }
 
-  watchLinks(watcher: (node: HostId, kind: LinkKind, state: LinkState) => void): () => void {
+  watchLinks(watcher: (node: NodeId, kind: LinkKind, state: LinkState) => void): () => void {
     this.#watcher = watcher
     return () => {}
   }
@@ -230,6 +230,6 @@ export class SimPeers {
   }
 
   broke(node: string): void {
-    this.#watcher(node as HostId, 'deliveries', 'waiting')
+    this.#watcher(node as NodeId, 'deliveries', 'waiting')
   }
 }

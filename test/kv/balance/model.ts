@@ -47,7 +47,7 @@ export class Cluster {
     return range
   }
 
-  landscape(self: string | null = null): ClusterState {
+  clusterState(self: string | null = null): ClusterState {
     return { self, stores: [...this.stores.values()], ranges: [...this.ranges.values()] }
   }
 

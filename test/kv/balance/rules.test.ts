@@ -91,7 +91,7 @@ test('a round respects proposalsMax, except for draining a store', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.addStore(id)
   for (let i = 0; i < 20; i++) cluster.addRange(`r${i}`, 'inbox', ['n1', 'n2', 'n3'])
-  const plan = () => balance(cluster.landscape(), cluster.nowMs, { ...RULES, proposalsMax: 3 })
+  const plan = () => balance(cluster.clusterState(), cluster.nowMs, { ...RULES, proposalsMax: 3 })
   expect(plan()).toHaveLength(3)
   cluster.stores.get('n1')!.draining = true
   expect(plan().filter(({ balancer }) => balancer === 'drain')).toHaveLength(20)
@@ -102,7 +102,7 @@ test('a range whose change keeps failing does not starve the others', () => {
   for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.addStore(id)
   for (let i = 0; i < 5; i++) cluster.addRange(`r${i}`, 'inbox', ['n1', 'n2', 'n3'])
   Object.assign(cluster.stores.get('n3')!, { alive: false, deadForMs: 3_600_000 })
-  const first = (nowMs: number) => balance(cluster.landscape(), nowMs, { ...RULES, proposalsMax: 1 })[0]!.range
+  const first = (nowMs: number) => balance(cluster.clusterState(), nowMs, { ...RULES, proposalsMax: 1 })[0]!.range
   const turns = [0, 1, 2, 3, 4, 5].map((minute) => first(minute * 60_000))
   expect(turns).toEqual(['r0', 'r1', 'r2', 'r3', 'r4', 'r0'])
 })
@@ -116,7 +116,7 @@ test('of three idle neighbours only two are merged, whichever is planned first',
     range.descriptor = { ...range.descriptor, start: keys[i], end: keys[i + 1] }
   }
   const rules = { ...RULES, enabled: { merge: true, 'leader-spread': false } }
-  const merged = (minute: number) => balance(cluster.landscape(), minute * 60_000, rules).map(({ range }) => range)
+  const merged = (minute: number) => balance(cluster.clusterState(), minute * 60_000, rules).map(({ range }) => range)
   expect([0, 1, 2].map(merged)).toEqual([['r0'], ['r1'], ['r0']])
 })
 
@@ -124,16 +124,20 @@ test('an unknown store is neither used nor replaced', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2', 'n4']) cluster.addStore(id)
   cluster.addRange('r1', 'inbox', ['n1', 'n2', 'n3'])
-  expect(balance(cluster.landscape(), 0, RULES)).toEqual([])
-  expect(explain(cluster.landscape(), 0, RULES, 'r1')).toContain('voter on n3: unknown store')
-  expect(explain(cluster.landscape(), 0, RULES, 'r2')).toEqual(['No node reports a range "r2"'])
+  expect(balance(cluster.clusterState(), 0, RULES)).toEqual([])
+  expect(explain(cluster.clusterState(), 0, RULES, 'r1')).toContain('voter on n3: unknown store')
+  expect(explain(cluster.clusterState(), 0, RULES, 'r2')).toEqual(['No node reports a range "r2"'])
 })
 
 test('a store without replicas can be decommissioned immediately', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2']) cluster.addStore(id)
   cluster.addRange('r1', 'inbox', ['n1'])
-  expect(decommissionPlan(cluster.landscape(), 0, RULES, 'n2')).toMatchObject({ done: true, refused: [], replicas: 0 })
+  expect(decommissionPlan(cluster.clusterState(), 0, RULES, 'n2')).toMatchObject({
+    done: true,
+    refused: [],
+    replicas: 0,
+  })
 })
 
 test.each([

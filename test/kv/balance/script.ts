@@ -56,7 +56,7 @@ export class ScriptedCluster {
       case 'show':
         return [...this.#cluster.ranges.values()].sort(byId).map(show)
       case 'explain':
-        return explain(this.#cluster.landscape(), this.#cluster.nowMs, this.#rules, id)
+        return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
       case 'decommission-plan':
         return this.#decommission(id)
       default:
@@ -134,7 +134,7 @@ export class ScriptedCluster {
   }
 
   #plan(self: string | null): string[] {
-    this.#last = balance(this.#cluster.landscape(self), this.#cluster.nowMs, this.#rules)
+    this.#last = balance(this.#cluster.clusterState(self), this.#cluster.nowMs, this.#rules)
     return this.#last.length === 0 ? ['nothing to do'] : this.#last.map(formatProposal)
   }
 
@@ -157,7 +157,7 @@ export class ScriptedCluster {
   }
 
   #decommission(id: string): string[] {
-    const plan = decommissionPlan(this.#cluster.landscape(), this.#cluster.nowMs, this.#rules, id)
+    const plan = decommissionPlan(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
     const lines = [`${plan.replicas} replicas and ${plan.leaders} leaders left`]
     if (plan.done) lines.push('done')
     lines.push(...plan.refused.map((why) => `refused: ${why}`))

@@ -27,8 +27,8 @@ test('every store executes its part of the same plan, regardless of the order of
     const world = new BalancedWorld(seed)
     for (let round = 0; round < 10; round++) {
       if (round % 4 === 0) world.disturb()
-      const whole = world.plan(world.cluster.landscape())
-      const shuffled = shuffle(world.cluster.landscape(), world.random)
+      const whole = world.plan(world.cluster.clusterState())
+      const shuffled = shuffle(world.cluster.clusterState(), world.random)
       const parts = [...world.cluster.stores.keys()].flatMap((self) => world.plan({ ...shuffled, self }))
       expect(new Set(parts.map(formatted))).toEqual(new Set(whole.map(formatted)))
       expect(new Set(whole.map(({ range }) => range)).size).toBe(whole.length)
@@ -101,7 +101,7 @@ class BalancedWorld {
   /** Runs rounds in which each store plans from a possibly stale view, and replicas catch up slowly. */
   run(rounds: number, stale: boolean): void {
     for (let i = 0; i < rounds; i++) {
-      this.#past = [...this.#past.slice(-3), structuredClone(this.cluster.landscape())]
+      this.#past = [...this.#past.slice(-3), structuredClone(this.cluster.clusterState())]
       for (const self of this.cluster.stores.keys()) {
         const observed = stale ? this.#past[this.random.below(this.#past.length)]! : this.#past.at(-1)!
         for (const proposal of this.plan({ ...observed, self })) this.#offer(proposal)
@@ -110,8 +110,8 @@ class BalancedWorld {
     }
   }
 
-  plan(landscape: ClusterState): Proposal[] {
-    return balance(landscape, this.cluster.nowMs, this.rules)
+  plan(clusterState: ClusterState): Proposal[] {
+    return balance(clusterState, this.cluster.nowMs, this.rules)
   }
 
   /**
@@ -121,7 +121,7 @@ class BalancedWorld {
     const seen = new Set<string>()
     this.cluster.pass(60_000)
     for (let round = 0; round < ROUNDS_MAX; round++) {
-      const plan = this.plan(this.cluster.landscape())
+      const plan = this.plan(this.cluster.clusterState())
       if (plan.length > 0) {
         const state = this.#state()
         if (seen.has(state)) throw new Error(`${state}\ncame again; now ${plan.map(formatted).join(' and ')}`)
@@ -130,7 +130,7 @@ class BalancedWorld {
       for (const proposal of plan) this.cluster.apply(proposal)
       this.cluster.pass(60_000)
     }
-    expect(this.plan(this.cluster.landscape()).map(formatted)).toEqual([])
+    expect(this.plan(this.cluster.clusterState()).map(formatted)).toEqual([])
   }
 
   /** Checks that each range has its target number of voters, all on eligible stores. See `voterCount` for the rule. */
@@ -207,8 +207,12 @@ function formatted({ balancer, range, action, reason }: Proposal): string {
   return `${range} ${balancer} ${JSON.stringify(action)} ${reason}`
 }
 
-function shuffle(landscape: ClusterState, random: Random): ClusterState {
-  return { ...landscape, stores: shuffled(landscape.stores, random), ranges: shuffled(landscape.ranges, random) }
+function shuffle(clusterState: ClusterState, random: Random): ClusterState {
+  return {
+    ...clusterState,
+    stores: shuffled(clusterState.stores, random),
+    ranges: shuffled(clusterState.ranges, random),
+  }
 }
 
 function shuffled<T>(items: readonly T[], random: Random): T[] {

@@ -654,9 +654,9 @@ describe('queries', () => {
   })
 })
 
-describe('landscape', () => {
-  const shape = (landscape: RangeCache) =>
-    landscape
+describe('RangeCache', () => {
+  const shape = (cache: RangeCache) =>
+    cache
       .list()
       .map(
         (each) =>
@@ -667,22 +667,22 @@ describe('landscape', () => {
     const all = [range('r1', 1), range('r1', 2, undefined, 'm'), range('r2', 3, 'm', 's'), range('r3', 3, 's')]
     const orders = [all, all.toReversed(), [all[2]!, all[0]!, all[1]!, all[3]!], [all[1]!, all[3]!, all[0]!, all[2]!]]
     for (const order of orders) {
-      const landscape = new RangeCache()
-      for (const each of order) landscape.update([each])
-      expect(landscape.locate(bytes('a'))?.id).toBe('r1')
-      expect(landscape.locate(bytes('m'))?.id).toBe('r2')
-      expect(landscape.locate(bytes('z'))?.id).toBe('r3')
-      expect(landscape.update(all)).toBe(false)
+      const cache = new RangeCache()
+      for (const each of order) cache.update([each])
+      expect(cache.locate(bytes('a'))?.id).toBe('r1')
+      expect(cache.locate(bytes('m'))?.id).toBe('r2')
+      expect(cache.locate(bytes('z'))?.id).toBe('r3')
+      expect(cache.update(all)).toBe(false)
     }
   })
 
   test('the remainder of an old descriptor stays until its replacement is known', () => {
-    const landscape = new RangeCache()
-    landscape.update([range('r1', 1)])
-    expect(landscape.update([range('r2', 2, 'g', 'm')])).toBe(true)
-    expect(shape(landscape)).toEqual(['r1@1 -g', 'r2@2 g-m', 'r1@1 m-'])
-    landscape.update([range('r3', 2, 'm'), range('r1', 2, undefined, 'g')])
-    expect(shape(landscape)).toEqual(['r1@2 -g', 'r2@2 g-m', 'r3@2 m-'])
+    const cache = new RangeCache()
+    cache.update([range('r1', 1)])
+    expect(cache.update([range('r2', 2, 'g', 'm')])).toBe(true)
+    expect(shape(cache)).toEqual(['r1@1 -g', 'r2@2 g-m', 'r1@1 m-'])
+    cache.update([range('r3', 2, 'm'), range('r1', 2, undefined, 'g')])
+    expect(shape(cache)).toEqual(['r1@2 -g', 'r2@2 g-m', 'r3@2 m-'])
   })
 })
 

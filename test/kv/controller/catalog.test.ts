@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { RangeCatalog } from '../../../src/kv/controller/catalog.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
@@ -20,7 +20,7 @@ function setup(overlay = new Map<string, Uint8Array>()) {
     keys: {
       set: (key, value) => void overlay.set(key, value),
       delete: (key) => void overlay.delete(key),
-      entries: () => Array.from(overlay, ([key, value]) => ({ host: 'A' as HostId, key, value })),
+      entries: () => Array.from(overlay, ([key, value]) => ({ host: 'A' as NodeId, key, value })),
     },
     services: ['inbox'],
     advertised: () => state.advertised,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { KeyEntry, KeyEvent, Keys } from '../../../src/cluster/overlay/index.ts'
 import {
   decodeRangeReport,
@@ -47,13 +47,13 @@ function fakeOverlay() {
   }
   const keysOf = (host: string): Keys => ({
     set: (key, value) => {
-      const entry = { host: host as HostId, key, value }
+      const entry = { host: host as NodeId, key, value }
       entries.set(`${host}/${key}`, entry)
       emit({ type: 'set', ...entry })
     },
     delete: (key) => {
       entries.delete(`${host}/${key}`)
-      emit({ type: 'deleted', host: host as HostId, key })
+      emit({ type: 'deleted', host: host as NodeId, key })
     },
     get: (owner, key) => entries.get(`${owner}/${key}`)?.value ?? null,
     entries: (prefix) => [...entries.values()].filter(({ key }) => key.startsWith(prefix)),

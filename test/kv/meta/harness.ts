@@ -1,4 +1,4 @@
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import {
   checkCommand,
@@ -17,7 +17,7 @@ import { Range } from '../../../src/kv/range/range.ts'
 
 export const START_MS = 1_000_000_000_000
 
-export const host = (name: string) => name as HostId
+export const host = (name: string) => name as NodeId
 
 /** The meta range without a store. Each call is one entry, which is encoded, decoded and applied immediately. */
 export class LocalMeta {

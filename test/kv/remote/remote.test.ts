@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeClient } from '../../../src/kv/client/client.ts'
 import { RoutedClient } from '../../../src/kv/client/routed-client.ts'
@@ -23,7 +23,7 @@ import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyRespon
 type Client = RangeClient<ToyCommand, ToyResponse, ToyQuery, string | null>
 
 interface Node {
-  name: HostId
+  name: NodeId
   rpc: Rpc
   store: Store
   observer: ToyObserver
@@ -47,7 +47,7 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   const common = { clock: systemClock, random: systemRandom, log: silentLogger }
   const rpc = await startRpc({
     cluster: 'test',
-    node: name as HostId,
+    node: name as NodeId,
     incarnation: 1,
     host: '127.0.0.1',
     port: 0,
@@ -72,7 +72,7 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   const descriptors = () => open.flatMap((node) => node.store.ranges().map(({ descriptor }) => descriptor))
   const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, descriptors)
   const client: Client = new RoutedClient({ service: 'inbox', transport, incarnation: `${name}-1`, ...common })
-  const node = { name: name as HostId, rpc, store, observer, transport, client }
+  const node = { name: name as NodeId, rpc, store, observer, transport, client }
   for (const other of open) {
     other.rpc.peers.join({ node: node.name, address: `127.0.0.1:${rpc.port}` })
     rpc.peers.join({ node: other.name, address: `127.0.0.1:${other.rpc.port}` })
@@ -92,7 +92,7 @@ test('a large catch-up is split into messages that fit the link limit', () => {
   const sizes: number[] = []
   const arrived: string[] = []
   const peers = {
-    send: (_to: HostId, _channel: unknown, frame: Uint8Array) => {
+    send: (_to: NodeId, _channel: unknown, frame: Uint8Array) => {
       sizes.push(frame.length)
       for (const packet of decodePackets(frame)) if (packet.type === 'raft') arrived.push(packet.range)
       return 'accepted'
@@ -112,7 +112,7 @@ test('a large catch-up is split into messages that fit the link limit', () => {
 
 test('a packet that older versions cannot decode is sent only when its feature gate is open', () => {
   const arrived: string[] = []
-  const send = (_to: HostId, _channel: unknown, frame: Uint8Array) => {
+  const send = (_to: NodeId, _channel: unknown, frame: Uint8Array) => {
     for (const { type } of decodePackets(frame)) arrived.push(type)
     return 'accepted'
   }
@@ -157,7 +157,7 @@ test('a batch can get an early acknowledgement and then its response', async () 
   const answers: BatchCallback<unknown>[] = []
   const ends = await Promise.all(
     ['n1', 'n2'].map(async (name) => {
-      const node = { cluster: 'test', node: name as HostId, incarnation: 1, host: '127.0.0.1', port: 0 }
+      const node = { cluster: 'test', node: name as NodeId, incarnation: 1, host: '127.0.0.1', port: 0 }
       const rpc = await startRpc({ ...node, secrets: ['secret'], tls: null, ...common })
       const local = {
         propose: (_store: string, _batch: unknown, answer: BatchCallback<unknown>) => answers.push(answer),
@@ -168,8 +168,8 @@ test('a batch can get an early acknowledgement and then its response', async () 
     }),
   )
   const [one, two] = ends
-  one!.rpc.peers.join({ node: 'n2' as HostId, address: `127.0.0.1:${two!.rpc.port}` })
-  two!.rpc.peers.join({ node: 'n1' as HostId, address: `127.0.0.1:${one!.rpc.port}` })
+  one!.rpc.peers.join({ node: 'n2' as NodeId, address: `127.0.0.1:${two!.rpc.port}` })
+  two!.rpc.peers.join({ node: 'n1' as NodeId, address: `127.0.0.1:${one!.rpc.port}` })
   const delivered: unknown[] = []
   const run = { stream: 'c', previous: 0, first: 1, count: 1, answered: 0 }
   const commands: ToyCommand[] = [{ type: 'append', key: 'a', word: 'x' }]
@@ -253,10 +253,10 @@ describe('stores on real links', () => {
   test('a call to a node that serves no ranges yet is retried', async () => {
     const common = { clock: systemClock, random: systemRandom, log: silentLogger }
     const one = await start('s1', ['s1', 's2'])
-    const two = { cluster: 'test', node: 's2' as HostId, incarnation: 1, host: '127.0.0.1', port: 0 }
+    const two = { cluster: 'test', node: 's2' as NodeId, incarnation: 1, host: '127.0.0.1', port: 0 }
     const rpc = await startRpc({ ...two, secrets: ['secret'], tls: null, ...common })
-    one.rpc.peers.join({ node: 's2' as HostId, address: `127.0.0.1:${rpc.port}` })
-    rpc.peers.join({ node: 's1' as HostId, address: `127.0.0.1:${one.rpc.port}` })
+    one.rpc.peers.join({ node: 's2' as NodeId, address: `127.0.0.1:${rpc.port}` })
+    rpc.peers.join({ node: 's1' as NodeId, address: `127.0.0.1:${one.rpc.port}` })
     const run = { stream: 'c', previous: 0, first: 1, count: 1, answered: 0 }
     const commands: ToyCommand[] = [{ type: 'append', key: 'a', word: 'x' }]
     const batch = { range: 'inbox-1', epochVersion: 1, run, keys: [bytes('ka')], commands, bytes: 10, early: false }

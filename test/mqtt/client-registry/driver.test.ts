@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { HybridClock } from '../../../src/base/hlc.ts'
-import type { HostId, TenantId } from '../../../src/base/ids.ts'
+import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { ClientRegistryDriver } from '../../../src/mqtt/client-registry/index.ts'
 import { ReachableMembers } from '../../../src/mqtt/client-registry/reachable-members.ts'
@@ -58,7 +58,7 @@ class FakeConnection {
 }
 
 interface FakeNode {
-  name: HostId
+  name: NodeId
   world: World
   peers: LinkedPeers
   clients: ClientRegistryDriver
@@ -73,7 +73,7 @@ function cluster(seed = 1) {
     const clock = process.clock()
     const peers = new LinkedPeers({
       cluster: 'sim',
-      node: name as HostId,
+      node: name as NodeId,
       incarnation: 1,
       authenticator: secretOf(world, 'secret'),
       clock,
@@ -89,7 +89,7 @@ function cluster(seed = 1) {
     })
     wires.listen(name, (wire) => peers.accept(wire))
     return {
-      name: name as HostId,
+      name: name as NodeId,
       world,
       peers,
       clients: new ClientRegistryDriver({ peers, incarnation: 1, clock, whenFlushed: (done) => done() }),
@@ -149,7 +149,7 @@ describe('a node whose links are broken while gossip still reports it alive', ()
     await it.world.run(500)
     it.wires.partition(['n3'], ['n1', 'n2'])
     const [a, b] = it.nodes as [FakeNode, FakeNode]
-    await it.world.runUntil(() => [a, b].every(({ peers }) => peers.linkState('n3' as HostId, 'raft') !== 'open'))
+    await it.world.runUntil(() => [a, b].every(({ peers }) => peers.linkState('n3' as NodeId, 'raft') !== 'open'))
     const again = before.map(({ node, key }) => new FakeConnection(node === a ? b : a, key))
     return { ...it, before, again }
   }

@@ -1,4 +1,4 @@
-import type { HostId, TenantId } from '../../../src/base/ids.ts'
+import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Message, QoS } from '../../../src/base/message.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
@@ -115,7 +115,7 @@ class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'addCach
 }
 
 export class DeliveryNode {
-  readonly name: HostId
+  readonly name: NodeId
   readonly peers: LinkedPeers
   readonly dist: FakeDist
   readonly table: LocalTable
@@ -131,7 +131,7 @@ export class DeliveryNode {
   constructor(nodes: Nodes, process: SimulatedProcess, incarnation: number, limits: Partial<ForwarderOptions>) {
     const { world, wires, shared } = nodes
     const clock = process.clock()
-    this.name = process.name as HostId
+    this.name = process.name as NodeId
     const node = this.name
     this.peers = new LinkedPeers({
       cluster: 'sim',

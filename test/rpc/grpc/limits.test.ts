@@ -3,7 +3,7 @@ import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { gzipSync } from 'node:zlib'
 import { afterEach, expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { CONNECT, WINDOW_BYTES } from '../../../src/rpc/grpc/connect.ts'
 import { REFLECTION, reflectionMethods } from '../../../src/rpc/grpc/reflection.ts'
 import { GrpcServer } from '../../../src/rpc/grpc/server.ts'
@@ -167,7 +167,7 @@ test('an abandoned connection to a frozen peer is closed', async () => {
   await once(peer, 'listening')
   closers.push(() => peer.close())
   const { port } = peer.address() as AddressInfo
-  const target = { node: 'frozen' as HostId, address: `127.0.0.1:${port}`, kind: 'raft' } as const
+  const target = { node: 'frozen' as NodeId, address: `127.0.0.1:${port}`, kind: 'raft' } as const
   const wire = new GrpcTransport(null).dial(target, { connected() {}, packet() {}, closed() {} })
   await until(() => resets === 1, 'the connection is gone')
 })

@@ -3,7 +3,7 @@ import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { MetricSource } from '../../../src/base/metrics.ts'
 import type { TlsOptions } from '../../../src/rpc/grpc/credentials.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
@@ -75,9 +75,9 @@ test('another cluster, another node at the address and a stale incarnation are r
   const b = await startNode('b', { cluster: 'two', links: QUICK })
   expect(await exchange(a, b)).toBe(0)
   const c = await startNode('c', { cluster: 'two', links: QUICK })
-  c.peers.join({ node: 'x' as HostId, address: b.address })
-  c.peers.send('x' as HostId, messages(), Buffer.from('x'))
-  await until(() => c.peers.linkState('x' as HostId, 'deliveries') === 'refused', 'the refusal')
+  c.peers.join({ node: 'x' as NodeId, address: b.address })
+  c.peers.send('x' as NodeId, messages(), Buffer.from('x'))
+  await until(() => c.peers.linkState('x' as NodeId, 'deliveries') === 'refused', 'the refusal')
   const young = await startNode('d', { cluster: 'two', incarnation: 2, links: QUICK })
   const old = await startNode('d', { cluster: 'two', incarnation: 1, links: QUICK })
   introduce(young, b)
@@ -133,7 +133,7 @@ describe('mTLS', () => {
     forwarder.silence()
     a.peers.send(b.id, messages(), Buffer.from('x'))
     await until(() => {
-      a.peers.lapse(b.id, 'deliveries')
+      a.peers.resetIfStalled(b.id, 'deliveries')
       return forwarder.resets > 0
     }, 'it is reset')
     await until(() => seen === 2, 'the next connection has brought it')

@@ -8,7 +8,7 @@ import {
 import { loadSync } from '@grpc/proto-loader'
 import { afterEach, expect, test } from 'vitest'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { type Rpc, startRpc } from '../../../src/rpc/index.ts'
 import { until } from '../rig.ts'
@@ -25,7 +25,7 @@ afterEach(() => {
 async function start(): Promise<void> {
   rpc = await startRpc({
     cluster: 'test',
-    node: 'a' as HostId,
+    node: 'a' as NodeId,
     incarnation: 1,
     host: '127.0.0.1',
     port: 0,

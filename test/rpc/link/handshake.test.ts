@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { Acceptor } from '../../../src/rpc/link/core/acceptor.ts'
 import type { Authenticator } from '../../../src/rpc/link/core/handshake.ts'
 import { transcript } from '../../../src/rpc/link/core/handshake.ts'
@@ -17,9 +17,9 @@ function initiator(authenticator: Authenticator = honest, incarnation = 1): Init
   return new Initiator({
     ...SMALL,
     cluster: 'c',
-    node: 'a' as HostId,
+    node: 'a' as NodeId,
     incarnation,
-    peer: 'b' as HostId,
+    peer: 'b' as NodeId,
     kind: 'bulk',
     random: world.random,
     authenticator,
@@ -33,7 +33,7 @@ function acceptor(authenticator: Authenticator = honest, incarnation = 1): Accep
     links: { raft: SMALL, deliveries: SMALL, bulk: SMALL },
     meters: { raft: meters, deliveries: meters, bulk: meters },
     cluster: 'c',
-    node: 'b' as HostId,
+    node: 'b' as NodeId,
     incarnation,
     authenticator,
     admits: () => true,

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { createHmac } from 'node:crypto'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { type AcceptedSession, Acceptor } from '../../../src/rpc/link/core/acceptor.ts'
 import type { OutFrame } from '../../../src/rpc/link/core/flow.ts'
 import type { Authenticator } from '../../../src/rpc/link/core/handshake.ts'
@@ -34,17 +34,17 @@ export function secretOf(world: World, secret: string): Authenticator {
   }
 }
 
-type Inbound = (peer: HostId, incarnation: number, body: Buffer, from: 'initiator' | 'acceptor') => void
+type Inbound = (peer: NodeId, incarnation: number, body: Buffer, from: 'initiator' | 'acceptor') => void
 type Lost = (frames: readonly OutFrame[]) => void
 
 /** One process of a node: an acceptor, and an initiator for each peer, driven as in production. */
 export class SimNode {
-  readonly name: HostId
+  readonly name: NodeId
   readonly incarnation: number
   readonly meters = new LinkMetrics()
   readonly acceptor: Acceptor
-  readonly sessions = new Map<HostId, AcceptedSession>()
-  readonly initiators = new Map<HostId, Initiator>()
+  readonly sessions = new Map<NodeId, AcceptedSession>()
+  readonly initiators = new Map<NodeId, Initiator>()
   readonly wires = new Set<SimWire>()
   /** Body bytes that were delivered but not yet consumed. */
   heldBytes = 0
@@ -59,10 +59,10 @@ export class SimNode {
   readonly #secret: Authenticator
   #nextConnection = 1
   readonly #accepted = new Map<number, SimWire>()
-  readonly #dialled = new Map<HostId, SimWire>()
+  readonly #dialled = new Map<NodeId, SimWire>()
   readonly #armed = new Map<object, number>()
 
-  constructor(fabric: Fabric, name: HostId, incarnation: number, received: Inbound, lost: Lost, secret = 'secret') {
+  constructor(fabric: Fabric, name: NodeId, incarnation: number, received: Inbound, lost: Lost, secret = 'secret') {
     this.#world = fabric.world
     this.#fabric = fabric
     this.name = name
@@ -84,7 +84,7 @@ export class SimNode {
     })
   }
 
-  link(peer: HostId): Initiator {
+  link(peer: NodeId): Initiator {
     let initiator = this.initiators.get(peer)
     if (initiator === undefined) {
       initiator = new Initiator({
@@ -104,7 +104,7 @@ export class SimNode {
   }
 
   /** Sends on the outgoing link. Returns false if its buffer is full. */
-  send(peer: HostId, body: Buffer): boolean {
+  send(peer: NodeId, body: Buffer): boolean {
     const link = this.link(peer)
     if (link.bufferedBytes + body.length > SMALL.bufferBytesMax) return false
     link.step({ type: 'frame', frame: this.#frame(body) }, this.#nowMs)
@@ -113,7 +113,7 @@ export class SimNode {
   }
 
   /** Sends on a session that the peer opened. */
-  reply(peer: HostId, body: Buffer): boolean {
+  reply(peer: NodeId, body: Buffer): boolean {
     const session = this.sessions.get(peer)
     if (session === undefined || session.bufferedBytes + body.length > SMALL.bufferBytesMax) return false
     this.acceptor.step({ type: 'frame', session, frame: this.#frame(body) }, this.#nowMs)
@@ -173,14 +173,14 @@ export class SimNode {
     this.#arm(this.acceptor, this.acceptor.wakeAtMs, () => this.#stepAcceptor({ type: 'tick' }))
   }
 
-  #stepInitiator(peer: HostId, input: Parameters<Initiator['step']>[0]): void {
+  #stepInitiator(peer: NodeId, input: Parameters<Initiator['step']>[0]): void {
     if (!this.alive) return
     const link = this.link(peer)
     link.step(input, this.#nowMs)
     this.#drainInitiator(peer, link)
   }
 
-  #drainInitiator(peer: HostId, link: Initiator): void {
+  #drainInitiator(peer: NodeId, link: Initiator): void {
     const ready = link.ready()
     if (ready.hangUp !== null) this.#dialled.get(peer)?.close(0)
     if (ready.dial !== null) this.#dial(peer, ready.dial)
@@ -193,7 +193,7 @@ export class SimNode {
     this.#arm(link, link.wakeAtMs, () => this.#stepInitiator(peer, { type: 'tick' }))
   }
 
-  #dial(peer: HostId, connection: number): void {
+  #dial(peer: NodeId, connection: number): void {
     this.#world.clock.after(this.#world.random.below(10), () => {
       const end: WireEvents = {
         packet: (bytes) => this.#stepInitiator(peer, { type: 'packet', connection, bytes }),
@@ -236,7 +236,7 @@ export class SimNode {
 /** The simulated network, which knows the nodes that can be dialled. */
 export class Fabric {
   readonly world: World
-  readonly nodes = new Map<HostId, SimNode>()
+  readonly nodes = new Map<NodeId, SimNode>()
   readonly blocked = new Set<string>()
   readonly wires = new Set<SimWire>()
 
@@ -244,7 +244,7 @@ export class Fabric {
     this.world = world
   }
 
-  connect(from: HostId, to: HostId, dialler: WireEvents): SimWire | null {
+  connect(from: NodeId, to: NodeId, dialler: WireEvents): SimWire | null {
     const node = this.nodes.get(to)
     if (node === undefined || !node.alive || this.blocked.has(`${from}>${to}`)) return null
     const listener: WireEvents = { packet: (bytes) => target.packet(bytes), closed: (reason) => target.closed(reason) }

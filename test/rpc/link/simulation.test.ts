@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'
@@ -53,17 +53,17 @@ class Links {
   readonly world: World
   readonly fabric: Fabric
   readonly ledger = new Ledger()
-  readonly names: HostId[]
-  readonly #lives = new Map<HostId, number>()
+  readonly names: NodeId[]
+  readonly #lives = new Map<NodeId, number>()
 
   constructor(seed: number, nodes: number) {
     this.world = new World({ seed })
     this.fabric = new Fabric(this.world)
-    this.names = Array.from({ length: nodes }, (_, i) => `n${i}` as HostId)
+    this.names = Array.from({ length: nodes }, (_, i) => `n${i}` as NodeId)
     for (const name of this.names) this.start(name)
   }
 
-  start(name: HostId): SimNode {
+  start(name: NodeId): SimNode {
     const life = (this.#lives.get(name) ?? 0) + 1
     this.#lives.set(name, life)
     const node: SimNode = new SimNode(
@@ -82,7 +82,7 @@ class Links {
     return node
   }
 
-  node(name: HostId): SimNode {
+  node(name: NodeId): SimNode {
     return this.fabric.nodes.get(name)!
   }
 
@@ -106,7 +106,7 @@ class Links {
   }
 
   /** Crashes a node, which loses its buffered messages. */
-  crash(name: HostId): void {
+  crash(name: NodeId): void {
     const node = this.node(name)
     node.crash()
     for (const message of this.ledger.sent) {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { ClusterClock } from '../../../src/base/cluster-clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { Logger } from '../../../src/base/logging.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../src/rpc/peers/peers.ts'
@@ -25,7 +25,7 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
     const peers = new LinkedPeers({
       clusterClock: upgraded.includes(name) ? clock : undefined,
       cluster: 'sim',
-      node: name as HostId,
+      node: name as NodeId,
       incarnation: 1,
       authenticator: secretOf(world, 'secret'),
       transport: wires.transport(name),
@@ -46,11 +46,11 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
     })
     return { name, process, clock, peers, log, receivedFrom, sent: 0 }
   })
-  for (const { peers } of all) for (const name of names) peers.join({ node: name as HostId, address: name })
+  for (const { peers } of all) for (const name of names) peers.join({ node: name as NodeId, address: name })
   const send = () => {
     for (const node of all) {
       node.sent++
-      for (const name of names) if (name !== node.name) node.peers.send(name as HostId, channel, Buffer.of(1))
+      for (const name of names) if (name !== node.name) node.peers.send(name as NodeId, channel, Buffer.of(1))
     }
     world.clock.after(100, send)
   }
@@ -61,7 +61,7 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
   }
   const open = () =>
     all.map(({ name, peers }) =>
-      names.filter((to) => to !== name && peers.linkState(to as HostId, 'raft') === 'open').join(),
+      names.filter((to) => to !== name && peers.linkState(to as NodeId, 'raft') === 'open').join(),
     )
   return { all, run, open }
 }

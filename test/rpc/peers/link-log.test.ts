@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { LINK_DOWN_WARN_MS, LinkLog } from '../../../src/rpc/peers/link-log.ts'
 import { memberNameLogger } from '../../../src/telemetry/member-name-logger.ts'
 
@@ -12,7 +12,7 @@ function brokenLink() {
   const at = (level: string) => (_fields: object, line: string) => void lines.push(`${level}: ${line}`)
   const log = memberNameLogger({ debug() {}, info: at('info'), warn: at('warn'), error: at('error') }, () => 'n2')
   const clock = { ...systemClock, monotonic: () => nowMs }
-  const link = new LinkLog({ log, clock, hasStopped: () => peer.stopped }, '7f3a' as HostId, 'raft')
+  const link = new LinkLog({ log, clock, hasStopped: () => peer.stopped }, '7f3a' as NodeId, 'raft')
   link.stateChanged('open')
   link.stateChanged('waiting')
   const retryFor = (ms: number) => {

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { Forwarder, introduce, messages, requests, startNode, stopAll, until } from '../rig.ts'
 
 afterEach(stopAll)
@@ -81,10 +81,10 @@ describe('messages', () => {
     'to "%s": the link waits',
     async (address) => {
       const a = await startNode('a', { links: QUICK })
-      a.peers.join({ node: 'x' as HostId, address })
-      expect(a.peers.send('x' as HostId, messages(), number(1))).toBe('accepted')
-      await until(() => a.peers.linkState('x' as HostId, 'deliveries') === 'waiting', 'the failure')
-      a.peers.forget('x' as HostId)
+      a.peers.join({ node: 'x' as NodeId, address })
+      expect(a.peers.send('x' as NodeId, messages(), number(1))).toBe('accepted')
+      await until(() => a.peers.linkState('x' as NodeId, 'deliveries') === 'waiting', 'the failure')
+      a.peers.forget('x' as NodeId)
     },
   )
 
@@ -101,14 +101,14 @@ describe('messages', () => {
   test('an unknown node, an oversized message and a full buffer have distinct results', async () => {
     const a = await startNode('a', { links: { bufferBytesMax: 200_000, messageBytesMax: 150_000 } })
     const channel = messages()
-    expect(a.peers.send('x' as HostId, channel, number(1))).toBe('unknown-peer')
-    a.peers.join({ node: 'x' as HostId, address: '127.0.0.1:1' })
-    expect(a.peers.send('x' as HostId, channel, Buffer.alloc(150_001))).toBe('too-large')
-    expect(a.peers.send('x' as HostId, channel, Buffer.alloc(120_000))).toBe('accepted')
-    expect(a.peers.send('x' as HostId, channel, Buffer.alloc(120_000))).toBe('buffer-full')
-    expect(a.peers.bufferedBytes('x' as HostId, 'deliveries')).toBeLessThanOrEqual(200_000)
+    expect(a.peers.send('x' as NodeId, channel, number(1))).toBe('unknown-peer')
+    a.peers.join({ node: 'x' as NodeId, address: '127.0.0.1:1' })
+    expect(a.peers.send('x' as NodeId, channel, Buffer.alloc(150_001))).toBe('too-large')
+    expect(a.peers.send('x' as NodeId, channel, Buffer.alloc(120_000))).toBe('accepted')
+    expect(a.peers.send('x' as NodeId, channel, Buffer.alloc(120_000))).toBe('buffer-full')
+    expect(a.peers.bufferedBytes('x' as NodeId, 'deliveries')).toBeLessThanOrEqual(200_000)
     a.kill()
-    expect(a.peers.send('x' as HostId, channel, number(1))).toBe('closed')
+    expect(a.peers.send('x' as NodeId, channel, number(1))).toBe('closed')
   })
 })
 
@@ -224,15 +224,17 @@ describe('a connection that is cut', () => {
     forwarder.close()
   }, 30_000)
 
-  test('a request on a channel with lapses is dropped when its connection breaks', async () => {
+  test('a request on a channel with dropOnDisconnect is dropped when its connection breaks', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     a.peers.join({ node: b.id, address: '127.0.0.1:1' })
     const requestChannel = requests()
-    const lapsing = { ...requestChannel, number: requestChannel.number + 1, lapses: true }
+    const lapsing = { ...requestChannel, number: requestChannel.number + 1, dropOnDisconnect: true }
     const handled: string[] = []
     for (const channel of [requestChannel, lapsing]) {
       b.peers.handleRequests(channel, (request, call) => {
-        handled.push(`${channel.lapses === true ? 'lapsing' : 'lasting'} ${Buffer.from(request).readUInt32BE(0)}`)
+        handled.push(
+          `${channel.dropOnDisconnect === true ? 'lapsing' : 'lasting'} ${Buffer.from(request).readUInt32BE(0)}`,
+        )
         call.answer(request)
       })
     }
@@ -267,7 +269,7 @@ describe('a connection that is cut', () => {
       },
     })
     const received = {
-      received: (_: HostId, message: Uint8Array) => void seen.push(Buffer.from(message).readUInt32BE(0)),
+      received: (_: NodeId, message: Uint8Array) => void seen.push(Buffer.from(message).readUInt32BE(0)),
     }
     b.peers.handleMessages(channel, received)
     a.peers.send(b.id, channel, number(1))

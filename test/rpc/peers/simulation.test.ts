@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../src/rpc/peers/peers.ts'
@@ -23,7 +23,7 @@ const FAST = {
 /** One process of a node in the simulated world. */
 class NodeProcess {
   readonly peers: LinkedPeers
-  readonly id: HostId
+  readonly id: NodeId
   readonly incarnation: number
   /** Requests that the handler saw, by their text. */
   readonly handled: Map<string, number>
@@ -36,7 +36,7 @@ class NodeProcess {
     incarnation: number,
     handled: Map<string, number>,
   ) {
-    this.id = process.name as HostId
+    this.id = process.name as NodeId
     this.incarnation = incarnation
     this.handled = handled
     const clock = process.clock()
@@ -101,7 +101,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
   const begin = (name: string) => {
     const incarnation = (lives.get(name)?.incarnation ?? 0) + 1
     const life = new NodeProcess(world, wires, processes.get(name)!, incarnation, handled)
-    for (const other of names) life.peers.join({ node: other as HostId, address: other })
+    for (const other of names) life.peers.join({ node: other as NodeId, address: other })
     lives.set(name, life)
   }
   for (const name of names) begin(name)
@@ -117,7 +117,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
     let calls = 0
     open.set(token, { from, to })
     const deadlineMs = 20_000
-    from.peers.request(to as HostId, channels.requests, Buffer.from(text), { deadlineMs }, (error, answer) => {
+    from.peers.request(to as NodeId, channels.requests, Buffer.from(text), { deadlineMs }, (error, answer) => {
       if (++calls > 1) problems.push(`"${text}" was answered twice`)
       open.delete(token)
       if (error !== null) {
@@ -135,7 +135,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
     let ended = 0
     open.set(token, { from, to })
     const call = from.peers.open(
-      to as HostId,
+      to as NodeId,
       channels.streams,
       request,
       { creditBytes: 2_000, idleMs: 20_000 },

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import type { ServiceInstance } from '../../../src/rpc/registry/contract.ts'
 import { EVERY_TENANT, ServiceDirectory } from '../../../src/rpc/registry/directory.ts'
 import { rendezvous } from '../../../src/rpc/registry/rendezvous.ts'
@@ -7,7 +7,7 @@ import { rendezvous } from '../../../src/rpc/registry/rendezvous.ts'
 const instance = (id: string, more: Partial<ServiceInstance> = {}): ServiceInstance => ({
   service: 'mqtt',
   id,
-  node: `node-${id}` as HostId,
+  node: `node-${id}` as NodeId,
   address: '127.0.0.1:7947',
   version: '1.0.0',
   tags: [],

@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Context, Reply } from './context.ts'
 import type { EntryEvent } from './effects.ts'
 import { LocalState } from './local-state.ts'
@@ -28,20 +28,20 @@ const DIGEST_HEAD_BYTES = 16
 export class AntiEntropy {
   readonly own: LocalState
   readonly #context: Context
-  readonly #replicas = new Map<HostId, PeerState>()
+  readonly #replicas = new Map<NodeId, PeerState>()
   readonly #bySourceId = new Map<number, Source>()
   /** The per-node states whose recent changes are still being gossiped. */
   readonly #recentlyChanged = new Set<Source>()
   /** Pending requests for missing entries, with the peer to ask and the attempts left. */
-  readonly #requests = new Map<PeerState, { peerId: HostId; attemptsLeft: number }>()
+  readonly #requests = new Map<PeerState, { peerId: NodeId; attemptsLeft: number }>()
 
-  constructor(host: HostId, life: number, context: Context) {
+  constructor(host: NodeId, generation: number, context: Context) {
     this.#context = context
-    this.own = new LocalState(host, life, context.options.tombstoneKeepMs)
+    this.own = new LocalState(host, generation, context.options.tombstoneKeepMs)
     this.#bySourceId.set(this.own.sourceId, this.own)
   }
 
-  get hosts(): IterableIterator<HostId> {
+  get hosts(): IterableIterator<NodeId> {
     return this.#replicas.keys()
   }
 
@@ -55,7 +55,7 @@ export class AntiEntropy {
     yield* this.#replicas.values()
   }
 
-  has(host: HostId): boolean {
+  has(host: NodeId): boolean {
     return this.#replicas.has(host)
   }
 
@@ -63,16 +63,16 @@ export class AntiEntropy {
     return this.#recentlyChanged.size > 0 || this.#requests.size > 0
   }
 
-  up(host: HostId, life: number): void {
+  up(host: NodeId, generation: number): void {
     if (host === this.own.host) return
     const known = this.#replicas.get(host)
-    if (known?.life === life) return
+    if (known?.generation === generation) return
     if (known !== undefined) this.down(host)
     if (this.#replicas.size >= NODES_MAX) {
       this.#context.counters.membersRefused++
       return
     }
-    const replica = new PeerState(host, life)
+    const replica = new PeerState(host, generation)
     this.#replicas.set(host, replica)
     this.#bySourceId.set(replica.sourceId, replica)
     // Request a newly joined node's entries only from that node itself, so that several peers do not send the same
@@ -80,7 +80,7 @@ export class AntiEntropy {
     this.#requests.set(replica, { peerId: host, attemptsLeft: REQUEST_ATTEMPTS })
   }
 
-  down(host: HostId): void {
+  down(host: NodeId): void {
     const replica = this.#replicas.get(host)
     if (replica === undefined) return
     this.#replicas.delete(host)
@@ -155,7 +155,7 @@ export class AntiEntropy {
     }
   }
 
-  onDigest(from: HostId, digest: Digest, reply: Reply, nowMs: number): void {
+  onDigest(from: NodeId, digest: Digest, reply: Reply, nowMs: number): void {
     const { positions } = digest
     const start = positions.length === 0 ? 0 : this.#context.random.below(positions.length)
     for (let at = 0; at < positions.length; at++) {
@@ -172,11 +172,11 @@ export class AntiEntropy {
     }
   }
 
-  onDelta(from: HostId, delta: Delta, reply: Reply, nowMs: number): void {
+  onDelta(from: NodeId, delta: Delta, reply: Reply, nowMs: number): void {
     const { counters } = this.#context
-    if (delta.host === this.own.host && delta.life === this.own.life) return this.#refute(delta.last)
+    if (delta.host === this.own.host && delta.generation === this.own.generation) return this.#refute(delta.last)
     const replica = this.#replicas.get(delta.host)
-    if (replica === undefined || replica.life !== delta.life) {
+    if (replica === undefined || replica.generation !== delta.generation) {
       counters.foreignDeltas++
       return
     }
@@ -197,7 +197,7 @@ export class AntiEntropy {
   }
 
   /** Records a request for entries up to `version`. Returns false if such a request is already in flight. */
-  #want(replica: PeerState, version: number, peerId: HostId, nowMs: number): boolean {
+  #want(replica: PeerState, version: number, peerId: NodeId, nowMs: number): boolean {
     if (hasPendingRequest(replica, nowMs) && replica.requestedVersion >= version) return false
     replica.requestedVersion = version
     replica.requestedUntilMs = nowMs + this.#context.options.requestTimeoutMs
@@ -216,7 +216,7 @@ export class AntiEntropy {
     this.#recentlyChanged.add(source)
   }
 
-  #changed(host: HostId, change: Change): void {
+  #changed(host: NodeId, change: Change): void {
     const event = eventOf(host, change)
     if (event !== null) this.#context.outbox.events.push(event)
   }
@@ -232,7 +232,7 @@ function deltaBytes(delta: Delta): number {
   return bytes
 }
 
-function eventOf(host: HostId, change: Change): EntryEvent | null {
+function eventOf(host: NodeId, change: Change): EntryEvent | null {
   const { kind, name } = parseKey(change.key)!
   const before = change.previous?.value ?? null
   const after = change.entry?.value ?? null

@@ -1,5 +1,5 @@
 import type { Random } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { OverlayCounters } from './counters.ts'
 import type { OverlayEvent, Payload } from './effects.ts'
 import type { Message, Position } from './message.ts'
@@ -25,12 +25,12 @@ export class Outbox {
   }
 
   /** Sends the messages as one payload. */
-  send(to: HostId, messages: readonly Message[]): void {
+  send(to: NodeId, messages: readonly Message[]): void {
     if (messages.length > 0) this.sendEncoded(to, encodePayload(messages), messages)
   }
 
   /** Sends an already encoded payload, so that one encoding can go to several nodes. */
-  sendEncoded(to: HostId, bytes: Uint8Array, messages: readonly Message[]): void {
+  sendEncoded(to: NodeId, bytes: Uint8Array, messages: readonly Message[]): void {
     const counters = this.#counters
     for (const message of messages) {
       if (message.type === 'digest') counters.digestsSent++

@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 
 export interface Now {
   /** Monotonic time, used for all timers. */
@@ -24,36 +24,36 @@ export type Input =
   /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
   | { type: 'tick' }
   /**
-   * SWIM reports the node as alive or suspect. `life` identifies the node's process: if it has changed, the node
+   * SWIM reports the node as alive or suspect. `generation` identifies the node's process: if it has changed, the node
    * restarted and its old entries are discarded.
    */
-  | { type: 'host-up'; host: HostId; life: number }
+  | { type: 'host-up'; host: NodeId; generation: number }
   /** SWIM reports that the node is dead or has left the cluster. */
-  | { type: 'host-down'; host: HostId }
-  | { type: 'payload'; from: HostId; payload: Uint8Array }
+  | { type: 'host-down'; host: NodeId }
+  | { type: 'payload'; from: NodeId; payload: Uint8Array }
   | Write
 
 /** Why a write is rejected: an invalid key, an oversized value, an invalid TTL, or the per-node limit. */
 export type Refusal = 'key' | 'value' | 'ttl' | 'full'
 
 export interface Payload {
-  to: HostId
+  to: NodeId
   bytes: Uint8Array
 }
 
 export type EntryEvent =
-  | { type: 'member-joined'; agent: string; host: HostId; metadata: Uint8Array }
-  | { type: 'member-changed'; agent: string; host: HostId; metadata: Uint8Array }
+  | { type: 'member-joined'; agent: string; host: NodeId; metadata: Uint8Array }
+  | { type: 'member-changed'; agent: string; host: NodeId; metadata: Uint8Array }
   /**
    * The node is no longer in the service discovery group, because it left the group, died, left the cluster or
    * restarted.
    */
-  | { type: 'member-left'; agent: string; host: HostId }
-  | { type: 'key-set'; key: string; host: HostId; value: Uint8Array }
-  | { type: 'key-deleted'; key: string; host: HostId }
+  | { type: 'member-left'; agent: string; host: NodeId }
+  | { type: 'key-set'; key: string; host: NodeId; value: Uint8Array }
+  | { type: 'key-deleted'; key: string; host: NodeId }
 
 export type HintEvent =
-  | { type: 'hint-set'; key: string; value: Uint8Array; by: HostId }
+  | { type: 'hint-set'; key: string; value: Uint8Array; by: NodeId }
   /** An entry of the shared last-writer-wins map was deleted, has expired, or was evicted. */
   | { type: 'hint-deleted'; key: string }
 

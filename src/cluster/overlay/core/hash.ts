@@ -7,9 +7,9 @@ export function hashText(text: string): readonly [number, number] {
   let a = 0xdeadbeef
   let b = 0x41c6ce57
   for (let at = 0; at < text.length; at++) {
-    const letter = text.charCodeAt(at)
-    a = Math.imul(a ^ letter, 2_654_435_761)
-    b = Math.imul(b ^ letter, 1_597_334_677)
+    const code = text.charCodeAt(at)
+    a = Math.imul(a ^ code, 2_654_435_761)
+    b = Math.imul(b ^ code, 1_597_334_677)
   }
   return finish(a, b)
 }

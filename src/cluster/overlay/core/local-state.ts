@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { Fifo } from '../../../base/fifo.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Position } from './message.ts'
 import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
 import { type Source, sourceIdOf } from './peer-state.ts'
@@ -8,18 +8,18 @@ import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /** The entries that this node owns. Only this node assigns versions to them. */
 export class LocalState implements Source {
-  readonly host: HostId
-  readonly life: number
+  readonly host: NodeId
+  readonly generation: number
   readonly sourceId: number
   readonly entries = new VersionedMap()
   rounds = 0
   readonly #keepMs: number
   readonly #deletions = new Fifo<{ version: number; atMs: number }>()
 
-  constructor(host: HostId, life: number, keepMs: number) {
+  constructor(host: NodeId, generation: number, keepMs: number) {
     this.host = host
-    this.life = life
-    this.sourceId = sourceIdOf(host, life)
+    this.generation = generation
+    this.sourceId = sourceIdOf(host, generation)
     this.#keepMs = keepMs
   }
 

@@ -1,5 +1,5 @@
 import { HybridClock, hlcToMs } from '../../../base/hlc.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { hashBytes, hashText } from './hash.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from './options.ts'
 
@@ -10,7 +10,7 @@ export interface Hint {
   readonly value: Uint8Array | null
   /** The writer's hybrid logical timestamp. */
   readonly timestamp: number
-  readonly by: HostId
+  readonly by: NodeId
   /** The entry's time to live, counted from its timestamp. At most {@link HINT_TTL_MS_MAX}. */
   readonly ttlMs: number
 }
@@ -89,7 +89,7 @@ export class LwwMap {
    * Creates a timestamped entry for a local write. The caller must then merge it into the map. A null value creates a
    * tombstone.
    */
-  write(key: string, value: Uint8Array | null, ttlMs: number, by: HostId, wallMs: number): Hint {
+  write(key: string, value: Uint8Array | null, ttlMs: number, by: NodeId, wallMs: number): Hint {
     return { key, value, timestamp: this.#clock.next(Math.floor(wallMs)), by, ttlMs }
   }
 

@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Context, Reply } from './context.ts'
 import { BUCKETS, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from './lww-map.ts'
 import type { HintPush } from './message.ts'
@@ -20,14 +20,14 @@ const PUSH_HEAD_BYTES = 16
  */
 export class LwwSync {
   readonly map: LwwMap
-  readonly #self: HostId
+  readonly #self: NodeId
   readonly #context: Context
   /** The keys that are still being gossiped, with their remaining rounds. */
   readonly #recentlyChanged = new Map<string, number>()
   #differences = 0
   #sweepAtMs = 0
 
-  constructor(self: HostId, context: Context) {
+  constructor(self: NodeId, context: Context) {
     this.#self = self
     this.#context = context
     this.map = new LwwMap(context.options.clockDriftMsMax)

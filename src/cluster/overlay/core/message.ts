@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Hint } from './lww-map.ts'
 import type { Entry } from './versioned-map.ts'
 
@@ -38,8 +38,8 @@ export interface Digest {
 /** Entries of one node in version order. Only the owner assigns versions, but any node may forward them. */
 export interface Delta {
   type: 'delta'
-  host: HostId
-  life: number
+  host: NodeId
+  generation: number
   /** The delta starts after this version, which the receiver must already have. 0 means from the beginning. */
   from: number
   /** The delta is complete up to this version. If that is below `last`, the delta was truncated. */

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { AntiEntropy } from './anti-entropy.ts'
 import { type Context, Outbox, Reply } from './context.ts'
 import { OverlayCounters } from './counters.ts'
@@ -21,18 +21,18 @@ import { decodePayload, encodePayload } from './wire.ts'
 export interface OverlaySetup {
   options: OverlayOptions
   random: Random
-  host: HostId
+  host: NodeId
   /** The number that distinguishes this process from earlier runs of the same node, as advertised through SWIM. */
-  life: number
+  generation: number
 }
 
 export interface MemberView {
-  readonly host: HostId
+  readonly host: NodeId
   readonly metadata: Uint8Array
 }
 
 export interface KeyView {
-  readonly host: HostId
+  readonly host: NodeId
   readonly key: string
   readonly value: Uint8Array
 }
@@ -53,10 +53,10 @@ export class OverlayCore {
   #gossipAtMs = Number.POSITIVE_INFINITY
 
   constructor(setup: OverlaySetup, now: Now) {
-    const { options, random, host, life } = setup
+    const { options, random, host, generation } = setup
     checkOverlayOptions(options)
     this.#context = { options, random, counters: this.counters, outbox: new Outbox(this.counters) }
-    this.#entries = new AntiEntropy(host, life, this.#context)
+    this.#entries = new AntiEntropy(host, generation, this.#context)
     this.#hints = new LwwSync(host, this.#context)
     this.#syncAtMs = now.monotonicMs + random.float() * options.syncIntervalMs
   }
@@ -72,7 +72,7 @@ export class OverlayCore {
   }
 
   /** Returns the value that a node has published under a key, or null. */
-  get(host: HostId, key: string): Uint8Array | null {
+  get(host: NodeId, key: string): Uint8Array | null {
     for (const source of this.#entries.sources()) {
       if (source.host === host) return source.entries.get(plainKey(key))?.value ?? null
     }
@@ -152,7 +152,7 @@ export class OverlayCore {
       case 'tick':
         break
       case 'host-up':
-        this.#entries.up(input.host, input.life)
+        this.#entries.up(input.host, input.generation)
         break
       case 'host-down':
         this.#entries.down(input.host)
@@ -199,7 +199,7 @@ export class OverlayCore {
     }
   }
 
-  #receive(from: HostId, bytes: Uint8Array, now: Now): void {
+  #receive(from: NodeId, bytes: Uint8Array, now: Now): void {
     const { counters, options, outbox } = this.#context
     counters.payloadsReceived++
     counters.payloadBytesReceived += bytes.length
@@ -218,7 +218,7 @@ export class OverlayCore {
     outbox.send(from, reply.messages)
   }
 
-  #handle(from: HostId, message: Message, reply: Reply, now: Now): void {
+  #handle(from: NodeId, message: Message, reply: Reply, now: Now): void {
     switch (message.type) {
       case 'digest':
         this.#entries.onDigest(from, message, reply, now.monotonicMs)
@@ -272,7 +272,7 @@ export class OverlayCore {
   }
 
   /** Picks up to `count` distinct random nodes. */
-  #pick(count: number): HostId[] {
+  #pick(count: number): NodeId[] {
     const hosts = [...this.#entries.hosts]
     const { random } = this.#context
     for (let at = 0; at < count && at < hosts.length; at++) {

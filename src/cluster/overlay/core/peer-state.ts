@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { hashText } from './hash.ts'
 import type { Delta, Position } from './message.ts'
 import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
@@ -8,8 +8,8 @@ import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
  * Returns the 48-bit hash that identifies one process of a node in anti-entropy digests. A hash collision loses no
  * data, and only delays updates from the two colliding nodes.
  */
-export function sourceIdOf(host: HostId, life: number): number {
-  const [a, b] = hashText(`${host} ${life}`)
+export function sourceIdOf(host: NodeId, generation: number): number {
+  const [a, b] = hashText(`${host} ${generation}`)
   return a * 2 ** 16 + (b & 0xffff)
 }
 
@@ -18,8 +18,8 @@ export function sourceIdOf(host: HostId, life: number): number {
  * node's entries and the copies of other nodes' entries.
  */
 export interface Source {
-  readonly host: HostId
-  readonly life: number
+  readonly host: NodeId
+  readonly generation: number
   readonly sourceId: number
   /** The node's entries. The map has no gaps: it reflects every write up to its version. */
   readonly entries: VersionedMap
@@ -45,8 +45,8 @@ export type Rejection = 'stale' | 'gap' | 'refused'
  * second map, and swaps that in once it has reached the sender's version. Only the complete map is read and forwarded.
  */
 export class PeerState implements Source {
-  readonly host: HostId
-  readonly life: number
+  readonly host: NodeId
+  readonly generation: number
   readonly sourceId: number
   entries = new VersionedMap()
   rounds = 0
@@ -58,10 +58,10 @@ export class PeerState implements Source {
   requestedUntilMs = 0
   #resync: { entries: VersionedMap; target: number } | null = null
 
-  constructor(host: HostId, life: number) {
+  constructor(host: NodeId, generation: number) {
     this.host = host
-    this.life = life
-    this.sourceId = sourceIdOf(host, life)
+    this.generation = generation
+    this.sourceId = sourceIdOf(host, generation)
   }
 
   get position(): Position {
@@ -126,7 +126,7 @@ export class PeerState implements Source {
  * nothing that the peer can use.
  */
 export function makeDelta(source: Source, position: Position, bytesMax: number): Delta | null {
-  const { host, life } = source
+  const { host, generation } = source
   const { version: last, purgedVersion } = source.entries
   if (last <= position.version || position.resetTo > last) return null
   const missed = position.version < purgedVersion && position.resetTo < purgedVersion
@@ -142,7 +142,7 @@ export function makeDelta(source: Source, position: Position, bytesMax: number):
     }
     entries.push(entry)
   }
-  return to === from ? null : { type: 'delta', host, life, from, to, last, purgedVersion, entries }
+  return to === from ? null : { type: 'delta', host, generation, from, to, last, purgedVersion, entries }
 }
 
 /** Adds the delta's new entries to `entries`. */

@@ -6,7 +6,7 @@
  * message   type u8 | length u32 | body
  * text,blob length | bytes
  * digest    flags u8: 1 wantsReply, 2 hints | hints: u32 u32, where flagged | (sourceId | version | resetTo) *
- * delta     host text | life | from | to | last | purgedVersion | entry *
+ * delta     host text | generation | from | to | last | purgedVersion | entry *
  * entry     key text | (version - the one before) * 2 + deleted | value blob, unless deleted
  * sums      u32 * 256
  * hints     flags u8: 1 isGossip, 2 more | number of buckets | bucket u8 * | hint *
@@ -17,7 +17,7 @@
  */
 
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { readBlob, readText } from './bytes.ts'
 import { BUCKETS, type Hint } from './lww-map.ts'
 import type { Delta, Digest, HintPush, HintSums, Message, Position } from './message.ts'
@@ -139,7 +139,7 @@ function readDigest(body: BinaryReader): Digest {
 
 function writeDelta(writer: BinaryWriter, delta: Delta): void {
   writer.text(delta.host)
-  writer.varint(delta.life)
+  writer.varint(delta.generation)
   writer.varint(delta.from)
   writer.varint(delta.to)
   writer.varint(delta.last)
@@ -154,8 +154,8 @@ function writeDelta(writer: BinaryWriter, delta: Delta): void {
 }
 
 function readDelta(body: BinaryReader): Delta {
-  const host = readText(body, 1, NODE_ID_BYTES_MAX) as HostId
-  const life = body.varint()
+  const host = readText(body, 1, NODE_ID_BYTES_MAX) as NodeId
+  const generation = body.varint()
   const from = body.varintUpTo(VERSION_MAX)
   const to = body.varintUpTo(VERSION_MAX)
   const last = body.varintUpTo(VERSION_MAX)
@@ -172,7 +172,7 @@ function readDelta(body: BinaryReader): Delta {
     if (version > to) body.bad = true
     if (!body.bad) entries.push({ key, value, version })
   }
-  return { type: 'delta', host, life, from, to, last, purgedVersion, entries }
+  return { type: 'delta', host, generation, from, to, last, purgedVersion, entries }
 }
 
 function readSums(body: BinaryReader): HintSums {
@@ -203,7 +203,7 @@ function readHints(body: BinaryReader): HintPush {
   while (body.left > 0) {
     const key = readText(body, 1, KEY_BYTES_MAX)
     const timestamp = body.varint()
-    const by = readText(body, 1, NODE_ID_BYTES_MAX) as HostId
+    const by = readText(body, 1, NODE_ID_BYTES_MAX) as NodeId
     const ttl = body.varintUpTo(HINT_TTL_MS_MAX * 2 + 1)
     const value = ttl % 2 === 1 ? null : readBlob(body, HINT_VALUE_BYTES_MAX)
     if (ttl < 2) body.bad = true

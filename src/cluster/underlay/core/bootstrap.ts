@@ -1,6 +1,6 @@
 import { assert, unreachable } from '../../../base/assert.ts'
 import { FNV_OFFSET, fnvStep, hashText } from '../../../base/hash.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'
@@ -17,8 +17,8 @@ export interface ClusterIdentity {
 }
 
 export interface BootstrapOptions {
-  self: HostId
-  life: number
+  self: NodeId
+  generation: number
   /** The wall clock at start, in ms since 1970. */
   startedMs: number
   address: Address
@@ -62,7 +62,7 @@ export type BootstrapInput =
 /** A node that has no cluster yet and has recently sent this node a discovery message (hello). */
 interface DiscoveredNode {
   address: Address
-  life: number
+  generation: number
   hello: Hello
   lastSeenMs: number
 }
@@ -113,14 +113,14 @@ export class ClusterBootstrap {
   #seeds: readonly Address[] = []
   #seedsComplete = false
   #userData: boolean
-  readonly #discoveredNodes = new Map<HostId, DiscoveredNode>()
+  readonly #discoveredNodes = new Map<NodeId, DiscoveredNode>()
   /**
    * The send times of recent discovery messages by sequence number, used to compute the age of a reply that echoes one.
    */
   readonly #sentMs: { seq: number; atMs: number }[] = []
   readonly #repliedAtMs = new Map<Address, number>()
   readonly #refusedMs = new Map<ClusterId, number>()
-  #duplicate: { life: number; sinceMs: number } | null = null
+  #duplicate: { generation: number; sinceMs: number } | null = null
   #seq = 0
   #listeningSinceMs: number
   #helloAtMs: number
@@ -292,7 +292,7 @@ export class ClusterBootstrap {
     const known = this.#discoveredNodes.get(header.sender)
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
-    if (known !== undefined && known.life === header.life) {
+    if (known !== undefined && known.generation === header.generation) {
       // Ignore a discovery message that arrived out of order. Also keep the highest sequence number that the peer has
       // echoed, because messages that it sends to this node's other addresses echo none.
       if (known.hello.seq > hello.seq) return
@@ -300,7 +300,7 @@ export class ClusterBootstrap {
     }
     this.#discoveredNodes.set(header.sender, {
       address: hello.address,
-      life: header.life,
+      generation: header.generation,
       hello: { ...hello, echo },
       lastSeenMs: now,
     })
@@ -311,11 +311,11 @@ export class ClusterBootstrap {
    * such messages keep arriving for a second, which rules out delayed packets from before a restart.
    */
   #onDuplicateId(from: Address, header: Header, now: number): void {
-    if (this.#duplicate === null || this.#duplicate.life !== header.life)
-      this.#duplicate = { life: header.life, sinceMs: now }
+    if (this.#duplicate === null || this.#duplicate.generation !== header.generation)
+      this.#duplicate = { generation: header.generation, sinceMs: now }
     else if (now - this.#duplicate.sinceMs >= DUPLICATE_CONFIRM_MS) {
       this.#duplicate.sinceMs = now
-      this.events.push({ type: 'duplicate-id', address: from, refused: header.life < this.#options.life })
+      this.events.push({ type: 'duplicate-id', address: from, refused: header.generation < this.#options.generation })
     }
   }
 
@@ -386,8 +386,8 @@ export class ClusterBootstrap {
   }
 
   /** Returns the lowest id among the nodes that may found a cluster, or an empty string if there is none. */
-  #candidate(): HostId | '' {
-    let lowest: HostId | '' = this.#options.expect > 0 ? this.#options.self : ''
+  #candidate(): NodeId | '' {
+    let lowest: NodeId | '' = this.#options.expect > 0 ? this.#options.self : ''
     for (const [id, { hello }] of this.#discoveredNodes)
       if (hello.expect > 0 && (lowest === '' || id < lowest)) lowest = id
     return lowest
@@ -413,7 +413,7 @@ export class ClusterBootstrap {
 }
 
 /** Returns an order-independent digest of node ids: 32-bit FNV-1a over the sorted ids. */
-export function digestOf(ids: readonly HostId[]): number {
+export function digestOf(ids: readonly NodeId[]): number {
   let hash = FNV_OFFSET
   for (const id of [...ids].sort()) hash = fnvStep(hashText(id, hash), 0)
   return hash >>> 0

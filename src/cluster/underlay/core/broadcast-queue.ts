@@ -1,16 +1,16 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Accusation, Alive, Left } from './message.ts'
 import { encodeMessage } from './wire.ts'
 
 export type MemberUpdate = Alive | Accusation | Left
 
 interface Entry {
-  readonly subject: HostId
+  readonly subject: NodeId
   /**
    * The node that raised the suspicion, or empty for other updates. Suspicions from different accusers confirm each
    * other, so one does not replace another in the gossip queue.
    */
-  readonly accuser: HostId | ''
+  readonly accuser: NodeId | ''
   readonly bytes: Uint8Array
   transmits: number
   gone: boolean
@@ -25,7 +25,7 @@ interface Entry {
 export class BroadcastQueue {
   /** Entries grouped by transmit count. Within a group, the newest is last. */
   readonly #levels: Entry[][] = []
-  readonly #bySubject = new Map<HostId, Entry[]>()
+  readonly #bySubject = new Map<NodeId, Entry[]>()
 
   get size(): number {
     let size = 0
@@ -53,7 +53,7 @@ export class BroadcastQueue {
   }
 
   /** Removes all queued updates about a node. */
-  drop(subject: HostId): void {
+  drop(subject: NodeId): void {
     for (const entry of this.#bySubject.get(subject) ?? []) entry.gone = true
     this.#bySubject.delete(subject)
   }

@@ -1,5 +1,5 @@
-import type { HostId } from '../../../base/ids.ts'
-import type { Address, ClusterId, HostView, Metadata } from './member.ts'
+import type { NodeId } from '../../../base/ids.ts'
+import type { Address, ClusterId, Metadata, UnderlayMember } from './member.ts'
 
 /** The inputs that `Underlay` passes to `Swim` unchanged. */
 export type Command =
@@ -13,11 +13,11 @@ export type Command =
   /** Changes this node's address or metadata. Omitted fields keep their values. */
   | { type: 'update'; address?: Address; metadata?: Metadata }
   /** A higher layer has lost its connection to the given member, so the failure detector probes that member next. */
-  | { type: 'probe-next'; host: HostId }
+  | { type: 'probe-next'; host: NodeId }
   /**
    * Sends a payload of at most 65,535 bytes to the overlay on another node. Dropped if that node is dead or has left.
    */
-  | { type: 'send'; to: HostId; payload: Uint8Array }
+  | { type: 'send'; to: NodeId; payload: Uint8Array }
   /**
    * Announces a shutdown. With `forever`, the node leaves permanently and is not probed again. Otherwise it is expected
    * to restart.
@@ -51,19 +51,19 @@ export interface ExchangeResponse {
 
 export type MembershipEvent =
   /** The member was seen for the first time. */
-  | { type: 'joined'; host: HostView }
+  | { type: 'joined'; host: UnderlayMember }
   /** The member is alive again after being suspect, dead or left. */
-  | { type: 'alive'; host: HostView; previous: HostView }
-  | { type: 'suspect'; host: HostView; by: HostId }
+  | { type: 'alive'; host: UnderlayMember; previous: UnderlayMember }
+  | { type: 'suspect'; host: UnderlayMember; by: NodeId }
   /** The member was declared dead by the node `by`. If that is the member itself, it stopped cleanly. */
-  | { type: 'dead'; host: HostView; by: HostId }
-  | { type: 'left'; host: HostView }
+  | { type: 'dead'; host: UnderlayMember; by: NodeId }
+  | { type: 'left'; host: UnderlayMember }
   /** A new process runs under the member's id. If the member also becomes alive, this event comes first. */
-  | { type: 'restarted'; host: HostView; previous: HostView }
+  | { type: 'restarted'; host: UnderlayMember; previous: UnderlayMember }
   /** The member's address or metadata changed. */
-  | { type: 'changed'; host: HostView; previous: HostView }
+  | { type: 'changed'; host: UnderlayMember; previous: UnderlayMember }
   /** The member was removed from the table after being dead or left for a long time. */
-  | { type: 'forgotten'; host: HostView }
+  | { type: 'forgotten'; host: UnderlayMember }
 
 /** Another running process has our node id. The process that started later is `refused` and stops sending. */
 export interface DuplicateId {
@@ -75,9 +75,9 @@ export interface DuplicateId {
 export type SwimEvent =
   | MembershipEvent
   | DuplicateId
-  | { type: 'payload'; from: HostId; payload: Uint8Array }
+  | { type: 'payload'; from: NodeId; payload: Uint8Array }
   /** This node was reported suspect or dead, and refuted that with this new incarnation. */
-  | { type: 'refuted'; incarnation: number; by: HostId }
+  | { type: 'refuted'; incarnation: number; by: NodeId }
   /**
    * The protocol ran late because this process stalled. Timeouts were extended, so that no member is suspected because
    * of the delay.

@@ -3,7 +3,6 @@ export type * from './effects.ts'
 export {
   type Address,
   type ClusterId,
-  type HostView,
   isAddress,
   METADATA_BYTES_MAX,
   type MemberRecord,
@@ -11,6 +10,7 @@ export {
   type Metadata,
   metadataBytes,
   shownState,
+  type UnderlayMember,
 } from './member.ts'
 export { MESSAGE_BYTES_MAX as PAYLOAD_BYTES_MAX, PAYLOAD_DATAGRAM_BYTES } from './message.ts'
 export { LAN, type SwimOptions } from './options.ts'

@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Context } from './context.ts'
 import { type Address, INCARNATION_MAX, type MemberRecord, type Metadata } from './member.ts'
 
@@ -15,7 +15,7 @@ interface Challenge {
 /**
  * The local node's member record. Only this node changes it, and it refutes false reports by raising its incarnation.
  *
- * A record with this node's id but another process identifier (`life`) comes either from before a restart or from a
+ * A record with this node's id but another process identifier (`generation`) comes either from before a restart or from a
  * running process with a copy of the data directory. Only the second can answer a ping. In that case, the process that
  * started later stops.
  */
@@ -31,7 +31,7 @@ export class LocalMember {
     context.gossip.put({ type: 'alive', record })
   }
 
-  get id(): HostId {
+  get id(): NodeId {
     return this.record.id
   }
 
@@ -44,7 +44,7 @@ export class LocalMember {
    * Refutes an accusation, or a foreign record with our id, by raising our incarnation above it. Returns false if our
    * incarnation is already higher, in which case the sender only needs our current record.
    */
-  refute(incarnation: number, by: HostId): boolean {
+  refute(incarnation: number, by: NodeId): boolean {
     if (incarnation < this.record.incarnation) return false
     this.#raise(incarnation)
     this.#context.counters.refutations++

@@ -1,13 +1,20 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { type Context, choose } from './context.ts'
-import { type Address, type HostView, type MemberRecord, type MemberState, overrides, sameMetadata } from './member.ts'
+import {
+  type Address,
+  type MemberRecord,
+  type MemberState,
+  overrides,
+  sameMetadata,
+  type UnderlayMember,
+} from './member.ts'
 import type { Accusation } from './message.ts'
 import { Suspicion } from './suspicion.ts'
 import { retransmitLimit, suspicionRange } from './timeouts.ts'
 
 /** The local view of another node. */
 export interface Member {
-  readonly id: HostId
+  readonly id: NodeId
   record: MemberRecord
   state: MemberState
   /**
@@ -47,7 +54,7 @@ export class MemberTable {
    * partition.
    */
   readonly returned = new Set<Member>()
-  readonly #members = new Map<HostId, Member>()
+  readonly #members = new Map<NodeId, Member>()
   readonly #context: Context
   /** Incremented whenever a member is added or removed, so that the failure detector can update its probe order. */
   version = 0
@@ -57,7 +64,7 @@ export class MemberTable {
     this.#resized()
   }
 
-  get(id: HostId): Member | undefined {
+  get(id: NodeId): Member | undefined {
     return this.#members.get(id)
   }
 
@@ -99,7 +106,7 @@ export class MemberTable {
     }
     const host = viewOf(member)
     const { events } = this.#context.outbox
-    if (record.life !== previous.life) events.push({ type: 'restarted', host, previous })
+    if (record.generation !== previous.generation) events.push({ type: 'restarted', host, previous })
     if (newState && previous.state !== 'alive') events.push({ type: 'alive', host, previous })
     if (record.address !== previous.address || !sameMetadata(record.metadata, previous.metadata)) {
       events.push({ type: 'changed', host, previous })
@@ -108,7 +115,7 @@ export class MemberTable {
   }
 
   /** Applies a `suspect` message. Returns true if it starts a suspicion or adds a needed confirmation. */
-  suspect(id: HostId, incarnation: number, by: HostId, now: number): boolean {
+  suspect(id: NodeId, incarnation: number, by: NodeId, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined) return false
     const memberUpdate = { type: 'suspect', id, incarnation, by } as const
@@ -132,7 +139,7 @@ export class MemberTable {
    * Applies a `dead` message. If `by` is the member itself, it stopped cleanly. Returns true if the state or
    * incarnation changed.
    */
-  dead(id: HostId, incarnation: number, by: HostId, now: number): boolean {
+  dead(id: NodeId, incarnation: number, by: NodeId, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined) return false
     if (!overrides({ incarnation, state: 'dead' }, member)) {
@@ -152,7 +159,7 @@ export class MemberTable {
     return true
   }
 
-  left(id: HostId, incarnation: number, now: number): boolean {
+  left(id: NodeId, incarnation: number, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined || !overrides({ incarnation, state: 'left' }, member)) return false
     const hadLeft = member.state === 'left'
@@ -185,7 +192,7 @@ export class MemberTable {
    * Builds the `suspect` or `dead` message to send to the member itself, so that it can refute it. Null in other
    * states.
    */
-  accusation(member: Member, by: HostId): Accusation | null {
+  accusation(member: Member, by: NodeId): Accusation | null {
     if (member.state !== 'suspect' && member.state !== 'dead') return null
     return { type: member.state, id: member.id, incarnation: member.incarnation, by }
   }
@@ -265,8 +272,16 @@ export function isAliveOrSuspect(member: Member): boolean {
   return member.state === 'alive' || member.state === 'suspect'
 }
 
-export function viewOf(member: Member): HostView {
-  const { id, incarnation, life, address, metadata } = member.record
-  const view = { id, incarnation, life, address, metadata, state: member.state, stateIncarnation: member.incarnation }
+export function viewOf(member: Member): UnderlayMember {
+  const { id, incarnation, generation, address, metadata } = member.record
+  const view = {
+    id,
+    incarnation,
+    generation,
+    address,
+    metadata,
+    state: member.state,
+    stateIncarnation: member.incarnation,
+  }
   return member.stopped ? { ...view, stopped: true } : view
 }

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.ts'
-import type { Brand, HostId } from '../../../base/ids.ts'
+import type { Brand, NodeId } from '../../../base/ids.ts'
 
 /** A node's gossip address for both UDP and TCP, such as `10.0.0.1:7946` or `[fd00::1]:7946`. Never a DNS name. */
 export type Address = Brand<'Address'>
@@ -29,19 +29,19 @@ export function shownState({ state, stopped }: { state: MemberState; stopped?: b
 
 /** A node's description of itself. Only that node creates its records, each with a higher incarnation. */
 export interface MemberRecord {
-  readonly id: HostId
+  readonly id: NodeId
   readonly incarnation: number
   /**
-   * Identifies one run of the node's process; see {@link lifeOf}. A changed value means that the node restarted or that
+   * Identifies one run of the node's process; see {@link generationOf}. A changed value means that the node restarted or that
    * two nodes share an id.
    */
-  readonly life: number
+  readonly generation: number
   readonly address: Address
   readonly metadata: Metadata
 }
 
 /** A member's record together with its state in the local view. */
-export interface HostView extends MemberRecord {
+export interface UnderlayMember extends MemberRecord {
   readonly state: MemberState
   /**
    * The incarnation at which the member's current state was reported. It is higher than the incarnation in the member's
@@ -53,13 +53,13 @@ export interface HostView extends MemberRecord {
 }
 
 /**
- * Returns the number that identifies one process of a node (its `life`), at most 2^53 - 1. With correct clocks, a later
+ * Returns the number that identifies one process of a node (its `generation`), at most 2^53 - 1. With correct clocks, a later
  * start gives a higher number. The salt usually separates two copies of a data directory that start in the same
  * millisecond.
  * @param startedMs wall clock at the start, ms since 1970
  * @param salt random, in [0, 4096)
  */
-export function lifeOf(startedMs: number, salt: number): number {
+export function generationOf(startedMs: number, salt: number): number {
   assert(salt >= 0 && salt < 4_096, 'The salt must be in [0, 4096)')
   return Math.min(Math.max(0, Math.floor(startedMs)), 2 ** 41 - 1) * 4_096 + Math.floor(salt)
 }

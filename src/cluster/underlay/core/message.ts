@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Address, ClusterId, MemberRecord, MemberState } from './member.ts'
 
 /** The messages of the membership protocol. They are the same over UDP and TCP. */
@@ -19,14 +19,14 @@ export interface Ping {
   type: 'ping'
   seq: number
   /** The id of the node that should acknowledge the ping. Other nodes ignore it. If empty, any node replies. */
-  target: HostId | ''
+  target: NodeId | ''
 }
 
 /** Asks the receiver to ping `target` on the sender's behalf (SWIM's indirect probe). */
 export interface PingRequest {
   type: 'ping-req'
   seq: number
-  target: HostId
+  target: NodeId
   address: Address
 }
 
@@ -34,7 +34,7 @@ export interface Ack {
   type: 'ack'
   seq: number
   /** The node that was pinged, even if an intermediary relays the ack. */
-  id: HostId
+  id: NodeId
 }
 
 /**
@@ -53,16 +53,16 @@ export interface Alive {
 
 export interface Accusation {
   type: 'suspect' | 'dead'
-  id: HostId
+  id: NodeId
   incarnation: number
   /** The accuser. A node that reports itself `dead` is stopping cleanly and is expected back. */
-  by: HostId
+  by: NodeId
 }
 
 /** A node's announcement that it is leaving the cluster permanently. */
 export interface Left {
   type: 'left'
-  id: HostId
+  id: NodeId
   incarnation: number
 }
 
@@ -95,7 +95,7 @@ export interface Hello {
    */
   echo: number
   /** The node that the sender supports as founder of a new cluster. Empty if it sees no candidate. */
-  supports: HostId | ''
+  supports: NodeId | ''
   /**
    * The sender's `cluster.expect` setting: how many nodes must meet to form a cluster. 0 means unset, in which case the
    * sender cannot be the founder.
@@ -136,8 +136,8 @@ export interface Header {
   clusterName: string
   /** Empty while the sender has no cluster. */
   clusterId: ClusterId | ''
-  sender: HostId
-  life: number
+  sender: NodeId
+  generation: number
 }
 
 export interface Packet extends Header {

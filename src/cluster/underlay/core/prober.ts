@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { type Context, choose } from './context.ts'
 import type { LocalMember } from './local-member.ts'
 import type { Address } from './member.ts'
@@ -24,7 +24,7 @@ interface Probe {
 
 /** A ping sent on behalf of another member (an indirect probe). */
 interface Relay {
-  target: HostId
+  target: NodeId
   to: Address
   seq: number
   nackAtMs: number
@@ -49,7 +49,7 @@ export class Prober {
   readonly #context: Context
   readonly #table: MemberTable
   readonly #own: LocalMember
-  readonly #priorityTargets = new Set<HostId>()
+  readonly #priorityTargets = new Set<NodeId>()
   readonly #relays = new Map<number, Relay>()
   #round: Member[] = []
   #position = 0
@@ -81,7 +81,7 @@ export class Prober {
   }
 
   /** Schedules a member to be probed next. */
-  probeNext(id: HostId): void {
+  probeNext(id: NodeId): void {
     const member = this.#table.get(id)
     if (member !== undefined && isAliveOrSuspect(member) && this.#probe?.target !== member)
       this.#priorityTargets.add(id)
@@ -91,11 +91,11 @@ export class Prober {
    * Randomly decides whether to probe a suspect member next. The probability is chosen so that about CONFIRMERS nodes
    * of the cluster probe it and can confirm the suspicion.
    */
-  maybeConfirmSuspicion(id: HostId): void {
+  maybeConfirmSuspicion(id: NodeId): void {
     if (this.#context.random.float() * this.#table.hosts < CONFIRMERS) this.probeNext(id)
   }
 
-  onAck(seq: number, id: HostId, now: number): void {
+  onAck(seq: number, id: NodeId, now: number): void {
     const relay = this.#relays.get(seq)
     if (relay !== undefined && relay.target === id) {
       this.#relays.delete(seq)
@@ -109,7 +109,7 @@ export class Prober {
   }
 
   /** Handles the result of a TCP exchange. Returns false if the exchange was not this probe's fallback ping. */
-  onExchanged(exchange: number, ack: { seq: number; id: HostId } | null, now: number): boolean {
+  onExchanged(exchange: number, ack: { seq: number; id: NodeId } | null, now: number): boolean {
     const probe = this.#probe
     if (probe === null || probe.exchange !== exchange) return false
     if (ack !== null && ack.seq === probe.seq && ack.id === probe.target.id) {

@@ -1,13 +1,13 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { remainingSuspicionMs, type SuspicionRange } from './timeouts.ts'
 
 /** The timer of one suspicion. Each independent accuser shortens it. */
 export class Suspicion {
   readonly #range: SuspicionRange
-  readonly #accusers: Set<HostId>
+  readonly #accusers: Set<NodeId>
   #startMs: number
 
-  constructor(range: SuspicionRange, accuser: HostId, now: number) {
+  constructor(range: SuspicionRange, accuser: NodeId, now: number) {
     this.#range = range
     this.#accusers = new Set([accuser])
     this.#startMs = now
@@ -23,7 +23,7 @@ export class Suspicion {
   }
 
   /** Records an accuser. Returns true if it is new and the suspicion still needed a confirmation. */
-  confirm(by: HostId): boolean {
+  confirm(by: NodeId): boolean {
     if (this.confirmed || this.#accusers.has(by)) return false
     this.#accusers.add(by)
     return true

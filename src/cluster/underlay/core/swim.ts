@@ -1,11 +1,11 @@
 import type { Random } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { BroadcastQueue } from './broadcast-queue.ts'
 import { type Context, choose } from './context.ts'
 import type { UnderlayCounters } from './counters.ts'
 import { LocalHealth } from './local-health.ts'
 import { LocalMember } from './local-member.ts'
-import { type Address, type ClusterId, type HostView, type MemberRecord, overrides } from './member.ts'
+import { type Address, type ClusterId, type MemberRecord, overrides, type UnderlayMember } from './member.ts'
 import { isAliveOrSuspect, type Member, MemberTable, viewOf } from './member-table.ts'
 import type { Accusation, Message, Packet, StateMessage } from './message.ts'
 import type { SwimOptions } from './options.ts'
@@ -72,7 +72,7 @@ export class Swim {
   constructor(setup: SwimSetup, now: number) {
     const { options, random, counters, clusterName, clusterId, self } = setup
     const gossip = new BroadcastQueue()
-    const header = encodeHeader({ clusterName, clusterId, sender: self.id, life: self.life })
+    const header = encodeHeader({ clusterName, clusterId, sender: self.id, generation: self.generation })
     this.outbox = new Outbox(header, options.packetBytesMax, gossip, counters)
     const health = new LocalHealth(options.healthMultiplierMax)
     this.#context = { options, random, outbox: this.outbox, gossip, health, counters }
@@ -87,12 +87,12 @@ export class Swim {
   }
 
   /** Returns the local view of all other members. */
-  members(): HostView[] {
+  members(): UnderlayMember[] {
     return [...this.#table.all()].map(viewOf)
   }
 
   /** Returns the table entry of a member, or undefined if it is unknown. Callers must not modify it. */
-  find(id: HostId): Readonly<Member> | undefined {
+  find(id: NodeId): Readonly<Member> | undefined {
     return this.#table.get(id)
   }
 
@@ -334,7 +334,7 @@ export class Swim {
     // The packet proves that its sender is alive and reachable at `from`. If the member table says otherwise, start
     // correcting it.
     if (sender === undefined) this.#pushPullThrottled(from, now)
-    else if (packet.life !== sender.record.life) this.#sendKnownRecord(sender, from, now)
+    else if (packet.generation !== sender.record.generation) this.#sendKnownRecord(sender, from, now)
     else if (sender.state !== 'alive')
       this.#sendAccusation(sender, from, this.#table.accusation(sender, this.own.id), now)
   }
@@ -361,7 +361,7 @@ export class Swim {
     return replies
   }
 
-  #handle(message: Message, sender: HostId, from: Address | null, now: number): Message | null {
+  #handle(message: Message, sender: NodeId, from: Address | null, now: number): Message | null {
     switch (message.type) {
       case 'ping': {
         const isTarget = message.target === '' || message.target === this.own.id
@@ -397,7 +397,7 @@ export class Swim {
     }
   }
 
-  #alive(record: MemberRecord, by: HostId, now: number): Message | null {
+  #alive(record: MemberRecord, by: NodeId, now: number): Message | null {
     if (record.id !== this.own.id) {
       this.#table.alive(record, now)
       return null
@@ -405,8 +405,8 @@ export class Swim {
     const own = this.own.record
     // Ignore a gossiped record about this node that this process issued itself, whether it is the current one or an
     // older one.
-    if (record.life === own.life && record.incarnation <= own.incarnation) return null
-    if (record.life !== own.life) this.own.challenge(record.address, now)
+    if (record.generation === own.generation && record.incarnation <= own.incarnation) return null
+    if (record.generation !== own.generation) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)
   }
 
@@ -429,14 +429,14 @@ export class Swim {
   }
 
   /** Refutes an accusation and returns our record as a direct reply, which is faster than gossip. */
-  #selfAccused(incarnation: number, by: HostId): Message | null {
+  #selfAccused(incarnation: number, by: NodeId): Message | null {
     if (this.#leaving !== 'no') return null
     this.own.refute(incarnation, by)
     return { type: 'alive', record: this.own.record }
   }
 
   /** Merges one entry of a push/pull. */
-  #merge(message: StateMessage, sender: HostId, now: number): Message | null {
+  #merge(message: StateMessage, sender: NodeId, now: number): Message | null {
     const { record, state, incarnation } = message
     const { id } = record
     if (id === this.own.id) {
@@ -465,7 +465,7 @@ export class Swim {
    * member is notified and probed instead. When a partition heals, the two sides therefore do not suspect each other's
    * healthy members.
    */
-  #verifyAccusation(id: HostId, accusation: Accusation, now: number): void {
+  #verifyAccusation(id: NodeId, accusation: Accusation, now: number): void {
     const member = this.#table.get(id)
     if (member === undefined || !isAliveOrSuspect(member) || accusation.incarnation < member.incarnation) return
     if (member.state === accusation.type) return
@@ -475,13 +475,13 @@ export class Swim {
 
   /** Handles a packet that has our node id but comes from another process. See {@link LocalMember}. */
   #duplicate(packet: Packet, from: Address | null, now: number): void {
-    if (packet.life === this.own.record.life || from === null || from === this.own.record.address) return
+    if (packet.generation === this.own.record.generation || from === null || from === this.own.record.address) return
     for (const message of packet.messages) {
       if (message.type === 'ping' && message.target === this.own.id) {
         this.outbox.send(from, { type: 'ack', seq: message.seq, id: this.own.id })
       }
       if (message.type === 'ack' && this.own.proves(message.seq, now)) {
-        const refused = packet.life < this.own.record.life
+        const refused = packet.generation < this.own.record.generation
         this.outbox.events.push({ type: 'duplicate-id', address: from, refused })
         if (refused) this.#silent = true
       }
@@ -489,7 +489,7 @@ export class Swim {
     if (!this.#silent) this.own.challenge(from, now)
   }
 
-  #send(to: HostId, payload: Uint8Array): void {
+  #send(to: NodeId, payload: Uint8Array): void {
     const member = this.#table.get(to)
     const { counters, options } = this.#context
     if (member === undefined || !isAliveOrSuspect(member)) {

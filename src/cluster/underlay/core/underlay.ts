@@ -1,17 +1,17 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { type BootstrapInput, ClusterBootstrap, type ClusterIdentity } from './bootstrap.ts'
 import { UnderlayCounters } from './counters.ts'
 import type { Command, Datagram, Exchange, ExchangeResponse, UnderlayEvent } from './effects.ts'
 import {
   type Address,
   type ClusterId,
-  type HostView,
-  lifeOf,
+  generationOf,
   type MemberRecord,
   type MemberState,
   type Metadata,
+  type UnderlayMember,
 } from './member.ts'
 import { viewOf } from './member-table.ts'
 import type { Packet } from './message.ts'
@@ -25,7 +25,7 @@ export interface UnderlayOptions {
   random: Random
   clusterName: string
   /** The node id, stored in the data directory. */
-  hostId: HostId
+  hostId: NodeId
   /**
    * The first incarnation of this process: the last persisted one plus 1, itself persisted before the start. If peers
    * know a higher one, the node learns that from them and raises it.
@@ -103,7 +103,7 @@ const PEER_CHANGE_EVENTS: readonly UnderlayEvent['type'][] = ['joined', 'changed
 export class Underlay {
   readonly counters = new UnderlayCounters()
   readonly #options: UnderlayOptions
-  readonly #life: number
+  readonly #generation: number
   readonly #forming: ClusterBootstrap
   #record: MemberRecord
   #swim: Swim | null = null
@@ -123,13 +123,23 @@ export class Underlay {
     assert(options.clusterName !== '', 'A cluster must have a name')
     const { hostId, startedMs, address, metadata, cluster, incarnation } = options
     this.#options = options
-    this.#life = lifeOf(startedMs, options.random.below(4_096))
-    this.#record = { id: hostId, incarnation, life: this.#life, address, metadata }
+    this.#generation = generationOf(startedMs, options.random.below(4_096))
+    this.#record = { id: hostId, incarnation, generation: this.#generation, address, metadata }
     this.#peers = options.peers.slice(0, PEERS_MAX)
     this.#persisted = { incarnation, cluster, peers: this.#peers }
     const { seeded, expect, freshClusterId, userData } = options
     this.#forming = new ClusterBootstrap(
-      { self: hostId, life: this.#life, startedMs, address, seeded, expect, cluster, freshClusterId, userData },
+      {
+        self: hostId,
+        generation: this.#generation,
+        startedMs,
+        address,
+        seeded,
+        expect,
+        cluster,
+        freshClusterId,
+        userData,
+      },
       now,
     )
     this.#lookupAtMs = seeded ? now : Number.POSITIVE_INFINITY
@@ -165,22 +175,22 @@ export class Underlay {
   }
 
   /** Returns all members except this node. */
-  members(): HostView[] {
+  members(): UnderlayMember[] {
     return this.#swim?.members() ?? []
   }
 
-  member(id: HostId): HostView | null {
+  member(id: NodeId): UnderlayMember | null {
     const member = this.#swim?.find(id)
     return member === undefined ? null : viewOf(member)
   }
 
   /** Returns a member's state, or null if it is unknown. */
-  stateOf(id: HostId): MemberState | null {
+  stateOf(id: NodeId): MemberState | null {
     return this.#swim?.find(id)?.state ?? null
   }
 
   /** Returns how long a member has been in its state, or null if it is unknown. */
-  stateAgeMs(id: HostId, now: number): number | null {
+  stateAgeMs(id: NodeId, now: number): number | null {
     const member = this.#swim?.find(id)
     return member === undefined ? null : Math.max(0, now - member.sinceMs)
   }
@@ -271,7 +281,8 @@ export class Underlay {
     this.counters.datagramBytesReceived += bytes.length
     const packet = this.#decode(bytes, this.#options.swim.packetBytesMax)
     if (packet === null) return
-    if (packet.sender === this.#record.id && packet.life === this.#life) return this.#form({ type: 'self', from }, now)
+    if (packet.sender === this.#record.id && packet.generation === this.#generation)
+      return this.#form({ type: 'self', from }, now)
     const ours = this.#swim !== null && packet.clusterId === this.#forming.cluster?.id
     if (ours) this.#step({ type: 'packet', from, packet }, now)
     let greeted = false
@@ -340,7 +351,7 @@ export class Underlay {
     if (this.#forming.hellos.length === 0) return
     const { clusterName, hostId } = this.#options
     const clusterId = this.#forming.cluster?.id ?? ''
-    const header = encodeHeader({ clusterName, clusterId, sender: hostId, life: this.#life })
+    const header = encodeHeader({ clusterName, clusterId, sender: hostId, generation: this.#generation })
     for (const { to, hello } of this.#forming.hellos) {
       const bytes = joinPacket(header, [encodeMessage(hello)])
       this.#datagrams.push({ to, bytes })

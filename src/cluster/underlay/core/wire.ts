@@ -2,10 +2,10 @@
  * The wire format of SWIM packets. Integers are big-endian.
  *
  * ```
- * packet   version u8 = 1 | cluster name | cluster id, may be empty | sender | life u64 | message *
+ * packet   version u8 = 1 | cluster name | cluster id, may be empty | sender | generation u64 | message *
  * name     length u8 <= 64 | printable ASCII
  * message  type u8 | length u16 | body
- * record   id name | incarnation u48 | life u64 | address name | metadata
+ * record   id name | incarnation u48 | generation u64 | address name | metadata
  * metadata length u16 <= 512 | (key, value) *, each: length u16 | UTF-8
  * ```
  * A packet holds as many messages as fit (a compound of memberlist). Bodies may be longer than this version knows, and
@@ -17,7 +17,7 @@
 
 import { assert } from '../../../base/assert.ts'
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { readAddress, readMetadata, readName, writeMetadata, writeName } from './bytes.ts'
 import { type Address, type ClusterId, INCARNATION_MAX, type MemberRecord, type MemberState } from './member.ts'
 import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
@@ -54,7 +54,7 @@ export function encodeHeader(header: Header): Uint8Array {
   writeName(writer, header.clusterName)
   writeName(writer, header.clusterId)
   writeName(writer, header.sender)
-  writer.u64(header.life)
+  writer.u64(header.generation)
   return writer.copy()
 }
 
@@ -92,8 +92,8 @@ export function decodePacket(bytes: Uint8Array, bytesMax: number): Packet | Wire
   const packet: Packet = {
     clusterName: readName(reader, 1),
     clusterId: readName(reader, 0) as ClusterId | '',
-    sender: readName(reader, 1) as HostId,
-    life: reader.u64(),
+    sender: readName(reader, 1) as NodeId,
+    generation: reader.u64(),
     messages: [],
     unknown: 0,
   }
@@ -163,25 +163,25 @@ function writeBody(writer: BinaryWriter, message: Message): void {
 function readBody(type: number, body: BinaryReader): Message | null {
   switch (type) {
     case TYPE.ping:
-      return { type: 'ping', seq: body.u32(), target: readName(body, 0) as HostId | '' }
+      return { type: 'ping', seq: body.u32(), target: readName(body, 0) as NodeId | '' }
     case TYPE['ping-req']: {
       const seq = body.u32()
-      return { type: 'ping-req', seq, target: readName(body, 1) as HostId, address: readAddress(body) as Address }
+      return { type: 'ping-req', seq, target: readName(body, 1) as NodeId, address: readAddress(body) as Address }
     }
     case TYPE.ack:
-      return { type: 'ack', seq: body.u32(), id: readName(body, 1) as HostId }
+      return { type: 'ack', seq: body.u32(), id: readName(body, 1) as NodeId }
     case TYPE.nack:
       return { type: 'nack', seq: body.u32() }
     case TYPE.alive:
       return { type: 'alive', record: readRecord(body) }
     case TYPE.suspect:
     case TYPE.dead: {
-      const id = readName(body, 1) as HostId
+      const id = readName(body, 1) as NodeId
       const incarnation = readIncarnation(body)
-      return { type: type === TYPE.dead ? 'dead' : 'suspect', id, incarnation, by: readName(body, 1) as HostId }
+      return { type: type === TYPE.dead ? 'dead' : 'suspect', id, incarnation, by: readName(body, 1) as NodeId }
     }
     case TYPE.left:
-      return { type: 'left', id: readName(body, 1) as HostId, incarnation: readIncarnation(body) }
+      return { type: 'left', id: readName(body, 1) as NodeId, incarnation: readIncarnation(body) }
     case TYPE['push-pull']:
       return { type: 'push-pull' }
     case TYPE.state:
@@ -210,7 +210,7 @@ function readHello(body: BinaryReader): Message {
   const address = readAddress(body) as Address
   const seq = body.u32()
   const echo = body.u32()
-  const supports = readName(body, 0) as HostId | ''
+  const supports = readName(body, 0) as NodeId | ''
   const expect = body.u16()
   const sees = body.u16()
   const digest = body.u32()
@@ -228,16 +228,16 @@ function readHello(body: BinaryReader): Message {
 function writeRecord(writer: BinaryWriter, record: MemberRecord): void {
   writeName(writer, record.id)
   writer.u48(record.incarnation)
-  writer.u64(record.life)
+  writer.u64(record.generation)
   writeName(writer, record.address)
   writeMetadata(writer, record.metadata)
 }
 
 function readRecord(body: BinaryReader): MemberRecord {
-  const id = readName(body, 1) as HostId
+  const id = readName(body, 1) as NodeId
   const incarnation = readIncarnation(body)
-  const life = body.u64()
-  return { id, incarnation, life, address: readAddress(body) as Address, metadata: readMetadata(body) }
+  const generation = body.u64()
+  return { id, incarnation, generation, address: readAddress(body) as Address, metadata: readMetadata(body) }
 }
 
 function readIncarnation(body: BinaryReader): number {

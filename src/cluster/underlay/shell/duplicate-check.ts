@@ -8,7 +8,7 @@
  * this id acknowledges a ping that targets it.
  */
 import type { Clock } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Address, ClusterId } from '../core/index.ts'
 import type { Message, Packet } from '../core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'
@@ -28,9 +28,9 @@ const ADDRESSES_MAX = 128
 export interface DuplicateCheck {
   clusterName: string
   clusterId: ClusterId
-  hostId: HostId
+  hostId: NodeId
   /** The process identifier to send in the pings. It must differ from that of a running node with the same id. */
-  life: number
+  generation: number
   ownAddress: Address
   /** The addresses to ping first: remembered peers and seed nodes. */
   contacts: readonly Address[]
@@ -43,9 +43,12 @@ export interface DuplicateCheck {
 
 /** Resolves with the address of a running node that has this node's id, or with null if none is found. */
 export async function findDuplicate(check: DuplicateCheck): Promise<Address | null> {
-  const { clusterName, clusterId, hostId, life, ownAddress, sockets, keyring, counters, clock } = check
+  const { clusterName, clusterId, hostId, generation, ownAddress, sockets, keyring, counters, clock } = check
   const pings: Message[] = [{ type: 'ping', seq: 1, target: hostId }]
-  const bytes = joinPacket(encodeHeader({ clusterName, clusterId, sender: hostId, life }), pings.map(encodeMessage))
+  const bytes = joinPacket(
+    encodeHeader({ clusterName, clusterId, sender: hostId, generation }),
+    pings.map(encodeMessage),
+  )
   const addresses = new Set(check.contacts.filter((address) => address !== ownAddress))
   let finish: (duplicate: Address | null) => void = () => {}
   const finished = new Promise<Address | null>((resolve) => {

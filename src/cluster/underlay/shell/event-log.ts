@@ -1,8 +1,8 @@
 import type { Clock } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { UnderlayNotice } from '../contract.ts'
-import { type HostView, shownState } from '../core/index.ts'
+import { shownState, type UnderlayMember } from '../core/index.ts'
 
 /** Stalls of at least this length are logged as warnings, and shorter ones at debug level. */
 const STALL_WARN_MS = 1_000
@@ -70,19 +70,19 @@ export class MembershipLog {
     refusal.count = 0
   }
 
-  #logMember(level: 'info' | 'warn', host: HostView, what: string, by?: HostId): void {
+  #logMember(level: 'info' | 'warn', host: UnderlayMember, what: string, by?: NodeId): void {
     const { id, address, incarnation } = host
     const state = shownState(host)
     this.#log[level]({ host: id, address, state, incarnation, ...(by && { by }) }, `Node ${id} at ${address} ${what}`)
   }
 
-  #changed(host: HostView, previous: HostView): void {
+  #changed(host: UnderlayMember, previous: UnderlayMember): void {
     if (host.address === previous.address)
       return this.#log.debug({ host: host.id }, `Node ${host.id} changed its metadata`)
     this.#logMember('info', host, `changed its address from ${previous.address}`)
   }
 
-  #logLocalEvent(notice: Exclude<UnderlayNotice, { host: HostView }>): void {
+  #logLocalEvent(notice: Exclude<UnderlayNotice, { host: UnderlayMember }>): void {
     const log = this.#log
     switch (notice.type) {
       case 'waiting':

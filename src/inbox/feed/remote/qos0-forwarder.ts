@@ -1,4 +1,4 @@
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
 import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'
@@ -13,7 +13,7 @@ const BATCH_BYTES = 256 * 1024
 export class Qos0Forwarder {
   readonly #peers: Peers
   readonly #refused: (messages: readonly ForwardedQos0[]) => void
-  readonly #writers = new Map<HostId, { writer: WatchRequestWriter; messages: ForwardedQos0[] }>()
+  readonly #writers = new Map<NodeId, { writer: WatchRequestWriter; messages: ForwardedQos0[] }>()
 
   /** @param refused called with the QoS 0 messages that are lost because the link to their node did not accept them */
   constructor(peers: Peers, refused: (messages: readonly ForwardedQos0[]) => void) {
@@ -22,11 +22,11 @@ export class Qos0Forwarder {
   }
 
   /** False while the link to the node is broken. */
-  reaches(node: HostId): boolean {
+  reaches(node: NodeId): boolean {
     return this.#peers.linkState(node, WATCH.kind) !== 'waiting'
   }
 
-  send(node: HostId, message: ForwardedQos0): void {
+  send(node: NodeId, message: ForwardedQos0): void {
     // Drop the message. The link would buffer it until it reconnects, and by then it could arrive after the publisher's
     // later messages.
     if (!this.reaches(node)) return this.#refused([message])
@@ -42,7 +42,7 @@ export class Qos0Forwarder {
     for (const node of this.#writers.keys()) this.#flush(node)
   }
 
-  #flush(node: HostId): void {
+  #flush(node: NodeId): void {
     const { writer, messages } = this.#writers.get(node)!
     this.#writers.delete(node)
     if (this.#peers.send(node, WATCH, writer.finish()) !== 'accepted') this.#refused(messages)

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { Peers, StreamCall } from '../../../rpc/index.ts'
 import type { InboxRanges, RunningFeed } from '../types.ts'
 import { FEED, WATCH } from './channels.ts'
@@ -38,7 +38,7 @@ interface Watch {
 }
 
 interface Source {
-  node: HostId
+  node: NodeId
   number: number
   call: StreamCall | null
   watches: Set<Watch>
@@ -64,7 +64,7 @@ const BATCH_BYTES = 256 * 1024
  */
 export class FeedWatchClient {
   readonly #options: FeedWatchClientOptions
-  readonly #sources = new Map<HostId, Source>()
+  readonly #sources = new Map<NodeId, Source>()
   readonly #watches = new Map<WatchingFeed, Watch>()
   /** Watches by inbox name and connection, for dispatching updates. */
   readonly #named = new Map<string, Watch>()
@@ -121,7 +121,7 @@ export class FeedWatchClient {
   #place(watch: Watch): void {
     const { ranges, peers } = this.#options
     const { key, name, watchedAs } = watch.feed
-    const node = ranges.leader(key) as HostId
+    const node = ranges.leader(key) as NodeId
     if (node === '' || node === peers.node) return this.#findLater(watch, FIND_RETRY_MS)
     const source = this.#sources.get(node) ?? this.#open(node)
     watch.source = source
@@ -129,7 +129,7 @@ export class FeedWatchClient {
     this.#write(source, { type: 'watch', name, connection: watchedAs })
   }
 
-  #open(node: HostId): Source {
+  #open(node: NodeId): Source {
     const requests = new WatchRequestWriter()
     const source: Source = { node, number: ++this.#number, call: null, watches: new Set(), requests }
     this.#sources.set(node, source)

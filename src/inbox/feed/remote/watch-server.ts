@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { within } from '../../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../../kv/range/coprocessor.ts'
 import type { Peers, StreamSink } from '../../../rpc/index.ts'
@@ -50,7 +50,7 @@ export class FeedWatchServer {
   pushed = 0
   malformed = 0
   readonly #options: FeedWatchServerOptions
-  readonly #streams = new Map<HostId, Stream>()
+  readonly #streams = new Map<NodeId, Stream>()
   readonly #watches = new Map<string, Watch[]>()
   /** Ids of the ranges that have watches. */
   readonly #ranges = new Set<string>()
@@ -107,7 +107,7 @@ export class FeedWatchServer {
     this.#stopHeartbeat ??= this.#options.clock.after(HEARTBEAT_MS, () => this.#heartbeat())
   }
 
-  #received(from: HostId, bytes: Uint8Array): void {
+  #received(from: NodeId, bytes: Uint8Array): void {
     let read: { stream: number; requests: WatchRequest[] }
     try {
       read = readWatchRequests(bytes)

@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { unreachable } from '../../../base/assert.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind } from '../../contract.ts'
 import { type ClockVerdict, checkClockSkew } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
@@ -29,11 +29,11 @@ export interface AcceptorOptions {
   links: { readonly [Kind in LinkKind]: LinkOptions }
   meters: { readonly [Kind in LinkKind]: LinkMetrics }
   cluster: string
-  node: HostId
+  node: NodeId
   incarnation: number
   authenticator: Authenticator
   /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
-  admits: (node: HostId) => boolean
+  admits: (node: NodeId) => boolean
   /** Maximum unauthenticated connections. Above it, the oldest is refused. */
   unauthenticatedMax: number
   /** Maximum number of sessions. Only authenticated peers can create one. */
@@ -42,7 +42,7 @@ export interface AcceptorOptions {
 
 /** A link session opened by a peer. The driver uses this object as the key for its own per-session state. */
 export interface AcceptedSession {
-  readonly peer: HostId
+  readonly peer: NodeId
   readonly incarnation: number
   readonly kind: LinkKind
   readonly id: number
@@ -59,7 +59,7 @@ export type AcceptorInput =
   | { type: 'consumed'; session: AcceptedSession; bytes: number }
   | { type: 'tick' }
   /** Drops all sessions of a node that was removed. */
-  | { type: 'forget'; peer: HostId }
+  | { type: 'forget'; peer: NodeId }
 
 /** The effects that the driver must perform, in the order of these fields. */
 export interface AcceptorReady {
@@ -70,7 +70,7 @@ export interface AcceptorReady {
   hangUps: readonly number[]
   lost: readonly { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
   /** Results of clock comparisons with authenticated peers. */
-  clocks: readonly { peer: HostId; verdict: ClockVerdict }[]
+  clocks: readonly { peer: NodeId; verdict: ClockVerdict }[]
   /**
    * The bodies of received frames, in order. `late` marks a frame that was pending when a connection broke. After
    * processing a body, the driver reports it as `consumed`, which returns flow control credit.
@@ -79,7 +79,7 @@ export interface AcceptorReady {
 }
 
 class Session implements AcceptedSession {
-  readonly peer: HostId
+  readonly peer: NodeId
   readonly incarnation: number
   readonly kind: LinkKind
   readonly id: number
@@ -87,7 +87,7 @@ class Session implements AcceptedSession {
   connection: number | null = null
 
   constructor(hello: HelloPacket, id: number, flow: Flow) {
-    this.peer = hello.node as HostId
+    this.peer = hello.node as NodeId
     this.incarnation = hello.incarnation
     this.kind = hello.kind
     this.id = id
@@ -117,7 +117,7 @@ export class Acceptor {
   readonly #handshakes = new Map<number, PendingHandshake>()
   readonly #connections = new Map<number, Session>()
   /** Sessions by peer, then by link kind. */
-  readonly #sessions = new Map<HostId, Map<LinkKind, Session>>()
+  readonly #sessions = new Map<NodeId, Map<LinkKind, Session>>()
   #ready: MutableReady = emptyReady()
   #wakeAtMs = Number.POSITIVE_INFINITY
   #wallMs = 0
@@ -255,7 +255,7 @@ export class Acceptor {
       return
     }
     const clock = checkClockSkew({ wallMs: this.#wallMs, time: this.#time }, offer, nowMs - handshake.challengedMs)
-    this.#ready.clocks.push({ peer: hello.node as HostId, verdict: clock })
+    this.#ready.clocks.push({ peer: hello.node as NodeId, verdict: clock })
     if (!clock.agree) {
       this.#refuse(connection, 'clock')
       return
@@ -281,7 +281,7 @@ export class Acceptor {
    * null if the connection was refused.
    */
   #sessionFor(connection: number, hello: HelloPacket, offer: Terms): Session | 'unknown' | null {
-    const peer = hello.node as HostId
+    const peer = hello.node as NodeId
     if (!this.#options.admits(peer)) return this.#refuse(connection, 'stale')
     const sessions = this.#sessions.get(peer)
     const existing = sessions?.values().next().value
@@ -345,7 +345,7 @@ export class Acceptor {
     }
   }
 
-  #forget(peer: HostId, reason: DiscardReason): void {
+  #forget(peer: NodeId, reason: DiscardReason): void {
     for (const session of this.#sessions.get(peer)?.values() ?? []) this.#dropSession(session, reason)
     this.#sessions.delete(peer)
   }
@@ -402,7 +402,7 @@ interface MutableReady extends AcceptorReady {
   proven: number[]
   hangUps: number[]
   lost: { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
-  clocks: { peer: HostId; verdict: ClockVerdict }[]
+  clocks: { peer: NodeId; verdict: ClockVerdict }[]
   bodies: { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
 

@@ -2,7 +2,7 @@ import { Buffer } from 'node:buffer'
 import { assert, unreachable } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
-import type { HostId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../../contract.ts'
 import { CLOCK_SKEW_MS_MAX, type ClockVerdict, checkClockSkew, sharesTime } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
@@ -24,10 +24,10 @@ import {
 export interface InitiatorOptions extends LinkOptions {
   cluster: string
   /** This node's id. `incarnation` is higher after each restart. */
-  node: HostId
+  node: NodeId
   incarnation: number
   /** The node to connect to. */
-  peer: HostId
+  peer: NodeId
   kind: LinkKind
   random: Random
   authenticator: Authenticator
@@ -56,7 +56,7 @@ export type InitiatorInput =
    * A caller has abandoned a request. If the link is stalled, its connection is reset, so that the frames in flight are
    * resent with the `late` flag and the peer can drop such requests.
    */
-  | { type: 'lapse' }
+  | { type: 'resetIfStalled' }
   /** Ends the link, because the peer was removed or this node is closing. */
   | { type: 'close'; reason: DiscardReason }
 
@@ -184,8 +184,8 @@ export class Initiator {
       case 'restarted':
         this.#restarted(input.lastIncarnation, nowMs)
         break
-      case 'lapse':
-        this.#lapse(nowMs)
+      case 'resetIfStalled':
+        this.#resetIfStalled(nowMs)
         break
       case 'close':
         this.#close(input.reason)
@@ -214,7 +214,7 @@ export class Initiator {
     }
   }
 
-  #lapse(nowMs: number): void {
+  #resetIfStalled(nowMs: number): void {
     if (this.#phase !== 'open') this.#session.flow.detach()
     else if (this.#session.flow.isStalled(nowMs)) this.#hangUp(nowMs, 'waiting')
   }

@@ -1,9 +1,9 @@
-import type { HostId } from '../../../../src/base/ids.ts'
+import type { NodeId } from '../../../../src/base/ids.ts'
 import type {
   Address,
-  HostView,
   MemberRecord,
   MemberState,
+  UnderlayMember,
   UnderlayNotice,
   UnderlayPort,
 } from '../../../../src/cluster/underlay/index.ts'
@@ -12,21 +12,21 @@ import type {
 export class FakeUnderlay implements UnderlayPort {
   readonly self: MemberRecord
   readonly cluster = null
-  readonly sent: { to: HostId; payload: Uint8Array }[] = []
-  peers = new Map<HostId, FakeUnderlay>()
-  readonly #members = new Map<HostId, HostView>()
+  readonly sent: { to: NodeId; payload: Uint8Array }[] = []
+  peers = new Map<NodeId, FakeUnderlay>()
+  readonly #members = new Map<NodeId, UnderlayMember>()
   readonly #listeners = new Set<(notice: UnderlayNotice) => void>()
-  #receiver: (from: HostId, payload: Uint8Array) => void = () => {}
+  #receiver: (from: NodeId, payload: Uint8Array) => void = () => {}
 
-  constructor(id: string, life = 1) {
-    this.self = recordOf(id, life)
+  constructor(id: string, generation = 1) {
+    this.self = recordOf(id, generation)
   }
 
-  members(): HostView[] {
+  members(): UnderlayMember[] {
     return [...this.#members.values()]
   }
 
-  member(host: HostId): HostView | null {
+  member(host: NodeId): UnderlayMember | null {
     return this.#members.get(host) ?? null
   }
 
@@ -35,16 +35,16 @@ export class FakeUnderlay implements UnderlayPort {
     return () => this.#listeners.delete(listener)
   }
 
-  onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void {
+  onPayload(receiver: (from: NodeId, payload: Uint8Array) => void): void {
     this.#receiver = receiver
   }
 
-  sendPayload(to: HostId, payload: Uint8Array): void {
+  sendPayload(to: NodeId, payload: Uint8Array): void {
     this.sent.push({ to, payload })
     this.peers.get(to)?.receive(this.self.id, payload)
   }
 
-  receive(from: HostId, payload: Uint8Array): void {
+  receive(from: NodeId, payload: Uint8Array): void {
     this.#receiver(from, payload)
   }
 
@@ -60,9 +60,9 @@ export class FakeUnderlay implements UnderlayPort {
     id: string,
     state: MemberState,
     type: 'joined' | 'alive' | 'suspect' | 'dead' | 'left' | 'restarted',
-    life = 1,
+    generation = 1,
   ): void {
-    const host: HostView = { ...recordOf(id, life), state, stateIncarnation: 1 }
+    const host: UnderlayMember = { ...recordOf(id, generation), state, stateIncarnation: 1 }
     this.#members.set(host.id, host)
     const by = this.self.id
     const notice = { type, host, previous: host, by } as UnderlayNotice
@@ -70,6 +70,6 @@ export class FakeUnderlay implements UnderlayPort {
   }
 }
 
-function recordOf(id: string, life: number): MemberRecord {
-  return { id: id as HostId, incarnation: 1, life, address: '127.0.0.1:1' as Address, metadata: new Map() }
+function recordOf(id: string, generation: number): MemberRecord {
+  return { id: id as NodeId, incarnation: 1, generation, address: '127.0.0.1:1' as Address, metadata: new Map() }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
-import type { HostId } from '../../../../src/base/ids.ts'
+import type { NodeId } from '../../../../src/base/ids.ts'
 import type { MetricSink } from '../../../../src/base/metrics.ts'
 import { encodePayload } from '../../../../src/cluster/overlay/core/wire.ts'
 import { Overlay } from '../../../../src/cluster/overlay/index.ts'
@@ -102,7 +102,7 @@ test('keys and hints are watched by prefix, and copied', async () => {
   value.fill(0)
   await world.run(1_000)
   expect(seen.sort()).toEqual(['set h0 range/1 1', 'set leader/1 1 by h0'])
-  expect(text(b!.keys.get('h0' as HostId, 'range/1')!)).toBe('1')
+  expect(text(b!.keys.get('h0' as NodeId, 'range/1')!)).toBe('1')
   expect(b!.keys.entries('range/')).toHaveLength(1)
   expect(text(b!.hints.get('leader/1')!)).toBe('1')
   expect(b!.hints.entries('')).toHaveLength(2)
@@ -172,11 +172,19 @@ test('an invalid write throws an error that gives the reason', () => {
 test('undecodable metadata is treated as empty and counted', () => {
   const { underlay, overlay } = pair().nodes[0]!
   const entry = { key: 'amqtt', value: bytes('\u0005x'), version: 1 }
-  const delta = { type: 'delta', host: 'h1' as HostId, life: 1, from: 0, to: 1, last: 1, purgedVersion: 0 } as const
+  const delta = {
+    type: 'delta',
+    host: 'h1' as NodeId,
+    generation: 1,
+    from: 0,
+    to: 1,
+    last: 1,
+    purgedVersion: 0,
+  } as const
   overlay.agent('mqtt')
-  underlay.receive('h1' as HostId, encodePayload([{ ...delta, entries: [entry] }]))
+  underlay.receive('h1' as NodeId, encodePayload([{ ...delta, entries: [entry] }]))
   expect(overlay.agent('mqtt').members()).toEqual([{ host: 'h1', metadata: new Map() }])
-  underlay.receive('h1' as HostId, bytes('noise'))
+  underlay.receive('h1' as NodeId, bytes('noise'))
   const found = metricValues(overlay)
   expect(found.get('flockmq_overlay_refused_total malformed_metadata')).toBe(1)
   expect(found.get('flockmq_overlay_refused_total malformed')).toBe(1)

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, expect, test } from 'vitest'
 import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
-import type { HostId } from '../../../../src/base/ids.ts'
+import type { NodeId } from '../../../../src/base/ids.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { Overlay } from '../../../../src/cluster/overlay/index.ts'
 import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
@@ -20,12 +20,12 @@ afterEach(async () => {
 
 /** One node on real loopback sockets. */
 class Node {
-  readonly id: HostId
+  readonly id: NodeId
   readonly underlay: UnderlayDriver
   overlay!: Overlay
 
   constructor(index: number, ports: readonly number[]) {
-    this.id = `h${index}` as HostId
+    this.id = `h${index}` as NodeId
     this.underlay = new UnderlayDriver({
       clusterName: 'test',
       host: '127.0.0.1',
@@ -82,7 +82,7 @@ test('three nodes on loopback replicate members, keys of every size and hints ac
   nodes[2]!.overlay.hints.set('leader', bytes('h1'), 60_000)
   await all((node) => node.members() === 'h0=1 h1=2 h2=1', 'the change is known')
   await all(({ overlay }) => overlay.keys.entries('large/').length === 20, 'the large keys are known')
-  const last = nodes[1]!.overlay.keys.get('h0' as HostId, 'large/19')!
+  const last = nodes[1]!.overlay.keys.get('h0' as NodeId, 'large/19')!
   expect(last.every((byte) => byte === 19) && last.length === 15_000).toBe(true)
   await all(({ overlay }) => overlay.hints.get('leader') !== null, 'the hint is known')
   expect(text(nodes[0]!.overlay.hints.get('leader')!)).toBe('h1')

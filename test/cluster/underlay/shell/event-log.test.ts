@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest'
 import type { Clock } from '../../../../src/base/clock.ts'
-import type { HostId } from '../../../../src/base/ids.ts'
+import type { NodeId } from '../../../../src/base/ids.ts'
 import type { Logger } from '../../../../src/base/logging.ts'
 import type { UnderlayNotice } from '../../../../src/cluster/underlay/contract.ts'
-import type { Address, ClusterId, HostView } from '../../../../src/cluster/underlay/core/index.ts'
+import type { Address, ClusterId, UnderlayMember } from '../../../../src/cluster/underlay/core/index.ts'
 import { MembershipLog } from '../../../../src/cluster/underlay/shell/event-log.ts'
 import { LagMeter } from '../../../../src/cluster/underlay/shell/lag-meter.ts'
 import { World } from '../../../sim/world.ts'
 
-const view = (change: Partial<HostView> = {}): HostView => ({
-  id: 'h2' as HostId,
+const view = (change: Partial<UnderlayMember> = {}): UnderlayMember => ({
+  id: 'h2' as NodeId,
   incarnation: 3,
-  life: 5,
+  generation: 5,
   address: '10.0.0.2:7946' as Address,
   metadata: new Map(),
   state: 'alive',
@@ -28,8 +28,8 @@ function recordingLog(clock: Clock = new World({ seed: 1 }).clock): { lines: str
 
 const contact = '10.0.0.9:7946' as Address
 const [clusterId, into] = ['c1' as ClusterId, 'c2' as ClusterId]
-const h2 = 'h2' as HostId
-const h3 = 'h3' as HostId
+const h2 = 'h2' as NodeId
+const h3 = 'h3' as NodeId
 
 test.each<[UnderlayNotice, string]>([
   [{ type: 'joined', host: view() }, 'info: Node h2 at 10.0.0.2:7946 joined the cluster'],

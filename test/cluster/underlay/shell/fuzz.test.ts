@@ -52,7 +52,7 @@ function packets(victim: RealHost, member: RealHost): () => Uint8Array {
     clusterName: 'test',
     clusterId: victim.node.cluster!.id,
     sender: member.id,
-    life: member.node.self.life,
+    generation: member.node.self.generation,
   })
   const messages = MESSAGES.map(([message]) => encodeMessage(message))
   return () => {
@@ -91,7 +91,7 @@ async function answers(port: number, victim: RealHost, member: RealHost): Promis
     clusterName: 'test',
     clusterId: victim.node.cluster!.id,
     sender: member.id,
-    life: member.node.self.life,
+    generation: member.node.self.generation,
   })
   let answered = false
   socket.on('message', (bytes) => {

@@ -3,7 +3,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
-import type { HostId } from '../../../../src/base/ids.ts'
+import type { NodeId } from '../../../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../../../src/base/logging.ts'
 import type { MetricSink } from '../../../../src/base/metrics.ts'
 import type { UnderlayDriverOptions, UnderlayNotice } from '../../../../src/cluster/underlay/index.ts'
@@ -50,12 +50,12 @@ export class RealCluster {
 }
 
 export class RealHost {
-  id: HostId
+  id: NodeId
   node!: UnderlayDriver
   up = false
   readonly statePath: string
   readonly notices: UnderlayNotice[] = []
-  readonly payloads: { from: HostId; bytes: Uint8Array }[] = []
+  readonly payloads: { from: NodeId; bytes: Uint8Array }[] = []
   readonly fatal: Error[] = []
   readonly lines: string[] = []
   options: Partial<UnderlayDriverOptions>
@@ -63,7 +63,7 @@ export class RealHost {
   before: (node: UnderlayDriver) => void = () => {}
 
   constructor(index: number, statePath: string, options: Partial<UnderlayDriverOptions>) {
-    this.id = `h${index}` as HostId
+    this.id = `h${index}` as NodeId
     this.statePath = statePath
     this.options = options
   }
@@ -107,7 +107,7 @@ export class RealHost {
   /** Empties the node's disk, so that it starts with a new id. */
   wipe(): void {
     rmSync(this.statePath, { force: true })
-    this.id = `${this.id}x` as HostId
+    this.id = `${this.id}x` as NodeId
   }
 
   sees(other: RealHost): string {

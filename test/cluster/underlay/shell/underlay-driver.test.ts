@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import type { HostId } from '../../../../src/base/ids.ts'
+import type { NodeId } from '../../../../src/base/ids.ts'
 import type { Address } from '../../../../src/cluster/underlay/core/index.ts'
 import type { Hello, Packet } from '../../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
@@ -234,7 +234,7 @@ describe.concurrent('addresses', () => {
   })
 })
 
-describe.concurrent('life', () => {
+describe.concurrent('generation', () => {
   test('a clean stop is announced immediately, and leaving is permanent', async () => {
     await using(RealCluster.of(3, star), async (cluster) => {
       await cluster.start()
@@ -245,7 +245,7 @@ describe.concurrent('life', () => {
       expect(first!.lines.at(-1)).toContain('stopped cleanly and is expected to restart')
       const pausedMs = first!.node.stateAgeMs(second!.id)!
       expect(pausedMs).toBeLessThan(first!.node.stateAgeMs(third!.id)!)
-      expect(first!.node.stateAgeMs('unknown' as HostId)).toBeNull()
+      expect(first!.node.stateAgeMs('unknown' as NodeId)).toBeNull()
       await third!.stop('leave')
       expect(first!.node.stateAgeMs(second!.id)).toBeGreaterThan(pausedMs)
       await until(() => first!.sees(third!) === 'left', 'it is known')
@@ -405,7 +405,7 @@ async function listen() {
 
 /** Returns the hello of a node without a cluster. */
 function helloOf(address: Address): Uint8Array {
-  const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'outsider' as HostId, life: 5 })
+  const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'outsider' as NodeId, generation: 5 })
   const hello: Hello = {
     type: 'hello',
     address,
