@@ -19,7 +19,7 @@ const KEPT_BYTES_MAX = 8 * 1024 * 1024
 /** From this size on, {@link BinaryWriter.finish} avoids copying, because large allocations drive garbage collection. */
 const LARGE_BYTES = 16 * 1024
 const NO_BYTES = Buffer.alloc(0)
-const decoder = new TextDecoder('utf-8', { fatal: true })
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** Returns a Buffer that shares its memory with `bytes`. */
 export function asBuffer(bytes: Uint8Array): Buffer {
@@ -358,7 +358,7 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
     return this.#utf8(this.u32())
   }
 
-  /** Reads a string with a varint length, rejecting invalid UTF-8. A leading byte order mark is dropped. */
+  /** Reads a string with a varint length, rejecting invalid UTF-8. A leading U+FEFF is kept, as MQTT requires. */
   strictText(): string {
     return this.#strictUtf8(this.bytes())
   }

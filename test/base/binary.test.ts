@@ -51,3 +51,9 @@ test.each([10, 20_000])('a finished buffer of %i bytes is not changed by later w
   writer.u8(2)
   expect([first.equals(Buffer.alloc(length, 1)), hex(writer.finish())]).toEqual([true, '02'])
 })
+
+test('keeps a leading U+FEFF, which is an ordinary character in MQTT strings', () => {
+  const writer = new BinaryWriter()
+  writer.text('\uFEFFtopic')
+  expect(new BinaryReader(writer.view(), FORMAT).strictText()).toBe('\uFEFFtopic')
+})
