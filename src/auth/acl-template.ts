@@ -51,8 +51,8 @@ export class TopicTemplate {
   }
 
   /**
-   * Substitutes a client's id, user and tenant into the pattern. Returns null for an allow rule if one of them is
-   * unsafe to substitute.
+   * Substitutes a client's id, user and tenant into an ACL topic pattern. If a name is unsafe, as when it contains a
+   * wildcard, an allow rule returns null and a deny rule gets `+` at that level.
    */
   fill(subject: AclSubject, effect: 'allow' | 'deny'): string | null {
     if (this.#fixed !== null) return this.#fixed

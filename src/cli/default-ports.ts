@@ -5,7 +5,7 @@ import { loadFlags } from './load-config.ts'
 import { type NodeFlags, readToken, type Target, targetOf } from './target.ts'
 
 export interface FoundTarget extends Target {
-  /** The URL of the default MQTT listener. Set only if the node was found by its API port. */
+  /** The URL of the default MQTT listener. Set only if the CLI found the node by probing the default API port. */
   defaultMqttUrl?: string
 }
 

@@ -36,7 +36,10 @@ export interface Dist {
    * table may be empty or stale during that time, so QoS 0 publishes wait too.
    */
   isStarting?(tenant: TenantId): boolean
-  /** Invalidates the cached entries that `filter` matches. Call it when the local subscribers of that filter change. */
+  /**
+   * Invalidates the cached match results of all topics that `filter` matches. Call it when the local subscribers of
+   * that filter change.
+   */
   touch(tenant: TenantId, filter: string): void
   /**
    * Adds `bytes` to the size that a cached match result counts against the cache limit, because the caller has stored
@@ -62,8 +65,9 @@ export interface SharedGroup {
 /** Reports which shared subscription groups have a persistent queue, according to this node's route table. */
 export interface GroupQueues {
   /**
-   * Calls `listener` with the incarnation of the group's queue: immediately if there is one, and whenever it changes. Null means
-   * that the queue has ended. Returns a function that stops the calls.
+   * Calls `listener` with the incarnation number of a shared subscription's stored queue: immediately if the queue
+   * exists, and whenever the number changes. Null means that the queue no longer exists. Returns a function that stops
+   * the calls.
    */
   watch(group: SharedGroup, listener: (incarnation: number | null) => void): () => void
 }
@@ -89,8 +93,8 @@ export type Receiver =
   | { kind: 'plugin'; broker: string; receiver: string }
 
 /**
- * A member of a shared group: a node with `count` transient subscribers, or the group's own inbox if it has a
- * persistent member.
+ * A receiver in a shared subscription group. It is either a node with `count` clean-session subscribers, or the group's
+ * stored queue (inbox), which exists if a persistent session is in the group.
  */
 export type GroupMember =
   | { kind: 'node'; node: string; count: number }
@@ -104,7 +108,10 @@ export interface SubscriptionOptions {
   subscriptionId: number
 }
 
-/** The result of a match. Its arrays are never null and never mutated, so entries may share empty ones. */
+/**
+ * The receivers whose subscriptions match one topic. The arrays are never null and never mutated, so results may share
+ * one empty array.
+ */
 export interface TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
@@ -113,7 +120,7 @@ export interface TopicEntry {
    * lists are emptied after the current event loop turn.
    */
   alive: boolean
-  /** One element per node, with the matching filters that the node has subscribers for. */
+  /** The nodes that have matching clean-session subscribers, each with the filters that matched. */
   readonly nodes: readonly MatchedNode[]
   /**
    * The matching persistent sessions, one element per inbox. Overlapping subscriptions are merged (highest QoS, all

@@ -4,8 +4,8 @@ import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 /** An inbox to look up. */
 export interface Lookup extends InboxRef {
   /**
-   * Called just before the inbox's location is read. The result reflects every write that was acknowledged before this
-   * call.
+   * Called just before the query that finds which nodes the inbox's clients are connected to. The query's result
+   * reflects every write that was acknowledged before this call.
    */
   reading(): void
   /**
@@ -17,7 +17,10 @@ export interface Lookup extends InboxRef {
 
 /** Maximum inboxes in one query: about 2 ms of reads on the range leader. */
 const BATCH_MAX = 256
-/** Deadline of one read. A QoS 0 message does not wait long for a range that is electing a leader or has no quorum. */
+/**
+ * Timeout of one query for an inbox's location. It is short, so that a QoS 0 message does not wait long for a range
+ * that is electing a leader or has no quorum.
+ */
 const DEADLINE_MS = 1_000
 
 /**
@@ -57,8 +60,8 @@ export class Locator {
   }
 
   /**
-   * Returns the id of the range that probably contains the key. It only groups lookups into batches: each query is
-   * routed by its key.
+   * Returns the id of the range that probably contains the key. The id is used only to batch lookups, so a stale one is
+   * harmless: each query is still routed by its key.
    */
   #rangeOf(key: Uint8Array): string {
     return this.#ranges.leader(key) === '' ? '' : this.#ranges.locate(key).id

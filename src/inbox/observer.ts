@@ -15,8 +15,8 @@ import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
- * Maximum state machine notifications that are buffered until {@link InboxObserver.start}. A due will that does not fit
- * is retried by its timer.
+ * Maximum notifications from the inbox state machine that are buffered before {@link InboxObserver.start} is called. If
+ * a notification to publish a will is dropped, the will's timer repeats it later.
  */
 const EARLY_MAX = 10_000
 
@@ -24,26 +24,26 @@ type StoredStats = Omit<
   InboxStats,
   'watching' | 'leasesHeld' | 'leaseClosed' | 'selfFenced' | 'fences' | 'fencedSessions'
 >
-/** Records that a will has been published. Never rejects. */
+/** Records in the stored session that its will has been published. The promise never rejects. */
 type Confirm = (key: Uint8Array, number: number) => Promise<void>
 type Claim = Extract<FeedUpdate, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
 /**
- * Receives the effects of applied `inbox` log entries. It passes them to the local feeds and, on the leader, to the
- * will publisher.
+ * Receives notifications from the `inbox` state machine as log entries are applied. It passes them to the feeds, which
+ * read stored queues for this node's clients, and on the leader also to the will publisher.
  */
 export class InboxObserver implements RangeObserver<Effect> {
-  /** Session feeds, by `nameOf(start)`. */
+  /** The readers (feeds) of the stored queues of this node's sessions, by inbox name. */
   readonly feeds = new Map<string, SessionFeed>()
-  /** Group member feeds, by group name. */
+  /** The queue readers (feeds) of this node's shared subscription members, by group name. */
   readonly groups = new Map<string, GroupFeed[]>()
-  /** Shared group feeds, indexed by the member's session. */
+  /** The readers (feeds) of the shared subscription queues that each session on this node consumes, by session. */
   readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
   readonly stored = new InboxUsageTracker()
   /** Wills whose publication is in flight. A will that is not confirmed is published again. */
   readonly wills = new TaskTracker()
-  /** Usage scans in progress. */
+  /** The running background scans that count each tenant's stored sessions and messages. */
   #counts: InboxUsageScan[] = []
   #inserts = 0
   #drops = 0
@@ -59,7 +59,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   #watchServer: FeedWatchServer | null = null
   #publisher: WillPublisher | null = null
   #confirm: Confirm = async () => {}
-  /** Called when a session has been detached. */
+  /** Called with the inbox name when a stored session is no longer attached to a connection. */
   freed: (name: string) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
@@ -72,20 +72,26 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#defer = defer
   }
 
-  /** True if no open range has another replica. Every acknowledged write to them has then been applied here. */
+  /**
+   * True if this node has the only replica of each `inbox` range that is open here. Every acknowledged write to those
+   * ranges has then already been applied on this node.
+   */
   get isOnlyReplica(): boolean {
     return this.#replicated.size === 0
   }
 
-  /** Returns the session feed of exactly this connection, if it is open. */
+  /**
+   * Returns the reader (feed) of a session's stored queue, but only if it is open and belongs to the connection in
+   * `owner`.
+   */
   feedOf(owner: SessionHandle): SessionFeed | undefined {
     const feed = this.feeds.get(nameOf(inboxStart(owner.tenant, owner.inbox)))
     return feed?.owner.connection === owner.connection ? feed : undefined
   }
 
   /**
-   * Wires the observer to the feed scheduler. `confirm` is called for each will that has been published, and `source`
-   * forwards queue updates to other nodes.
+   * Supplies the observer's dependencies: `scheduler` runs the readers of stored queues, `confirm` records that a will
+   * was published, and `source` forwards queue updates to other nodes.
    */
   connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
     this.#scheduler = scheduler
@@ -102,7 +108,7 @@ export class InboxObserver implements RangeObserver<Effect> {
 
   /**
    * Handles a replica that was opened on this node. The range may have changed while the replica was closed, so its
-   * feeds and usage counters are resynchronized.
+   * sessions and messages are counted again and its queue readers resubscribe to updates.
    */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
@@ -126,8 +132,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range merge by adding up the usage counters of both ranges. Rescanning the data instead could see later
-   * log entries and count them twice.
+   * Handles a range merge by adding up both ranges' counts of stored sessions and messages. A new scan of the data
+   * could see the writes of later log entries, which would then be counted twice.
    */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     this.stored.join(left.id, right.id)
@@ -176,7 +182,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     return open.map((bounds) => ({ bounds, reader: this.#readers.get(bounds.id)! }))
   }
 
-  /** Handles an update that another node sent for a local feed. */
+  /** Handles a queue update from a range leader on another node, by passing it to the local reader of that queue. */
   onRemoteUpdate(update: FeedUpdate): void {
     if (update.type === 'tail') {
       const feed = this.feeds.get(update.name)
@@ -187,7 +193,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     else if (update.type !== 'watching' && update.type !== 'lost') this.#apply(update, false)
   }
 
-  /** Counts messages that a feed dropped, such as expired ones. No log entry records these drops. */
+  /**
+   * Counts queued messages that were dropped while being read for delivery, such as expired ones. No log entry records
+   * these drops.
+   */
   countDrops(drops: number): void {
     this.#drops += drops
   }
@@ -225,7 +234,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.stored.close(range.id)
   }
 
-  /** Reconnects the feeds of a range to their source of updates, which is now a local replica or the remote leader. */
+  /**
+   * Resubscribes the feeds (the readers that deliver stored queues to clients) of one range to queue updates. The
+   * updates come from the local replica if there is one, and otherwise from the range leader.
+   */
   #resubscribe(range: RangeDescriptor): void {
     for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
     for (const feeds of [...this.groups.values()]) {
@@ -323,8 +335,9 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Whether a reported attach takes the session away from this connection. A lagging replica or a slow link may report
- * attaches that are older than the connection's own. Earlier releases do not send the attach counter.
+ * Whether a notification that a connection has attached the session means that `owner` was taken over. A lagging
+ * replica or a slow link may deliver notifications from before `owner` attached, which must be ignored. Earlier
+ * releases send no attach counter, so their notifications count as newer.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false
@@ -332,12 +345,12 @@ function displaces({ connection, incarnation, attachment }: Claim, owner: Sessio
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
 }
 
-/** Whether the effect is forwarded to feeds on other nodes. */
+/** Whether this notification from the inbox state machine must also reach queue readers on other nodes. */
 function isForwarded(effect: Effect): effect is ForwardedEffect {
   return effect.type === 'grown' || effect.type === 'assigned' || effect.type === 'attached' || effect.type === 'ended'
 }
 
-/** Returns the shared groups among a session's subscriptions. */
+/** Returns the shared subscription groups that a session belongs to, given its subscriptions. */
 export function groupsOf({ tenant }: InboxKey, subscriptions: readonly InboxSubscription[]): GroupKey[] {
   const groups: GroupKey[] = []
   for (const { filter } of subscriptions) {

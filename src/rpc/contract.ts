@@ -65,7 +65,10 @@ export interface StreamChannel<Request, Chunk> extends ChannelBase {
 export type DiscardReason =
   /** The peer has restarted or was removed. The message may have arrived. */
   | 'incarnation-gone'
-  /** The peer has lost the link's session. The message may have arrived. */
+  /**
+   * The peer no longer has the state that is needed to resume the RPC link after a reconnect. The message may have
+   * arrived.
+   */
   | 'session-lost'
   /** The message was discarded because the local node is shutting down. */
   | 'closed'
@@ -169,7 +172,7 @@ export interface PeerAddress {
 }
 
 export type LinkState =
-  /** Nothing has been sent yet, so there is no connection. */
+  /** No message has been sent on this RPC link yet, so it has not connected. */
   | 'idle'
   | 'connecting'
   | 'open'

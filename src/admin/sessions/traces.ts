@@ -72,7 +72,9 @@ interface NodeEvents {
   lost: number
 }
 
-/** Maximum traces per node, since every event is checked against each running trace. See `#evictFor`. */
+/**
+ * Maximum traces that a node keeps. The limit is low because every client event is checked against each running trace.
+ */
 const TRACES_MAX = 16
 export const TRACE_SECONDS_MAX = 3_600
 /** How long a trace remains readable after it ends. */

@@ -10,7 +10,7 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 import { gateRoutes } from './feature-gates.ts'
 
-/** The admin services behind the range routes. */
+/** The admin services that the HTTP API's range routes call. */
 export interface RangeAdminServices {
   collector: RangeCollector
   balancerAdmin: BalancerAdmin

@@ -5,7 +5,8 @@ import type { ApiRequest, ApiRoute } from '../index.ts'
 const PARAMETERS = {
   spreadPercent: {
     type: 'number',
-    description: 'Only nodes more than this percentage above the mean connection count move clients.',
+    description:
+      'A node moves clients away only if its connection count exceeds the mean by more than this percentage.',
   },
   perSecond: { type: 'number', description: 'Connections that each overloaded node closes per second.' },
 } as const

@@ -62,7 +62,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   readonly #key = randomBytes(32)
   #cancel: () => void = () => {}
 
-  /** @param guard includes the timeout for a webhook call */
+  /** @param guard the options of the circuit breaker, and the timeout for a webhook call */
   constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }, environment?: HttpEnvironment) {
     const { clock, deadlineMs } = guard
     const { headers, callsMax: connectionsMax, url, checkUrl, rememberedMax } = options
@@ -176,8 +176,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const allowed = readCheck(
           await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
         )
-        // An allow decision is cached here for half of `allowedSeconds`, because connections may cache it for the other
-        // half: see #scheduleExpiry.
+        // Cache an allow decision for only half of `allowedSeconds`. Each connection may keep its own copy for the
+        // other half (see #scheduleExpiry), and the total must stay within the limit.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs
         const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs

@@ -93,7 +93,8 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     const { clusterName, hostId, clock, random, port } = this.#options
     const sockets = await bindSockets(ip, port)
     const resolver = new AddressResolver(this.#options, seeds, sockets)
-    // DNS may be slow, so the duplicate id check only resolves the seeds if no peer address is remembered.
+    // To check that no running member has this node's id, contact the peers remembered from the last run. Resolve the
+    // seeds only if there are none, because DNS may be slow.
     const [ownAddress, contacts] = await Promise.all([
       resolver.first(),
       saved.peers.length > 0 ? saved.peers : resolver.seedsWithTimeout(),

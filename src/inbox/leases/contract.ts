@@ -10,7 +10,10 @@ export interface LeasePorts {
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
   /** True if the cluster has never had another node, so that nothing can fence this one. */
   lonely(): boolean
-  /** Whether the feature gate `fast-takeover` is open. */
+  /**
+   * Whether the feature gate `fast-takeover` is enabled. It lets the clean sessions of a crashed node be taken over
+   * before that node's lease expires.
+   */
   fastTakeover(): boolean
   /** Whether the node's host refuses a connection to its RPC port that is opened after this call. */
   refusesConnections(node: string): Promise<boolean>
@@ -30,8 +33,8 @@ export interface Incarnations {
  */
 export interface LeaseWatch {
   /**
-   * Monotonic time from which a lease may be overdue, so that {@link check} must be called before any input is
-   * processed. Infinity if no check is due.
+   * The earliest monotonic time at which one of this node's leases may be overdue for renewal. From then on, a
+   * connection must call {@link check} before it processes input. Infinity if no check is due.
    */
   untilMs: number
   /** Suspends connections whose leases were not renewed in time, and closes those whose leases have ended. */

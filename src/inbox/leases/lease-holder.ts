@@ -43,7 +43,8 @@ const SLEPT_MS = 500
 const FIRST_KEY = new Uint8Array(0)
 
 /**
- * Holds this node's leases. It needs one from every `inbox` range, because its clients' sessions may be in any of them.
+ * Holds this node's node leases: time-limited rights to serve the sessions that an `inbox` range stores. The node needs
+ * one from every `inbox` range, because its clients' sessions may be in any of them.
  */
 export class InboxLeaseHolder implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
@@ -62,16 +63,19 @@ export class InboxLeaseHolder implements LeaseWatch {
   /** All ranges in key order. Empty until they are known. */
   #spans: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
-  /** The incarnation that this node has registered in each range, or null while the `enter` command is in flight. */
+  /**
+   * The incarnation of this node that each range has registered, by range id. Null while the registration (the `enter`
+   * command) is in flight.
+   */
   readonly #entered = new Map<string, number | null>()
   /**
-   * The ranges whose connections are suspended because their lease is overdue. Null after the range boundaries have
-   * changed, when every connection must be checked again.
+   * The ranges whose lease to this node is overdue, so that the clients with sessions in them are suspended. Null after
+   * a split or merge, which forces every connection to be checked again.
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * Key spans that were split or merged while their lease was overdue. Their connections stay suspended until the range
-   * with the same id grants a lease again.
+   * The former descriptors of ranges that were split or merged while this node's lease from them was overdue. Clients
+   * with sessions in those keys stay suspended until the range with the same id grants a lease again.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -120,7 +124,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     if (isSuspended) owner.suspend(true)
   }
 
-  /** Whether the node's process is known to have ended, so that its clean sessions need not wait for a fence. */
+  /**
+   * Whether another node's process is known to have ended. Its clean sessions can then be taken over immediately,
+   * without waiting until its lease expires and it is fenced.
+   */
   async isDead(node: string): Promise<boolean> {
     const { ports } = this.#options
     return ports.fastTakeover() && (await ports.refusesConnections(node))
@@ -180,7 +187,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.owners.settle(this.#ranges, this.incarnation)
   }
 
-  /** Sends `exit` to all ranges if this node holds no more sessions, so that it does not have to be fenced. */
+  /**
+   * Deregisters this node from all `inbox` ranges (the `exit` command) if it has no attached sessions left. The ranges
+   * then need not fence it when its leases expire.
+   */
   async leave(): Promise<void> {
     const ranges = this.#ranges
     this.#ranges = null
@@ -228,10 +238,10 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles ranges that were split or merged while their lease was overdue and their connections were suspended. The
-   * old range may have fenced this node, and only the left range of a split or merge keeps the fencing records. After a
-   * single split or merge, the connections therefore wait for a lease from that range. In every other case nothing can
-   * prove that they still own their sessions, and they are closed.
+   * Handles ranges that were split or merged while this node's lease from them was overdue, with its clients suspended.
+   * The old range may have fenced this node in the meantime, and only the left-hand range of a split or merge keeps the
+   * record of that. After a single split or merge, the clients therefore wait for a lease from the left-hand range.
+   * After more changes, nothing can prove that they still own their sessions, so they are disconnected.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
@@ -270,7 +280,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     else this.#settle()
   }
 
-  /** Updates connections and waiting attaches after leases were granted or lost. */
+  /**
+   * Reacts to granted or lost leases: suspends or resumes connections, and continues the session attaches that were
+   * waiting for a lease.
+   */
   #settle(): void {
     this.#updateSuspended()
     this.#enterHeld()

@@ -29,8 +29,8 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
 }
 
 /**
- * Assigns a shared group's entries to members in queue order, starting with those that other members gave back, until
- * no entry is left or no member has credit.
+ * Assigns the queued messages of a shared subscription to its members, until no message is left or no member can take
+ * more. Messages taken back from an earlier member go first, then new ones in queue order.
  */
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
@@ -40,7 +40,7 @@ export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   place(txn, opened, online)
 }
 
-/** Unordered groups: assigns entries round robin to the members that have credit. */
+/** Assigns the queued messages of an unordered shared subscription round robin to the members that can take more. */
 function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   const { inbox, queue, group } = opened
   if (online.every((member) => capacityOf(opened, member, online.length) <= 0)) return
@@ -53,7 +53,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     group.returned--
     if (assignEntry(txn, opened, member, sequenceOf(key))) left--
   }
-  // Entries that members gave back to the group must all be reassigned before any new entry.
+  // Messages that were taken back from a member must all be reassigned before any new message, to keep the queue order.
   if (group.returned > 0) return
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1
@@ -82,7 +82,10 @@ function isOrdered({ inbox }: GroupContext): boolean {
   return isOrderedGroup(inbox.key)
 }
 
-/** Returns a member's entries to the group, except QoS 2 entries whose delivery has begun. */
+/**
+ * Takes back the messages assigned to a member of a shared subscription, so that other members can get them. QoS 2
+ * messages whose delivery has begun stay with the member.
+ */
 export function returnEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   const ordered = isOrdered(opened)
   for (const { key, sequence, packetId } of assignedTo(txn, opened, member)) {

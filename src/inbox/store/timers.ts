@@ -60,7 +60,10 @@ export function nextIncarnation(txn: InboxTxn): number {
   return incarnation
 }
 
-/** Whether the inbox is still in this range. If not, its timer is only removed from the index. */
+/**
+ * Whether the inbox of a due timer is still in this range. If a split has moved it away, the timer is deleted without
+ * firing.
+ */
 export function isHere(txn: InboxTxn, start: Uint8Array): boolean {
   return within(start, txn.context.boundary)
 }
@@ -81,8 +84,8 @@ export function indexSlice(txn: InboxTxn): 'done' {
 }
 
 /**
- * Returns the writes for a merge: they delete the right range's index and make this range's index rebuild over the new
- * inboxes.
+ * Returns the writes that update the timer indexes when two ranges merge. They delete the right-hand range's index, and
+ * schedule the absorbed inboxes to be added to this range's index.
  */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {
@@ -161,8 +164,8 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
 }
 
 /**
- * Locates the range's time index. Returns null if the range is empty. `head` is null if the index has not been created
- * yet.
+ * Finds the start key and the header record (`head`) of the range's timer index. Returns null if the range is empty.
+ * `head` is null if the index has not been created yet.
  */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
   // The timer index is looked up 50 times per second under load. Try a cached point read first, because opening a

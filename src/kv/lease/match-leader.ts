@@ -3,11 +3,11 @@ import { LeaseGrants } from './grants.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /**
- * The leader's side of match leases for one term. It tracks the index from which each replica may match, and therefore
- * which route mutations may be acknowledged.
+ * The range leader's record of match leases for one Raft term. A match lease lets a replica match publishes against its
+ * local route table for a limited time. The record determines which route changes may be acknowledged.
  *
- * A mutation is acknowledged only when every holder has applied it or has no unexpired lease from before it. So once a
- * SUBACK is sent, no node matches against a table that lacks the route.
+ * A change is acknowledged only when every lease holder has applied it, or has no unexpired lease from before the
+ * change. So once a SUBACK is sent, no node matches against a table that lacks the route.
  */
 export class MatchLeader {
   readonly #grants: LeaseGrants

@@ -43,10 +43,13 @@ import {
 
 export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
 
-/** While this setting exists, no feature gate is enabled automatically. */
+/**
+ * The key of the cluster setting that pauses automatic feature upgrades: while it exists, no feature gate is enabled
+ * automatically.
+ */
 export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
 
-/** The maximum size of a snapshot page, regardless of what the query requests. */
+/** Maximum bytes in one page of a query that reads all cluster metadata, even if the query requests more. */
 const PAGE_BYTES_MAX = 1 << 20
 
 /**

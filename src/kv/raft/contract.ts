@@ -218,7 +218,10 @@ export type Input =
   | { type: 'tick' }
   | { type: 'message'; message: Message }
   | Persisted
-  /** With `early`, {@link Ready.received} reports when a quorum has the entry in memory. */
+  /**
+   * Proposes a log entry. If `early` is set, {@link Ready.received} also reports when a quorum has the entry in memory,
+   * before it is on disk.
+   */
   | { type: 'propose'; data: Uint8Array; context: number; early?: boolean }
   | { type: 'change'; change: ConfigChange; data: Uint8Array; context: number }
   | { type: 'read'; context: number }
@@ -312,8 +315,8 @@ export interface Ready {
   refused: readonly Refused[]
   reads: readonly ReadGrant[]
   /**
-   * A quorum has received all entries up to this index, at least in memory, so they survive the failure of a minority.
-   * 0 if no `early` proposal has made progress.
+   * The highest log index that a quorum has received, at least in memory, so that its entries survive the failure of a
+   * minority. It is reported only for proposals with the `early` flag, and is 0 if none of them has advanced.
    */
   received: number
   /** The new role, term and leader; null if unchanged. */

@@ -1,6 +1,6 @@
 /**
- * Maximum number of ticks for which pending disk writes are tracked separately. Further writes are merged into the last
- * record, which overestimates their age and so is safe.
+ * Maximum number of records of pending disk writes; there is one record per Raft tick. At the limit, new writes join
+ * the newest record. They then look older than they are, so a disk stall is never detected late.
  */
 const TICKS_KEPT_MAX = 64
 
@@ -16,7 +16,7 @@ export class DiskStallTracker {
     this.#tick++
   }
 
-  /** Records the start of a write. `votes` means that it contains a new vote. */
+  /** Records the start of a Raft disk write. `votes` is true if the write persists a new vote. */
   started(write: number, votes = false): void {
     if (votes) this.#vote = write
     const last = this.#pending.at(-1)

@@ -27,20 +27,29 @@ export interface RangeOptions<Command, Response, Query, QueryResult, Effect> {
   applied: AppliedState
   /** Reads the service's whole column family from the engine, without pending writes. */
   stored: Reader
-  /** If null, responses are not persisted, so a command retried after a restart may not get its original response. */
+  /**
+   * Encodes command responses for storage, so that a retried command gets its original response. If null, responses are
+   * not persisted and may be lost in a restart.
+   */
   codec: ResponseCodec | null
   limits?: Partial<StreamLimits>
   /** The stored merge state. Default: no merge in progress. */
   merge?: MergeState
 }
 
-/** The local replica of the right range of a merge, with its log applied and written up to the `freeze` entry. */
+/**
+ * The local replica of the right-hand range in a merge. It has applied and written its log up to the entry that froze
+ * it, so its state no longer changes.
+ */
 export interface FrozenRange {
   readonly applied: AppliedState
   readonly streams: ClientSessions
 }
 
-/** A merge entry without its header fields. */
+/**
+ * A log entry of the range merge protocol, without the header fields that every entry has (logic version, time and
+ * boundary version).
+ */
 export type MergeProposal = WithoutHead<MergeEntry>
 type WithoutHead<Each> = Each extends unknown ? Omit<Each, 'logic' | 'nowMs' | 'epochVersion'> : never
 
@@ -82,17 +91,23 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
   /**
-   * The range descriptors that clients see. They change only after a split's log entry is written, because the new
-   * range is not served before then.
+   * The range descriptors (key boundaries and replicas) against which requests are checked. After a split they change
+   * only once the split is written to the storage engine, because the new range cannot serve requests before then.
    */
   #published: Published
-  /** Descriptor changes to publish once the entry at `index` is written, oldest first. */
+  /**
+   * Changes to the range descriptor that requests do not see yet, oldest first. Each takes effect once the log entry at
+   * its `index` is written to the storage engine.
+   */
   #unpublished: { index: number; published: Published }[] = []
-  /** Reads the keys inside the boundary, including the writes of all applied entries. */
+  /**
+   * Reads the range's keys as of the last applied log entry, including writes that are not yet in the storage engine.
+   */
   #reader: Reader
   #headCache: HeadCachedReader
   /**
-   * Two readers limited to the key boundary that clients see: one that includes pending writes, and one that does not.
+   * Two readers for queries, limited to the key boundaries in `#published`. One also sees writes that are applied but
+   * not yet in the storage engine, and the other does not.
    */
   #publishedReaders: { withPending: Reader; storedOnly: Reader }
   #persistedIndex: number
@@ -124,8 +139,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Whether the next entry may be applied before it is committed. False if that would hide pending writes that queries
-   * can already see.
+   * Whether the next log entry may be applied before it is committed, as a single voter does. Applying early restricts
+   * queries to data already in the storage engine, so it is not allowed while committed writes are still only in
+   * memory.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
@@ -229,10 +245,10 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Applies an entry. Each entry must be applied once, in log order.
+   * Applies a log entry. Each entry must be applied once, in log order.
    *
-   * @param ahead the entry is not committed yet; see {@link mayApplyAhead}
-   * @param right the right range, for a `merge-commit` that {@link takes} effect
+   * @param ahead true if the entry is not committed yet; see {@link mayApplyAhead}
+   * @param right the range to absorb, if the entry is a `merge-commit` for which {@link takes} is true
    */
   apply(entry: Entry<Command>, ahead = false, right: FrozenRange | null = null): ApplyResult<Response, Effect> {
     if (ahead) this.#markAppliedAhead()
@@ -243,8 +259,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // A range frozen for a merge does not even advance its timestamp, so its state is the same however many entries a
-      // replica has applied.
+      // A range that is frozen for a merge rejects the entry and keeps its old timestamp. All replicas thus have
+      // identical state at the merge, even if some have applied more entries since the freeze.
       return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }
     const nowMs = Math.max(entry.nowMs, this.#applied.nowMs)

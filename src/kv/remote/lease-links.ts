@@ -27,7 +27,10 @@ interface LeaseEnvelope {
   message: MatchMessage
 }
 
-/** Transports lease messages, in one frame per node and loop iteration. The lease protocol retries lost requests. */
+/**
+ * Sends and receives lease messages between nodes, batched into one frame per node and event loop turn. Lost messages
+ * are not resent here, because lease holders retry their requests.
+ */
 export class LeaseLinks {
   /** The number of lease messages that could not be sent because the link to the other node rejected them. */
   refused = 0
@@ -48,7 +51,10 @@ export class LeaseLinks {
     })
   }
 
-  /** Registers the receiver for one kind of lease. Messages that arrive earlier are dropped. */
+  /**
+   * Registers the handler for incoming messages about one kind of lease (match or node). Messages that arrive before a
+   * handler is registered are dropped.
+   */
   attach(kind: LeaseKind, receiver: LeaseReceiver): void {
     this.#receivers.set(kind, receiver)
   }

@@ -38,7 +38,10 @@ export interface SnapshotEnd extends InStream {
   chunks: number
   /** The running checksum of the snapshot's last chunk, extended over the final metadata records. */
   checksum: number
-  /** The metadata records that make the range valid. They are written in the last batch. */
+  /**
+   * The range's metadata records, such as its descriptor. The receiver writes them last, because they mark the snapshot
+   * as completely installed.
+   */
   last: readonly { key: Uint8Array; value: Uint8Array }[]
 }
 
@@ -90,7 +93,7 @@ export interface SnapshotLimits {
   keyBytesMax: number
   /** Maximum value size. A value longer than a chunk is reassembled in memory. */
   valueBytesMax: number
-  /** Maximum total size of the final metadata records. */
+  /** Maximum total bytes of the range's metadata records, which the last message of a snapshot carries. */
   lastBytesMax: number
   /** The stream is aborted after this long without a message from the other side. */
   silenceMsMax: number

@@ -24,17 +24,18 @@ export interface ReceiverOptions {
    */
   offer: SnapshotOffer
   /**
-   * The key spans that the replica covered before, including those of an earlier unfinished install. The install clears
-   * them too.
+   * The key spans that the replica covered before this snapshot, including those of an earlier unfinished snapshot.
+   * Their data is deleted when the snapshot is installed.
    */
   boundaries: readonly Bounds[]
   /**
-   * The driver's writes for the first batch: clear the log, keep the term and vote, and reset the commit index to 0.
+   * The Raft state that the driver wants written with the snapshot's first batch. It clears the log, keeps the term and
+   * vote, and resets the commit index to 0.
    */
   firstWrites: readonly FamilyWrite[]
   /**
-   * The driver's writes for the last batch: the term and vote, with the commit index and log start at the snapshot's
-   * position.
+   * The Raft state that the driver wants written with the snapshot's last batch. It keeps the term and vote, and moves
+   * the commit index and the start of the log to the snapshot's index.
    */
   lastWrites: readonly FamilyWrite[]
   limits: SnapshotLimits
@@ -62,7 +63,7 @@ export class SnapshotReceiver {
   readonly #unpacker: Unpacker
   readonly #bounds: Bounds
   readonly #recordBounds: Bounds
-  /** Validated batches that have not been given to the driver yet. */
+  /** Validated write batches of snapshot data that the driver has not yet taken for writing. */
   #batches: Batch[]
   #inFlight = false
   #arrived = 0
@@ -100,7 +101,7 @@ export class SnapshotReceiver {
     return !this.#inFlight
   }
 
-  /** Returns the time since the last message or completed write. */
+  /** Returns the ms since the snapshot transfer last made progress, by a received message or a completed write. */
   silentMs(nowMs: number): number {
     return nowMs - this.#lastActivityMs
   }
@@ -197,7 +198,7 @@ export class SnapshotReceiver {
     if (end.chunks !== this.#arrived) return `not all ${end.chunks} chunks arrived`
     if (end.checksum !== checksumOfLast(end.last, this.#sum, this.#options.checksum))
       return 'the end message has a wrong checksum'
-    if (!this.#unpacker.whole) return 'the data ends in the middle of a pair'
+    if (!this.#unpacker.whole) return 'the data ends in the middle of a key-value pair'
     const problem = this.#checkLast(end)
     if (problem !== null) return problem
     this.#end = end

@@ -9,7 +9,7 @@ export interface WriteBatch {
   raft: Write[]
   meta: Write[]
   data: Write[]
-  /** The column family of each slice of `data`. */
+  /** Maps index intervals of this batch's `data` writes to the column family that they are written to. */
   families: { family: Family; from: number; until: number }[]
   /** Writes that create or destroy whole replicas. They are placed after all other writes of the batch. */
   last: FamilyWrite[]
@@ -20,13 +20,13 @@ export interface WriteBatch {
    * engine.
    */
   urgent: boolean
-  /** Whether the batch is large enough to start as soon as the one in flight completes. */
+  /** True if this write batch is already so large that it should be written as soon as the previous batch completes. */
   batchFull: boolean
   /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
   /**
-   * Notifications and responses for applied entries whose writes are now readable. All observers are notified before
-   * any response is sent.
+   * The callbacks for applied log entries whose writes have become readable. Each notifies the range's observer and
+   * then responds to the caller. All notifications run before the first response.
    */
   completions: Completion[]
 }

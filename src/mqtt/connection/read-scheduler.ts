@@ -109,8 +109,8 @@ export interface Resumable {
   /** True until the connection's CONNECT has been accepted. */
   readonly isConnecting?: boolean
   /**
-   * Set if resuming this connection continues in promise callbacks, whose time the scheduler cannot measure. No further
-   * new connection then runs in the same event loop turn.
+   * True if this connection does part of its work in promise callbacks, whose duration the scheduler cannot measure.
+   * After resuming it, the scheduler therefore starts no other new connection in the same event loop turn.
    */
   readonly continuesAsync?: true
   resume(): void

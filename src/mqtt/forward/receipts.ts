@@ -5,7 +5,10 @@ import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 const RECEIPT_MS_MAX = 500
 
 export interface ReceiptPorts {
-  /** False if the node is gone, its link is broken, or messages are queued behind a full link. */
+  /**
+   * Whether messages to the node are being sent without delay. False if the node is gone, its link is broken, or the
+   * link's buffer is full.
+   */
   isFlowing(node: string): boolean
   /**
    * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
@@ -17,17 +20,21 @@ export interface ReceiptPorts {
 }
 
 /**
- * Confirms that a node has handed the messages sent to it to its subscribers. A PUBACK waits for this, so that a message
- * published after the PUBACK cannot overtake by taking another path through the cluster.
+ * Obtains confirmation that another node has handed forwarded messages to its subscribers. A PUBACK waits for this.
+ * Otherwise a message published after the PUBACK could overtake the earlier one on another path through the cluster.
  *
- * One empty batch per node and event loop turn follows the messages on the same link, and its response is the receipt.
- * Publishers do not wait for a lagging node until it responds in time again, so a stalled node delays them only once.
+ * Once per node and event loop turn, an empty batch follows the messages on the same ordered link, and the response to
+ * it is the receipt. After a node misses the deadline, publishers stop waiting for it until it responds in time again,
+ * so a stalled node delays them only once.
  */
 export class Receipts implements DeliveryReceipts {
   readonly #ports: ReceiptPorts
   readonly #emptyBatch: Uint8Array
   #waiting = new Map<string, ((error: null) => void)[]>()
-  /** Lagging nodes, and whether a probe is in flight to them. */
+  /**
+   * The nodes that did not confirm a batch in time. The value is true while a request is in flight that tests whether
+   * the node has recovered.
+   */
   readonly #lagging = new Map<string, boolean>()
 
   /** @param incarnation this node's incarnation */

@@ -14,7 +14,10 @@ import { type Handle, lastRead, shutDown, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024
-/** After a failed write, at most this many reads empty the kernel's receive buffer: 8 MiB, above Linux's default limit. */
+/**
+ * Maximum reads that drain a socket's remaining input after a write has failed. They cover 8 MiB, which is more than
+ * Linux's default limit for a receive buffer.
+ */
 const FINAL_READS_MAX = 128
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
 

@@ -26,27 +26,34 @@ export interface GroupDeliveryParts {
 }
 
 /**
- * `taken`: a member or its node has the message. `inbox`: the caller must write it to the group's inbox. `nobody`: the
- * group has no members.
+ * The result of offering a message to a shared subscription group.
+ * - `taken`: a member or its node has the message.
+ * - `inbox`: the caller must write it to the group's stored queue.
+ * - `nobody`: the group has no members.
  */
 export type GroupOutcome = 'taken' | 'inbox' | 'nobody'
 
-/** Registers an operation that the publisher's acknowledgement waits for, and returns its completion callback. */
+/**
+ * Makes the PUBACK or PUBREC to the publisher wait for one more asynchronous operation. Returns the callback to call
+ * when that operation ends.
+ */
 type Expect = () => (error: Error | null) => void
 
 const late = new Publication()
 
 /**
- * Chooses the member of a shared group that gets a message, on this node or another.
+ * Chooses which member of a shared subscription group gets a message. The member may be on any node.
  *
- * If the group has a queue, the queue takes every message and assigns it to a connected member, persistent or clean.
- * The rules below apply to groups without a queue, and to all groups until every node supports clean members of queues.
+ * If the group has a stored queue (its inbox), the queue takes every message and assigns it to a connected member,
+ * persistent or clean. The rules below apply to groups without a queue. They also apply to all groups until every node
+ * runs a release in which clean sessions can consume from such a queue.
  *
- * Unordered groups prefer a local member with capacity. Unless `groupStrategy` is `local`, they do so only for this
- * node's share of the messages. Otherwise QoS 0 goes to a node chosen by its last known capacity. QoS 1 and 2 go to the
- * group's inbox if it has one, and are otherwise offered to one node after another.
+ * An unordered group (`$share`) first tries a member on this node that has capacity. Unless `groupStrategy` is `local`,
+ * it does so only for a fraction of the messages, equal to this node's fraction of the members. Of the remaining
+ * messages, QoS 0 goes to a node chosen by its last known capacity. QoS 1 and 2 go to the group's queue if it has one,
+ * and are otherwise offered to one node after another.
  *
- * Ordered groups choose by rendezvous hashing of the publisher over all members, regardless of capacity.
+ * An ordered group (`$oshare`) chooses by rendezvous hashing of the publisher over all members, regardless of capacity.
  */
 export class GroupDelivery {
   readonly #parts: GroupDeliveryParts
@@ -75,7 +82,8 @@ export class GroupDelivery {
     const local = table.group(tenant, group.group, group.filter, group.ordered)
     if (group.ordered) return this.#deliverOrdered(tenant, publication, group, local, expect)
     if (others === null || !group.members.some((member) => member.kind === 'node' && member.node !== node)) {
-      // Prefer a connected local member with capacity. The group's inbox takes the rest.
+      // Prefer a connected member on this node that has capacity. If there is none, the message goes to the group's
+      // stored queue, if it has one.
       return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
     }
     const isTurn = this.#parts.settings.of(tenant).groupStrategy === 'local' || this.#isLocalTurn(group)
@@ -96,7 +104,10 @@ export class GroupDelivery {
     return 'taken'
   }
 
-  /** Returns true at random, with a probability equal to this node's share of the group's members. */
+  /**
+   * Decides at random whether a member on this node should get the next message of a shared subscription. The
+   * probability is the fraction of the group's members that are on this node.
+   */
   #isLocalTurn({ members }: MatchedGroup): boolean {
     let [here, all] = [0, 0]
     for (const member of members) {
@@ -131,7 +142,10 @@ export class GroupDelivery {
     return 'taken'
   }
 
-  /** True if the node is gone or has no active member, although its route has not been updated yet. */
+  /**
+   * True if a node that the route table still lists for a shared subscription cannot take messages, because it is gone
+   * or has no active group member.
+   */
   #isIdle(node: string, local: LocalGroup | undefined): boolean {
     if (node !== this.#parts.node) return this.#parts.others?.isGone(node) ?? false
     return local === undefined || activeMemberCount(local) === 0

@@ -24,7 +24,10 @@ import { OutboundAliases } from './topic-alias.ts'
 export interface PacketTarget {
   readonly buffer: Buffer | null
   reserve(size: number): number
-  /** True if `size` more bytes would exceed `max` and the client has not read the earlier output. */
+  /**
+   * Whether the write buffer is too full for `size` more bytes: it would exceed `max` bytes, and the client has not
+   * read the earlier output.
+   */
   isFull(size: number, max: number): boolean
   /** Called when the connection's write buffer has free space again. Set only while a message waits for space. */
   onRoom: (() => void) | null
@@ -67,7 +70,10 @@ export interface OutboundOptions {
   sent?: (packet: SentPacket) => void
 }
 
-/** In a persistent session, the first packet id that the session's own queue does not use. See `FeedEntry.packetId`. */
+/**
+ * Packet ids below this value are reserved for a persistent session's own stored queue, and all its other messages use
+ * ids from here up. See `FeedEntry.packetId`.
+ */
 const OTHER_IDS = 32_768
 
 /**
@@ -149,16 +155,16 @@ export class Outbound {
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // A clean session gets stored messages only from the queue of a shared subscription, so its map of them is
-    // allocated lazily.
+    // The map of unacknowledged stored messages is allocated lazily for a clean session, which needs it only if it
+    // consumes the stored queue of a shared subscription.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
   }
 
   /**
-   * Allocates packet ids for messages from the queues of shared subscriptions. Such a queue stores the id before the
-   * message is sent, and frees it once the message is removed.
+   * The packet id allocator that this connection offers to the stored queues of shared subscriptions. Such a queue
+   * persists a message's id before the message is sent, and frees the id once the message is removed.
    */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
@@ -307,8 +313,8 @@ export class Outbound {
   }
 
   /**
-   * Handles a PUBREC and sends PUBREL, for an inbox entry only after the PUBREC is committed. Returns false for an
-   * unknown packet id.
+   * Handles a PUBREC and sends the PUBREL. For a message from a stored queue, the PUBREL waits until the receipt of the
+   * PUBREC is committed through Raft. Returns false for an unknown packet id.
    */
   onPubrec(id: number, failed: boolean): boolean {
     if (id === this.#timedId) this.#timed()
@@ -377,8 +383,8 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // The queue of a shared subscription stores the packet id and may retransmit with it after a crash, so the id stays
-    // reserved until that queue frees it.
+    // Keep the packet id reserved until the shared subscription's queue has removed the message. That queue has stored
+    // the id, and may retransmit the message with it after a crash.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()
@@ -397,8 +403,8 @@ export class Outbound {
   }
 
   #hold(feed: Feed, entry: FeedEntry): void {
-    // The client may have received this entry under this id on an earlier connection, so no other message may use the
-    // id.
+    // Reserve the packet id of this waiting message. The client may have received the message under that id on an
+    // earlier connection, so no other message may use it.
     if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
     this.#held.push({ feed, entry })
     this.#options.target.onRoom = this.#resume

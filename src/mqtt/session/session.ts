@@ -317,8 +317,8 @@ export class Session {
 }
 
 /**
- * Strips a CONNECT packet down to the fields that an open session needs. The rest can be a megabyte and is not counted
- * against any memory limit.
+ * Strips a CONNECT packet down to the fields that an open session needs. Keeping the other fields, such as the will and
+ * the password, could hold a megabyte per connection outside every memory limit.
  */
 function stripConnect(connect: Connect): Connect {
   const { userProperties: _, authenticationData: __, ...properties } = connect.properties

@@ -44,8 +44,8 @@ export class StoredSubscriptions {
       // A subscription that existed before stays in the stored session, marked pending, so that the client's next
       // connection adds it to the routing table again.
       if (outcome === 'replaced') return failureReason(error)
-      // Remove the filter from the stored session again. If the client has reconnected meanwhile, this call fails, the
-      // filter stays, and the new connection adds it to the routing table.
+      // Adding the route failed, so undo the subscription in the stored session. If the client has reconnected
+      // meanwhile, the undo fails: the filter stays, and the new connection adds its route.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)
@@ -69,8 +69,8 @@ export class StoredSubscriptions {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // Mark the filter pending before removing its route, so that a client that reconnects in between restores the
-    // route.
+    // First mark the stored subscription as pending, which means that its route may be missing. A client that
+    // reconnects before the removal is complete then adds the route again.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

@@ -32,7 +32,10 @@ interface SubscribingClient extends Client {
   step(input: Extract<Input, { type: 'subscribe' | 'subscribed' | 'unsubscribed' }>): void
 }
 
-/** The flow control of a connection, as SUBSCRIBE and UNSUBSCRIBE need it. */
+/**
+ * The connection's backpressure controls that SUBSCRIBE and UNSUBSCRIBE use: pausing reads, and counting the filters in
+ * progress.
+ */
 interface SubscribeFlowControl extends ReadControl, RequestLimit {
   readonly paused: boolean
   subscribeBegan(filters: number): void
@@ -158,7 +161,7 @@ export class SubscriptionHandler {
     reportDenied(events, client, denied)
     this.subscriptions.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
       log.warn({ err: error, tenant, clientId }, 'Closing connection: could not remove a denied subscription')
-      // The subscriptions are checked again when the client reconnects.
+      // Disconnect the client, because its subscriptions are checked against the ACL again when it reconnects.
       void client.disconnect(
         REASON.SERVER_UNAVAILABLE,
         'A subscription that is no longer authorized could not be removed',
@@ -166,7 +169,10 @@ export class SubscriptionHandler {
     })
   }
 
-  /** Checks the client again if the ACL changed after version `generation`, while an authorized request was in progress. */
+  /**
+   * Checks the client's subscriptions again if the ACL has changed since version `generation`. This covers a change
+   * between the authorization of a request and its completion.
+   */
   enforceAclSince(generation: number): void {
     if (generation !== this.#services.auth.generation) this.enforceAcl()
   }

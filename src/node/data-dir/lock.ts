@@ -182,7 +182,10 @@ function inUse(directory: string): BrokerError {
   )
 }
 
-/** Only one process at a time may remove a stale pid file, or the second would remove the first one's new file. */
+/**
+ * Replaces a stale pid file with this process's own. A second lock file admits only one process at a time, because
+ * otherwise one process could delete the pid file that another has just created.
+ */
 function replaceStale(directory: string, own: LockHolder): void {
   refuseIfHeld(directory, own)
   if (!createExclusive(directory, TAKEOVER_FILE, own)) {
@@ -204,7 +207,8 @@ function replaceStale(directory: string, own: LockHolder): void {
 
 function refuseIfHeld(directory: string, own: LockHolder): void {
   const holder = readFile(directory, LOCK_FILE)
-  // The process in the pid file used the kernel lock, which this process now holds, so that process has exited.
+  // The pid file is stale: its writer held the kernel file lock, and this process could only get that lock because the
+  // writer has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
   if (holder && isAlive(holder)) throw inUse(directory)
   const age = holder === null ? ageMs(join(directory, LOCK_FILE)) : Number.POSITIVE_INFINITY

@@ -409,7 +409,7 @@ describe('the receiver aborts', () => {
     const sum = sumOf(half)
     receiver.receive({ ...chunk, bytes: half, checksum: sum }, 0)
     receiver.receive({ ...end, chunks: 1, checksum: checksumOfLast(LAST, sum, checksum) }, 0)
-    expect(receiver.reason).toContain('in the middle of a pair')
+    expect(receiver.reason).toContain('in the middle of a key-value pair')
   })
 
   test('at oversized final records', () => {

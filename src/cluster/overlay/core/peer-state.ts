@@ -21,7 +21,7 @@ export interface Source {
   readonly host: NodeId
   readonly generation: number
   readonly sourceId: number
-  /** The node's entries. The map has no gaps: it reflects every write up to its version. */
+  /** The key-value entries that the node publishes. The map reflects every write up to its version, without gaps. */
   readonly entries: VersionedMap
   readonly position: Position
   /** The number of gossip rounds in which the latest version of these entries will still be announced. */
@@ -39,10 +39,11 @@ export interface Change {
 export type Rejection = 'stale' | 'gap' | 'refused'
 
 /**
- * The local copy of the entries of another node's process.
+ * This node's copy of the key-value entries that one process of another node publishes through gossip.
  *
- * A copy that missed a purged tombstone cannot know which keys were deleted. It then resynchronizes all entries into a
- * second map, and swaps that in once it has reached the sender's version. Only the complete map is read and forwarded.
+ * If a tombstone was purged before this copy received it, the copy cannot know which key was deleted. It then fetches
+ * all entries again into a second map, which replaces the first once it has reached the sender's version. Only the
+ * complete map is read and forwarded.
  */
 export class PeerState implements Source {
   readonly host: NodeId
@@ -51,8 +52,8 @@ export class PeerState implements Source {
   entries = new VersionedMap()
   rounds = 0
   /**
-   * The highest version of this node's entries that has been requested from a peer. It starts at 1, so that a new
-   * node's entries are requested. The request is not repeated to another peer before `requestedUntilMs`.
+   * The highest version of this copy's entries that has been requested from a peer. No other peer is asked for it
+   * before `requestedUntilMs`. It starts at 1, so that the entries of a newly seen node are requested.
    */
   requestedVersion = 1
   requestedUntilMs = 0
@@ -70,7 +71,10 @@ export class PeerState implements Source {
     return { sourceId, version: this.#resync.entries.version, resetTo: this.#resync.entries.purgedVersion }
   }
 
-  /** Applies a delta and returns the visible changes. There are none while a resynchronization is incomplete. */
+  /**
+   * Applies a batch of gossiped changes (a delta) to this copy, and returns the keys that changed for readers. While
+   * all entries are being fetched again, readers keep the old copy, so no changes are returned.
+   */
   apply(delta: Delta): Change[] | Rejection {
     if (delta.last > Math.max(this.entries.version, this.position.version) + VERSION_LEAP_MAX) return 'refused'
     const resync = this.#resync
@@ -103,7 +107,10 @@ export class PeerState implements Source {
     return this.#finishResync()
   }
 
-  /** Swaps in the resynchronized entries if they are complete, and returns the differences. */
+  /**
+   * Finishes fetching all of a node's gossiped entries again: if the new copy is complete, it replaces the old one.
+   * Returns the keys that differ between the two.
+   */
   #finishResync(): Change[] {
     const { entries, target } = this.#resync!
     if (entries.version < target) return []
@@ -122,8 +129,8 @@ export class PeerState implements Source {
 }
 
 /**
- * Builds a delta with the entries that are newer than the peer's version in `position`. Returns null if there is
- * nothing that the peer can use.
+ * Builds a gossip delta: the entries that a peer lacks, given the version that it has reported in `position`. Returns
+ * null if there is nothing that the peer can use.
  */
 export function makeDelta(source: Source, position: Position, bytesMax: number): Delta | null {
   const { host, generation } = source
@@ -145,7 +152,10 @@ export function makeDelta(source: Source, position: Position, bytesMax: number):
   return to === from ? null : { type: 'delta', host, generation, from, to, last, purgedVersion, entries }
 }
 
-/** Adds the delta's new entries to `entries`. */
+/**
+ * Merges a gossip delta into `entries`, skipping the versions that it already has. Returns the changes, or why the
+ * delta was rejected.
+ */
 function extend(entries: VersionedMap, delta: Delta): Change[] | Rejection {
   if (delta.from > entries.version) return 'gap'
   if (delta.to <= entries.version) return 'stale'

@@ -37,7 +37,10 @@ export interface SwimOptions {
   leaveMs: number
   /** Time limit for a TCP exchange. */
   exchangeTimeoutMs: number
-  /** A step that runs later than this counts as a local stall, and the delay is not held against other members. */
+  /**
+   * If the SWIM state machine runs more than this many ms late, this node assumes that it was stalled itself. It
+   * extends its probe and suspicion timeouts, so that it does not wrongly suspect other members.
+   */
   stallToleranceMs: number
   /** Each multiple of this much event loop lag raises the local health score by 1. */
   lagPerHealthMs: number

@@ -5,9 +5,12 @@ import type { Packet } from './message.ts'
 /** The inputs of the SWIM state machine. */
 export type SwimInput =
   | Command
-  /** A datagram from our cluster. */
+  /** A UDP gossip packet from a node of this cluster. */
   | { type: 'packet'; from: Address; packet: Packet }
-  /** A TCP request. The response appears in `answers` with the same `request` number. */
+  /**
+   * A gossip request that arrived over TCP. The state machine puts its response in its `answers` output, under the same
+   * `request` number.
+   */
   | { type: 'request'; request: number; packet: Packet }
   /** The response to a TCP exchange, or null if it failed. */
   | { type: 'exchanged'; exchange: number; packet: Packet | null }

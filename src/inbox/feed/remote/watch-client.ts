@@ -5,16 +5,19 @@ import type { InboxRanges, RunningFeed } from '../types.ts'
 import { FEED, WATCH } from './channels.ts'
 import { FEED_UPDATE_FORMAT, type FeedUpdate, readFeedUpdates, type WatchRequest, WatchRequestWriter } from './codec.ts'
 
-/** A feed that can receive its updates from another node. */
+/** A feed (the reader that delivers a stored queue to a client) that can get its queue updates from another node. */
 export interface WatchingFeed extends RunningFeed {
   readonly key: Uint8Array
-  /** The connection id for a group member's feed, or '' for a session's own queue. */
+  /**
+   * Identifies this reader to the range leader: the connection id if it reads a shared subscription's queue, or '' if
+   * it reads the session's own queue.
+   */
   readonly watchedAs: string
   /** True if this feed gets its queue updates from a range leader on another node, instead of from a local replica. */
   remote: boolean
   /**
-   * Called once the subscription to queue updates is active. The feed must then query the queue state, to catch up on
-   * updates that it missed.
+   * Called once the range leader has started sending updates about the queue. The queue's reader must then query the
+   * queue state, to catch up on the updates that it missed.
    */
   resync(): void
 }
@@ -23,16 +26,16 @@ export interface FeedWatchClientOptions {
   peers: Peers
   ranges: InboxRanges
   clock: Clock
-  /** Called for each update to a local feed's inbox. */
+  /** Called for each queue update that a range leader sends for a queue that this node reads. */
   onUpdate: (update: FeedUpdate) => void
-  /** Called after the last update of a chunk. */
+  /** Called after all queue updates in one chunk of the RPC stream have been passed to `onUpdate`. */
   done: () => void
 }
 
-/** A feed's subscription to updates from another node. */
+/** The subscription of one queue reader (feed) to updates from a range leader on another node. */
 interface Watch {
   feed: WatchingFeed
-  /** The node that sends the feed's queue updates, or null while the range leader is being looked up. */
+  /** The node that sends queue updates for this subscription, or null while the range leader is being looked up. */
   source: Source | null
   finding: boolean
 }
@@ -47,26 +50,32 @@ interface Source {
 
 /** Flow control window of the stream from one node. */
 const CREDIT_BYTES = 4 * 1024 * 1024
-/** A stream is closed after this much silence. The leader sends a heartbeat every second. */
+/**
+ * A stream of queue updates from a range leader is closed after this many ms without data. The leader sends a heartbeat
+ * every second.
+ */
 const IDLE_MS = 4_000
 /**
- * Delay in ms before a feed that has lost its update stream looks up the range leader: for the first attempt, and for
- * later ones.
+ * Delays in ms before the range leader is looked up after a stream of queue updates was lost: FIND_MS for the first
+ * attempt, and FIND_RETRY_MS for later ones.
  */
 const FIND_MS = 50
 const FIND_RETRY_MS = 500
-/** A batch of requests is sent before the end of the event loop turn once it reaches this size. */
+/** Requests to a range leader are batched until the end of the event loop turn, or until they reach this many bytes. */
 const BATCH_BYTES = 256 * 1024
 
 /**
- * Subscribes the feeds that have no local replica to updates from their range leaders. If a leader's stream breaks or
- * it loses leadership, a read finds the new leader.
+ * Fetches queue updates from range leaders on other nodes, for the queue readers (feeds) whose range has no replica on
+ * this node. If a leader's stream breaks or it loses leadership, a query to the range finds the new leader.
  */
 export class FeedWatchClient {
   readonly #options: FeedWatchClientOptions
   readonly #sources = new Map<NodeId, Source>()
   readonly #watches = new Map<WatchingFeed, Watch>()
-  /** Watches by inbox name and connection, for dispatching updates. */
+  /**
+   * The subscriptions to remote queue updates, by inbox name and connection id. Used to find the recipient of an
+   * incoming update.
+   */
   readonly #named = new Map<string, Watch>()
   readonly #unwatch: () => void
   #number = 0
@@ -80,7 +89,7 @@ export class FeedWatchClient {
     })
   }
 
-  /** Number of feeds without a local replica. */
+  /** Number of queue readers (feeds) on this node that get their updates from another node. */
   get count(): number {
     return this.#watches.size
   }
@@ -106,7 +115,10 @@ export class FeedWatchClient {
     this.#write(source, { type: 'unwatch', name: feed.name, connection: feed.watchedAs })
   }
 
-  /** Raises the flow control limit: the range leader may send the feed's queue entries up to this sequence number. */
+  /**
+   * Raises the flow control limit of one queue reader: the range leader may send it messages up to the sequence number
+   * `upTo`.
+   */
   limit({ feed, upTo }: { feed: WatchingFeed; upTo: number }): void {
     const source = this.#watches.get(feed)?.source ?? null
     if (source !== null) this.#write(source, { type: 'limit', name: feed.name, upTo })

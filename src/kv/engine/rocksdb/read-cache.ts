@@ -31,7 +31,10 @@ interface Entry {
   key: Uint8Array
   /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
-  /** The sequence number of the last deleteRange that was checked and found not to cover this cache entry's key. */
+  /**
+   * The number of the latest key range deletion (`deleteRange`) that this cache entry is known to have survived. Only
+   * later deletions must still be checked against its key.
+   */
   range: number
   /** True while a write to this cached key is in flight. `next` then holds the value being written. */
   changing: boolean
@@ -46,7 +49,7 @@ export class ReadCache {
     for (const [family, share] of SHARES) this.#families.set(family, new FamilyCache(bytesMax * share))
   }
 
-  /** Returns a family's cache, or undefined if that family is not cached. */
+  /** Returns the read cache of a column family, or undefined if that family is not cached. */
   of(family: Family): FamilyCache | undefined {
     return this.#families.get(family)
   }
@@ -82,19 +85,22 @@ export class FamilyCache {
    */
   #youngBytes = 0
   readonly #slab = new Slab()
-  /** The most recent deleteRanges, oldest first. The last one has the sequence number {@link #range}. */
+  /**
+   * The most recent deletions of key ranges (`deleteRange`), oldest first. They are numbered consecutively, and the
+   * last one has the number {@link #range}.
+   */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
   /** The cache entries whose keys are being changed by the writes in flight. */
   #changing: Entry[] = []
   /**
-   * The deleteRanges in flight. While there are any, the order of writes matters, so cache entries for written keys are
-   * dropped instead of updated.
+   * The deletions of key ranges (`deleteRange`) in flight. While there are any, a key's final value depends on the
+   * order of the writes, so a write drops the key's cache entry instead of updating it.
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
   /**
-   * A hash table that marks the keys with a write in flight. A slot equals the current write's number if that write may
-   * affect a key with that hash.
+   * A hash table with which the read cache recognizes keys that are being written. Each write in flight stores the
+   * current `#writeNumber` in the slot for its key's hash.
    */
   readonly #touched = new Uint32Array(TOUCHED)
   #writeNumber = 1
@@ -191,7 +197,10 @@ export class FamilyCache {
     this.#rotate()
   }
 
-  /** Adds the bytes to the cache's size, and copies them if they would otherwise keep a larger buffer alive. */
+  /**
+   * Prepares a key or value for storage in the read cache: counts its size, and returns a copy if the original would
+   * keep a larger buffer alive.
+   */
   #retain(bytes: Uint8Array): Uint8Array {
     this.#youngBytes += bytes.length
     const isWhole = bytes.length > SLAB_PART_BYTES_MAX && bytes.buffer.byteLength - bytes.length <= SPARE_BYTES_MAX

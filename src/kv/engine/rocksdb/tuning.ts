@@ -48,13 +48,15 @@ const SHARES: Record<Family | typeof INTERNAL_FAMILY, { memtable: number; cache:
 }
 
 /**
- * The families that use universal compaction. Inboxes grow everywhere at once, so every flush overlaps all existing
- * files, and leveled compaction stalls while it merges gigabytes. Universal compaction does not, and reclaims drained
- * queues just as fast, but may temporarily need twice the family's space. The binding fixes the number of runs at four,
- * so write amplification depends only on the flush size: see docs/deployment.md.
+ * The column families that use RocksDB's universal compaction instead of leveled compaction.
  *
- * Each range keeps about 16 MiB of Raft log. With leveled compaction, entries reached the compressed levels just before
- * being deleted, which cost a seventh of the CPU of three stores (benchmark: `ranges throughput`).
+ * `inbox`: writes are spread over all keys, so every flush overlaps all existing files, and leveled compaction stalls
+ * while it merges gigabytes. Universal compaction does not stall and reclaims drained queues just as fast, but may
+ * temporarily need twice the family's space. The Node.js binding fixes the number of sorted runs at four, so write
+ * amplification depends only on the flush size: see docs/deployment.md.
+ *
+ * `raft`: each range keeps about 16 MiB of log. Leveled compaction compressed entries just before they were deleted,
+ * which cost a seventh of the CPU of three stores (benchmark: `ranges throughput`).
  */
 const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft'])
 

@@ -13,7 +13,10 @@ import { encodeState, stateKey, tombstoneKey } from '../replica/raft-schema.ts'
 import type { RangeLog } from '../replica/range-log.ts'
 import { uninitializedRecord } from '../replica/uninitialized-replica.ts'
 
-/** Creates the receiver for a snapshot that replaces the replica's data in `boundaries` and restarts its log. */
+/**
+ * Creates the receiver for a Raft snapshot. Installing the snapshot deletes the replica's old data in the key spans
+ * `boundaries`, and restarts its log at the snapshot's index.
+ */
 export function receiverOf(
   offer: SnapshotOffer,
   log: RangeLog,
@@ -41,7 +44,10 @@ export function receiverOf(
   })
 }
 
-/** Returns the writes that destroy a replica's metadata and log, leaving `gone` as its tombstone (none if null). */
+/**
+ * Returns the writes that delete a replica's metadata and Raft log. Unless the `gone` argument is null, it is stored as
+ * a tombstone that records the removal.
+ */
 export function destroyReplicaWrites(
   service: ServiceName,
   range: string,

@@ -5,7 +5,10 @@ import type { SnapshotMessage } from '../../snapshot/index.ts'
 /** A message between stores. It may be lost, delayed or duplicated. */
 export type Packet =
   | { type: 'raft'; range: string; message: Message }
-  /** Asks for the range's descriptor, because the sender has no such replica or its replica receives no messages. */
+  /**
+   * Requests a range's descriptor from another store. It is sent when the sender gets a message for a replica that it
+   * does not have, or when its replica receives no messages.
+   */
   | { type: 'descriptor-request'; range: string; replica: ReplicaId }
   /** Carries a range's descriptor, so that the recipient can create its replica. */
   | { type: 'descriptor'; descriptor: RangeDescriptor }
@@ -39,7 +42,10 @@ export interface MergeRequest {
   /** The id of the right-hand range of the merge. */
   range: string
   left: string
-  /** The right-hand range's boundary version. The merge request applies only to this version. */
+  /**
+   * The version of the right-hand range's key boundaries, which each split or merge increases. The merge request is
+   * valid only while the range has this version.
+   */
   version: number
   /** The stores that hold the replicas of both ranges. */
   stores: readonly string[]
@@ -53,8 +59,9 @@ export interface MergeResponse {
   right: string
   version: number
   /**
-   * - `frozen`: the range was frozen by the entry at `index`, which all its replicas have persisted.
-   * - `thawed`: this attempt can no longer freeze the range.
+   * The right-hand range's response to a merge request.
+   * - `frozen`: the log entry at `index` has frozen the range, and all its replicas have persisted that entry.
+   * - `thawed`: the range is not frozen for this merge attempt, and the attempt can no longer freeze it.
    * - `refused`: see `reason`.
    */
   state: 'frozen' | 'thawed' | 'refused'

@@ -9,7 +9,7 @@ import { LINGER_MS } from '../socket-transport.ts'
 
 export const KIND = {
   DATA: 0,
-  /** Returns a number of bytes (u32 LE) to the sender's window. */
+  /** A flow control frame. Its payload (u32 LE) is the number of additional bytes that the other side may send. */
   CREDIT: 1,
   /** No more data follows. The payload is an error code, if there was an error. */
   END: 2,
@@ -22,18 +22,21 @@ export const KIND = {
 export const PAYLOAD_BYTES_MAX = 32 * 1024
 export const WINDOW_BYTES = 128 * 1024
 /**
- * Charged to the window for each frame in addition to its payload. It approximates the memory overhead of buffering a
- * frame.
+ * The bytes that each frame uses of a stream's flow control window, in addition to its payload. It approximates the
+ * memory overhead of buffering a frame.
  */
 const FRAME_COST_BYTES = 128
 
-/** The part of the multiplexed channel that one of its streams needs in order to send frames. */
+/** The interface through which a stream sends frames over the pipe that all streams share. */
 export interface Carrier {
   readonly clock: Clock
   defer(callback: () => void): void
   /** Copies `source[start, end)` into a frame. */
   put(id: number, kind: number, source?: Buffer, start?: number, end?: number): void
-  /** Whether the pipe has buffer space. If not, {@link Stream.pump} is called once it has. */
+  /**
+   * Whether the pipe between the node and its TLS child process has buffer space. If not, {@link Stream.pump} is called
+   * once it has.
+   */
   hasCapacity(stream: Stream): boolean
   forget(stream: Stream): void
 }
@@ -45,17 +48,23 @@ export class Stream implements Transport {
   onData: (buffer: Buffer) => void = nothing
   onClose: (error: Error | null) => void = nothing
   onDrain: () => void = nothing
-  /** Called when the other end has ended and all its data is delivered. If null, the stream closes at that point. */
+  /**
+   * Called when the remote side has ended the stream and all its data has been delivered. If no callback is set, the
+   * stream is closed instead.
+   */
   onEnd: (() => void) | null = null
   writableBytes = 0
   readonly id: number
   readonly #carrier: Carrier
   readonly #released: () => void
   #windowBytes = WINDOW_BYTES
-  /** Bytes that were delivered and not yet credited back to the sender's window. */
+  /**
+   * Bytes that were passed to the reader but not yet reported in a CREDIT frame, which lets the other side send that
+   * much again.
+   */
   #uncreditedBytes = 0
   readonly #unsent = new Fifo<Buffer>()
-  /** Bytes of the first unsent buffer that were already sent. */
+  /** The offset in the first queued output buffer up to which its bytes have been sent. */
   #sentBytes = 0
   readonly #held = new Fifo<Buffer>()
   #paused = false
@@ -90,7 +99,8 @@ export class Stream implements Transport {
 
   resume(): void {
     this.#paused = false
-    // Defer delivery, so that the caller first handles the input that it has buffered.
+    // Deliver the input that arrived during the pause asynchronously, so that the caller of `resume` can first process
+    // the older input in its own buffer.
     if (this.#held.length > 0 || this.#other === 'ending') this.#carrier.defer(() => this.#flow())
   }
 
