@@ -15,8 +15,8 @@ export interface ClockCheckpoint extends ClockState, MachineTime {}
 /** Interval at which a running node saves its cluster time to disk. */
 export const CHECKPOINT_MS = 10_000
 /**
- * Maximum number of earlier machine boots for which the offset between cluster time and the wall clock is kept, for
- * displaying old timestamps.
+ * Maximum number of saved offsets between cluster time and the wall clock, one per earlier boot of the machine. They
+ * are used to display old timestamps as wall clock times.
  */
 const OFFSETS_MAX = 32
 

@@ -26,8 +26,9 @@ export interface ConfigRequest {
   environment: Environment
   machine: Machine
   /**
-   * For commands that only talk to a running node: the keys that they read, as prefixes. Variables and secret files of other
-   * keys need not be available to the operator, and the rules for starting a node are not checked.
+   * If set, only the configuration keys with these prefixes are resolved. CLI commands that only talk to a running node
+   * use it, so that they work without the environment variables and secret files of other keys. The checks for starting
+   * a node are skipped too.
    */
   only?: readonly string[] | undefined
 }
@@ -50,8 +51,8 @@ export interface InspectedConfig extends LoadedConfig {
 }
 
 /**
- * Default number of TLS offload processes: one for the reconnects after the node starts, and one for later connection
- * storms.
+ * Default number of child processes that handle TLS connections. One takes the clients that reconnect after the node
+ * starts, and the other takes later bursts of connections.
  */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'

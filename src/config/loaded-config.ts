@@ -5,7 +5,7 @@ export interface LoadedConfig {
   config: Config
   /** Source of every value, by its dotted key. */
   origins: Map<string, Source>
-  /** Keys whose value came from a file and is never printed. */
+  /** The configuration keys whose values were read from secret files. Those values are never printed. */
   hidden: ReadonlySet<string>
   /** One line for each setting that is valid but probably not what the operator meant. */
   warnings: string[]

@@ -32,7 +32,7 @@ export class DistClient implements Dist {
   readonly #barrier: MatchBarrier | null
   readonly #changed: RouteChanged
 
-  /** @param barrier null on a standalone node, whose route table is always complete */
+  /** @param barrier makes a route change wait until the other nodes have applied it; null on a standalone node */
   constructor(ranges: RouteRanges, table: RouteTable, barrier: MatchBarrier | null, changed: RouteChanged = () => {}) {
     this.#changed = changed
     this.#ranges = ranges

@@ -12,7 +12,10 @@ import { inboxStart } from './store/schema.ts'
 
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
 
-/** Delivers a QoS 0 message without a log entry. Returns the result, or null if `later` will be called with it. */
+/**
+ * Delivers a QoS 0 message to one session without writing it to the Raft log. Returns the result if it is known
+ * immediately. Otherwise returns null and passes the result to the callback `later`.
+ */
 export type DeliverQos0 = (
   target: InsertTarget,
   later: (error: Error | null, result: InsertResult | null) => void,
@@ -21,7 +24,7 @@ export type DeliverQos0 = (
 /** The interface through which QoS 1 and 2 messages are proposed to the Raft log of their inbox. */
 export interface InsertLog {
   mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
-  /** Called after the publisher was notified that the message could not be stored. */
+  /** Called if a message could not be stored in an inbox, after the publisher has been notified of the failure. */
   failed?(tenant: TenantId, message: Message, error: Error): void
 }
 
@@ -62,8 +65,8 @@ export function insertAll(
 }
 
 /**
- * Returns proposal options that call `received` once a quorum of replicas has received the message for every QoS 1 and
- * 2 target.
+ * Returns the Raft proposal options for inserting one message into several inboxes. They call `received` once, when
+ * each QoS 1 and 2 insert has reached a quorum of its range's replicas.
  */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
@@ -111,9 +114,9 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of inserting one message into several inboxes. The pending count starts one too high, so that it
- * cannot reach zero before all inserts have started. The first error fails the whole insert immediately: other ranges
- * may be slow, and later publishes must not overtake the failed one.
+ * Collects the results of inserting one message into several inboxes. The count of pending inserts includes one extra
+ * until all have started, so that it cannot reach zero early. The first error is reported immediately, without waiting
+ * for slower ranges, so that later publishes cannot overtake the failed one.
  */
 class PendingInsert {
   readonly #results: InsertResult[]

@@ -12,7 +12,7 @@ const HEAP_SHARE_MAX = 0.75
 /** V8's largest default for a semi-space in the supported Node versions. */
 const SEMI_SPACE_DEFAULT_MAX = 64 * MIB
 
-/** The heap use above which this process refuses new connections. */
+/** Returns the heap usage in bytes above which this process refuses new connections. */
 export function heapBytesMax(): number {
   const flags = `${process.env.NODE_OPTIONS ?? ''} ${process.execArgv.join(' ')}`
   return HEAP_SHARE_MAX * oldGenerationBytesMax(getHeapStatistics().heap_size_limit, flags)

@@ -16,7 +16,7 @@ export class LineWriter implements MetricSink {
   #text = ''
   #lines = 0
 
-  /** @param tags added to every line */
+  /** @param tags the InfluxDB tags that are added to every line */
   constructor(tags: MetricLabels, nowMs: number) {
     this.#tags = tagsOf(tags)
     this.#end = ` ${nowMs}000000\n`

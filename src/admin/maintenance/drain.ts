@@ -14,7 +14,10 @@ export interface DrainInfo {
   connections: number
   /** The number of ranges whose Raft leadership the draining node has yet to transfer. */
   leaders: number
-  /** Ranges (at most 10) that lose their quorum if this node and all other drained nodes stop. Absent from older nodes. */
+  /**
+   * The ids of up to 10 ranges that would lose their quorum if this node and all other drained nodes stopped. Nodes of
+   * older releases omit this field.
+   */
   quorumAtRisk?: string[] | undefined
 }
 

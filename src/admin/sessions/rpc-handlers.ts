@@ -26,7 +26,10 @@ export type SessionRpcRequest =
   | { ask: 'subscribers'; tenant: TenantId; filters: string[]; limit: number }
   | { ask: 'session-unsubscribe'; tenant: TenantId; client: string; filter: string }
 
-/** The response to each request. A null value means that the client is not connected to that node. */
+/**
+ * The response type of each session request between nodes. A null field means that the client is not connected to the
+ * queried node.
+ */
 export interface SessionRpcResponses {
   tenants: TenantPage
   sessions: OpenPage

@@ -85,7 +85,8 @@ export class TunnelAgent extends HttpsProxyAgent<string> {
     const connecting = new AbortController()
     const cancel = this.#clock.after(this.#deadlineMs, () => connecting.abort())
     this.#connecting.add(connecting)
-    // `super.connect` opens the socket synchronously, so the signal applies to this connection only.
+    // `connectOpts` is shared by all connections of the agent. Setting the abort signal there is safe, because
+    // `super.connect` reads it synchronously.
     Object.assign(this.connectOpts, { signal: connecting.signal })
     try {
       return await super.connect(request, options)

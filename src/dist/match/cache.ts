@@ -30,20 +30,21 @@ export class MatchCache {
   #lastEntries: Map<string, CachedTopic> | null = null
   #bytes = 0
   #count = 0
-  /** The CLOCK ring of all entries. Null marks a free slot. */
+  /** All cache entries, in the circular list that the CLOCK eviction algorithm scans. Null marks a free slot. */
   readonly #ring: (CachedTopic | null)[] = []
   readonly #freeSlots: number[] = []
   #hand = 0
   readonly #found: number[] = []
   readonly #defer: (work: () => void) => void
   /**
-   * Entries invalidated in this event loop turn. They are emptied later, because a delivery may still be using them.
+   * The cache entries that were invalidated in this event loop turn. Their lists of receivers are emptied after the
+   * turn, because a delivery may still be iterating over them.
    */
   #ended: CachedTopic[] = []
 
   /**
-   * @param bytesMax approximate size limit for all entries
-   * @param defer runs work after the current task
+   * @param bytesMax approximate size limit in bytes for all cache entries together
+   * @param defer schedules a function to run after the current event loop task
    */
   constructor(levels: Interner, bytesMax: number, defer: (work: () => void) => void) {
     this.#defer = defer
@@ -111,8 +112,8 @@ export class MatchCache {
   }
 
   /**
-   * Adds `bytes` to the accounted size of an entry. With thousands of subscribers, the derived data dominates that
-   * size. An entry is charged at most a quarter of the cache, so that a topic with a million subscribers still stays
+   * Adds `bytes` to the size that a cache entry is charged, to account for delivery data that the router has attached
+   * to it. An entry is charged at most a quarter of the cache, so that a topic with a million subscribers still stays
    * cached.
    */
   addCost(entry: CachedTopic, bytes: number): void {
@@ -149,7 +150,7 @@ export class MatchCache {
     return count
   }
 
-  /** Removes all entries. */
+  /** Empties the match cache. */
   clear(): void {
     for (const entry of this.#ring) if (entry !== null) this.#remove(entry)
   }
@@ -181,7 +182,8 @@ export class MatchCache {
 
   #end(entry: CachedTopic): void {
     entry.alive = false
-    // Drop the derived data, so that a caller holding the stale entry does not keep connections in memory.
+    // Drop the delivery data that the router attached to the entry. It refers to client connections, which a caller
+    // that still holds the stale entry would otherwise keep in memory.
     entry.derived = null
     if (this.#ended.push(entry) > 1) return
     this.#defer(() => {

@@ -10,8 +10,8 @@ const LIST = 0
 /** Field of a route record: the interned name of the receiver (a node, inbox, plugin's receiver or group member). */
 const NAME = 1
 /**
- * Field of a route record: the interned name of the shared group or plugin, with the kind of receiver in the low 3
- * bits.
+ * Index of the route record field that packs two values: the kind of receiver (a KIND_ constant) in the low 3 bits, and
+ * the interned name of its shared group or plugin above them.
  */
 const KIND = 2
 /**
@@ -33,7 +33,7 @@ export const KIND_INBOX = 1
 export const KIND_PLUGIN = 2
 export const KIND_GROUP_NODE = 3
 export const KIND_GROUP_INBOX = 4
-/** Added to the receiver kind of a shared group's route if the group is ordered (`$oshare`). */
+/** The offset that is added to a route's KIND_ constant to mark its shared subscription as ordered (`$oshare`). */
 const ORDERED = 2
 const KIND_BITS = 3
 const KIND_MASK = 7
@@ -79,7 +79,10 @@ export class RouteLists {
     return 0
   }
 
-  /** Prepends a route to `list`, whose current first route is `head`. Returns the new head. */
+  /**
+   * Adds a route for `receiver` to the front of a filter's route list, whose first route is currently `head`. Returns
+   * the new route's id, which is the new head.
+   */
   add(list: number, head: number, receiver: Receiver): number {
     const id = this.#records.alloc()
     const owner = ownerOf(receiver)
@@ -93,7 +96,10 @@ export class RouteLists {
     return id
   }
 
-  /** Updates the non-key fields of a route. Returns true if that changes match results. */
+  /**
+   * Updates an existing route's options, incarnation and load stamp. Returns true if the update changes what a topic
+   * match returns.
+   */
   update(id: number, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const detail = detailOf(receiver) | 0
     const high = Math.floor(incarnation / 0x1_0000_0000)
@@ -125,7 +131,7 @@ export class RouteLists {
     return this.#records.get(id, NEXT)
   }
 
-  /** Returns the list that contains the route, or 0 if `id` is not in use. */
+  /** Returns the id of the per-filter route list that contains route `id`, or 0 if there is no such route. */
   list(id: number): number {
     return this.#records.get(id, NAME) === 0 ? 0 : this.#records.get(id, LIST)
   }
@@ -134,7 +140,10 @@ export class RouteLists {
     return this.#records.get(id, STAMP)
   }
 
-  /** Returns one of the KIND_ constants. Ordered and unordered groups have the same kind. */
+  /**
+   * Returns what kind of receiver a route delivers to, as a KIND_ constant: a node, an inbox, a shared group member or
+   * a plugin. The result does not distinguish ordered from unordered shared groups.
+   */
   kind(id: number): number {
     const kind = this.#records.get(id, KIND) & KIND_MASK
     return kind > KIND_GROUP_INBOX ? kind - ORDERED : kind
@@ -197,7 +206,10 @@ function hashOf(list: number, name: number, kind: number): number {
   return mix(mix(list, name), kind)
 }
 
-/** Whether match results include the route's incarnation (version) number for this kind of receiver. */
+/**
+ * Whether a topic match reports the route's version (its incarnation) for this kind of receiver. It does for inboxes
+ * and plugins, and not for nodes.
+ */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN
 }

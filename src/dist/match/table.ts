@@ -25,7 +25,10 @@ export interface RouteTableOptions {
 const SLICE_MS = 10
 /** Number of routes processed between two clock reads. */
 const ROUTES_PER_CLOCK_READ = 128
-/** Maximum routes scanned per call when searching for a few of them (about 1 ms). */
+/**
+ * Maximum number of routes that one call examines when it searches the table, for example for a node's old routes. That
+ * takes about 1 ms.
+ */
 const ROUTES_SCANNED_MAX = 20_000
 
 type TableStats = Omit<DistStats, 'publishesWaiting' | 'publishesWaited' | 'publishesRefused'>
@@ -34,11 +37,11 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * The sequence number of this load of a range, which is stamped on each route it finds. A route inside the range that
-   * has a lower stamp is no longer in storage.
+   * A counter value that identifies this load of the range from storage. Every route that the load finds is stamped
+   * with it, so a route within the range that has a lower stamp no longer exists in storage.
    */
   stamp: number
-  /** The next key to load, or null once the range is fully loaded. */
+  /** The storage key at which loading the range's routes continues, or null once all are loaded. */
   next: Uint8Array | null
 }
 
@@ -59,9 +62,12 @@ export class RouteTable implements RangeObserver<RouteChange> {
   readonly #ranges = new Map<string, OpenRange>()
   #stamp = 0
   #loading: OpenRange[] = []
-  /** True while the trie may contain routes of a closed range. */
+  /** True while the trie may still contain the routes of a range whose local replica has been closed. */
   #hasClosedRangeRoutes = false
-  /** True while routes of a closed range may lie within a range that has opened since. */
+  /**
+   * True if a range has been opened while routes of a closed range were still in the trie. Some routes within the new
+   * range's keys may then no longer exist in storage.
+   */
   #mayHaveStaleRoutes = false
   /** The route id at which the scan for stale routes continues, or 0 if no scan is in progress. */
   #sweep = 0
@@ -109,7 +115,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     }
   }
 
-  /** Yields to the event loop. */
+  /** Resolves after the event loop has had a turn to handle pending I/O. */
   yieldToEventLoop(): Promise<void> {
     return new Promise((resolve) => this.#options.defer(resolve))
   }
@@ -156,7 +162,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     else this.#load(child)
   }
 
-  /** Keeps the loaded routes after a merge. If either side was not fully loaded, the merged range is loaded again. */
+  /**
+   * Handles a range merge. If the routes of both ranges are fully loaded, they stay in memory. Otherwise the merged
+   * range is loaded again from storage.
+   */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     const into = this.#ranges.get(left.id)
     const from = this.#ranges.get(right.id)

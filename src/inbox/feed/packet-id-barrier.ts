@@ -27,7 +27,10 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
     this.#opening.add(feed)
   }
 
-  /** Marks a feed as open, after it has pushed its resumed deliveries. */
+  /**
+   * Marks a shared subscription feed as open. Call it after the feed has resent its unacknowledged messages, whose
+   * packet ids are then known to be in use.
+   */
   opened(feed: Feed): void {
     this.#opening.delete(feed)
     this.#run()
@@ -38,7 +41,10 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
     this.opened(feed)
   }
 
-  /** Runs `work` once all feeds are open. Callbacks run in the order of the calls. */
+  /**
+   * Runs `work` once all shared subscription feeds of the connection are open, so that it can allocate packet ids
+   * safely. Callbacks run in the order in which they were added.
+   */
   whenOpen(work: () => void): void {
     this.#waiting.push(work)
     this.#run()

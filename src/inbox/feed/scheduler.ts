@@ -14,22 +14,29 @@ export interface FeedSchedulerOptions {
   /** Host id of this node. */
   node: string
   nodeIncarnation: () => number
-  /** The node's lease, which must be valid before any message is pushed to a client. */
+  /** This node's lease to serve persistent sessions. No message is pushed to a client unless the lease is valid. */
   lease: LeaseWatch
-  /** Reports entries that expired before they were sent. */
+  /** Reports the number of a session's queued messages that expired before they were sent. */
   expired: (key: InboxKey, count: number) => void
-  /** Reports QoS 0 messages that a feed still held when it closed. */
+  /**
+   * Reports the number of QoS 0 messages that were dropped because they were still waiting in memory when their
+   * session's feed closed.
+   */
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
   /**
-   * Adjusts the count of shared group feeds that have closed but whose closing is not committed to the Raft log yet.
+   * Adds `count`, which may be negative, to the number of shared subscription feeds that are still closing: they have
+   * stopped locally, but their close command is not committed yet.
    */
   countClosing: (count: number) => void
   /** Whether the connection has an open feed for the group. */
   isMember: (group: string, connection: string) => boolean
-  /** Whether a local replica contains the inbox. */
+  /** Whether this node has a replica of the range that holds the inbox with this key. */
   covers: (key: Uint8Array) => boolean
-  /** Supplies updates to feeds without a local replica. Null on a standalone node. */
+  /**
+   * Fetches queue updates from other nodes, for sessions whose range has no replica on this node. Null on a standalone
+   * node.
+   */
   watches: FeedWatchClient | null
 }
 
@@ -37,10 +44,16 @@ export interface FeedSchedulerOptions {
 const TRIM_MS = 100
 /** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
-/** Memory limit, shared by all feeds, for buffered entries that wait for credit. */
+/**
+ * Memory limit in bytes, shared by all feeds of the node, for queue entries that are buffered until their client can
+ * accept more messages.
+ */
 const AHEAD_BYTES = 32 * 1024 * 1024
 
-/** Schedules all feeds of the node with one deferred callback and one timer, however many feeds there are. */
+/**
+ * Schedules the work of all feeds on this node. A feed pushes the entries of one stored queue to a client. All feeds
+ * share one deferred callback and one timer.
+ */
 export class FeedScheduler {
   readonly ranges: InboxRanges
   readonly pages: QueueReadScheduler
@@ -82,7 +95,10 @@ export class FeedScheduler {
     feed.resync()
   }
 
-  /** Allows the range leader on another node to send the feed's queue entries up to this sequence number. */
+  /**
+   * Grants flow control credit to a range leader on another node: it may send the session's queue entries up to the
+   * sequence number `upTo`.
+   */
   allow(feed: WatchingFeed, upTo: number): void {
     this.#options.watches?.limit({ feed, upTo })
   }

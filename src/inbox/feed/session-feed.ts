@@ -1,9 +1,9 @@
 /**
- * Pushes one session's queue to its owner.
+ * A session feed reads the stored queue of one persistent session and pushes its entries to the client's connection.
  *
- * Hot path: an entry that was just applied on this node goes to the sink as the object that the state machine created,
- * without a storage read. Acknowledgements are collected as numbers in an array until the next trim (bench:
- * `persistent`, online).
+ * Hot path: an entry that was just applied on this node is passed on as the object that the state machine created,
+ * without a storage read. Acknowledged sequence numbers are collected in an array, and one trim command then deletes
+ * their entries (benchmark: `persistent`, online).
  */
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
@@ -19,12 +19,18 @@ import type { FeedScheduler } from './scheduler.ts'
 
 export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 
-/** Limits of one read from the stored queue. */
+/** Maximum number of entries and of bytes in one read from a session's stored queue. */
 const PAGE_ENTRIES = 256
 const PAGE_BYTES = 1024 * 1024
-/** Maximum entries that are buffered while the client has no credit, which saves reading them from storage. */
+/**
+ * Maximum number of new queue entries that a feed keeps in memory while its client cannot accept more messages.
+ * Buffering them avoids reading them from storage later.
+ */
 const AHEAD_ENTRIES = 1_024
-/** How many entries a remote leader may push beyond those already sent to the client. */
+/**
+ * Flow control window for a range leader on another node: how many queue entries it may send to this node beyond those
+ * already sent to the client.
+ */
 const PUSHED_ENTRIES = 512
 
 export class SessionFeed implements Feed, WatchingFeed {
@@ -39,21 +45,30 @@ export class SessionFeed implements Feed, WatchingFeed {
   #state: 'opening' | 'open' | 'closed' = 'opening'
   #lookahead = 1
   #queuesQos0 = false
-  /** The next sequence to push, and the highest sequence known to exist. */
+  /**
+   * `#next` is the sequence number of the next queue entry to push to the client. `#tail` is that of the last entry
+   * known to be in the queue.
+   */
   #next = 1
   #tail = 0
-  /** The highest sequence number that the replicated queue state allows this feed to push: see `QueueState.window`. */
+  /**
+   * The send window: the highest sequence number that this feed may push to the client. It is replicated as
+   * `QueueState.window`.
+   */
   #window = 0
   /**
-   * How many entries the send window was last extended by. It starts small, because most new sessions receive few
-   * messages.
+   * The number of entries by which the send window (`#window`) was last extended. It starts small, because most new
+   * sessions receive few messages.
    */
   #width = 0
   #floor = 1
   #sentUpTo = 0
   readonly #ahead = new Fifo<Grown>()
   #reading = false
-  /** The highest sequence number that this feed has allowed a range leader on another node to send. */
+  /**
+   * The highest sequence number of a queue entry that the range leader on another node may send to this feed (flow
+   * control).
+   */
   #allowed = 0
   /** Size in bytes of each unacknowledged entry, in ascending order of sequence. */
   readonly #outstanding = new Map<number, number>()
@@ -63,7 +78,10 @@ export class SessionFeed implements Feed, WatchingFeed {
   #trim: TrimCommand | null = null
   #trimFailed = false
   #trims = 0
-  /** Serial number of the last committed trim command, which deletes acknowledged entries. */
+  /**
+   * Serial number of the last trim command that was committed. A trim command deletes acknowledged entries from the
+   * session's queue.
+   */
   trimmed = 0
   #batch: FeedEntry[] = []
   /** QoS 0 messages that wait for earlier queue entries to be pushed, or null if there are none. */
@@ -85,7 +103,10 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#sink = sink
   }
 
-  /** Whether a QoS 0 message may bypass the queue, which requires that no queued QoS 0 message could be overtaken. */
+  /**
+   * Whether a new QoS 0 message may be delivered directly instead of through the stored queue. It may not if it could
+   * overtake a QoS 0 message in that queue.
+   */
   get acceptsQos0(): boolean {
     return this.#state !== 'closed' && (!this.#queuesQos0 || this.#next > this.#tail)
   }
@@ -94,7 +115,10 @@ export class SessionFeed implements Feed, WatchingFeed {
     return this.#state === 'open'
   }
 
-  /** The serial number of the trim command that will delete all queue entries acknowledged so far. */
+  /**
+   * The serial number of the trim command (a deletion of acknowledged queue entries) that covers every acknowledgement
+   * so far. That command may not have been sent yet.
+   */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
   }
@@ -104,8 +128,9 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Queries the queue state. Called at the start, and whenever updates may have been missed. With `here`, the query
-   * goes to the local replica, which may not have applied the attach yet.
+   * Queries the state of the session's queue. Called when the feed opens, and whenever it may have missed updates. If
+   * `here` is true, the local replica is asked first, and the leader only if that replica does not know this connection
+   * as the session's owner yet.
    */
   resync(here = !this.remote): void {
     if (this.#state === 'closed') return
@@ -134,7 +159,8 @@ export class SessionFeed implements Feed, WatchingFeed {
         this.lost('taken-over')
         return done(conflict(this.owner))
       }
-      // Retry: the client sends PUBREC only once, and would wait for PUBREL indefinitely.
+      // If storing the PUBREC failed, retry. The client sends PUBREC only once, and would otherwise wait for PUBREL
+      // indefinitely.
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
@@ -166,13 +192,13 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence } = effect.entry
     if (sequence <= this.#tail || !this.#isOwn(effect.incarnation)) return
     this.#tail = sequence
-    // An entry that does not fit in the buffer is read from storage later, even if the entries around it are buffered.
+    // Keep the entry in memory if the buffer has space. Otherwise it is read from storage when its turn comes.
     if (this.#ahead.length < AHEAD_ENTRIES && this.#scheduler.reserve(effect.bytes)) this.#ahead.push(effect)
   }
 
   /**
-   * Handles a remote range leader's notice that the queue has grown to `sequence`. The entries were not included, so
-   * they must be read from storage.
+   * Handles a message from the range leader on another node that the queue's last sequence number is now `sequence`.
+   * The message does not contain the new entries, so the feed reads them from storage.
    */
   tailIs(sequence: number, incarnation: number | undefined): void {
     if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
@@ -202,7 +228,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     }
     if (this.#state !== 'open') return
     this.#pump()
-    // QoS 0 does not wait for a client that has used up its credit, unless the queue may hold earlier QoS 0 messages.
+    // Release the QoS 0 messages that wait behind queue entries. If the client cannot accept more queue entries,
+    // release them all, unless they could overtake QoS 0 messages stored in the queue.
     this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
     this.#deliver()
     if (this.remote) this.#allow()
@@ -220,16 +247,17 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Whether a queue update belongs to this session. A late update may belong to the client id's previous session, which
-   * used the same sequence numbers. Earlier releases send no incarnation.
+   * Whether a queue update is for this session, judged by the session's incarnation. A delayed update may be for the
+   * client's previous session, which used the same sequence numbers. Updates from earlier releases carry no incarnation
+   * and are accepted.
    */
   #isOwn(incarnation: number | undefined): boolean {
     return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
   /**
-   * Raises the flow control limit of the remote range leader, keeping it just ahead of the entries that the client has
-   * consumed.
+   * Grants flow control credit to the range leader on another node, so that it may send up to {@link PUSHED_ENTRIES}
+   * queue entries more than the client has been sent.
    */
   #allow(): void {
     const upTo = this.#next - 1 + PUSHED_ENTRIES
@@ -251,8 +279,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // A lagging replica may have reported old queue entries as new. Discard the buffered copies and read them again,
-    // since they may already have been sent or acknowledged.
+    // Discard the buffered entries that the stored state records as already sent. A lagging replica may have reported
+    // them as new although the client has acknowledged them.
     this.#forget(response.sentUpTo)
     this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
@@ -275,7 +303,8 @@ export class SessionFeed implements Feed, WatchingFeed {
       this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // Extend the send window well before it runs out, so that delivery never waits for a Raft commit.
+    // The send window is the highest sequence number that may be pushed, and extending it takes a Raft commit. Extend
+    // it early, so that delivery does not have to wait for that commit.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -297,8 +326,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // A retained message queued by SUBSCRIBE is pushed even if it has expired, because the connection is waiting for
-    // it. The connection then drops it.
+    // Expired messages are skipped, except a retained message that a SUBSCRIBE queued (`standing`). The connection
+    // waits for that entry, so it is pushed anyway and the connection drops it.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
@@ -328,8 +357,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Reads the next page of the stored queue. Its size depends on how many more messages the client can accept when the
-   * read starts.
+   * Reads the next page of entries from the stored queue. The page size depends on how many more messages the client
+   * can accept at that moment.
    */
   #read(done: () => void): number {
     if (this.#state !== 'open') return 0
@@ -381,8 +410,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // When the feed closes, an earlier trim command may still be in flight. If it fails, its entries stay in the queue,
-    // so this trim must not declare them acknowledged through `floor`.
+    // `floor` declares that all entries below it are acknowledged and deleted. When the feed closes, an earlier trim
+    // command may still be in flight and may fail, so `floor` must not pass that command's first entry.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',
@@ -436,7 +465,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Discards the buffered entries up to `upTo`, which may have been dropped or changed. They are read again if needed.
+   * Discards the in-memory copies of the queue entries up to the sequence number `upTo`, because the stored entries may
+   * have been deleted or changed. They are read from storage again if needed.
    */
   #forget(upTo: number): void {
     for (let first = this.#ahead.peek(); first !== undefined && first.entry.sequence <= upTo; ) {

@@ -12,7 +12,7 @@ export interface InboxLeaseGrantorOptions {
   clock: Clock
   defer: (callback: () => void) => void
   log: Logger
-  /** Removes the routes of a fenced node: see `WillPublisher`. */
+  /** Removes the subscription routes of a node that was fenced, up to the given incarnation. See `WillPublisher`. */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /**
    * Whether the feature gate `fast-takeover` is open, which allows a silent node to be fenced early while a client
@@ -27,11 +27,11 @@ interface Leadership {
   readonly takeovers: Takeovers
   ready: boolean
   version: number
-  /** Fence commands in flight. */
+  /** The commands to fence a node that this leader has proposed and that have not completed yet. */
   readonly proposed: Set<string>
   /**
-   * The fenced nodes whose routes must still be removed, and up to which incarnation. Only the first range of the key
-   * space tracks this.
+   * The fenced nodes whose subscription routes have yet to be removed, each with its highest fenced incarnation. Only
+   * the leader of the first `inbox` range does this cleanup.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
@@ -62,7 +62,10 @@ export class InboxLeaseGrantor {
     this.#polledMs = options.clock.monotonic()
   }
 
-  /** The hook through which the store reports its `inbox` replicas. */
+  /**
+   * The callback through which the store registers each local `inbox` replica. It returns the handlers for that
+   * replica's leader changes, splits and merges.
+   */
   readonly watch: WatchReplicas = (watched) => {
     const replica: Replica = { watched, led: null }
     this.#replicas.set(watched.id, replica)
@@ -129,7 +132,7 @@ export class InboxLeaseGrantor {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
       this.#syncReplica(replica, nowMs)
-      // Grant nothing if leadership has changed, or if the range is about to be merged into another.
+      // Grant no lease if leadership has changed, or if the range is about to be merged into another.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       led.machine.confirmed(requestedMs)
       reply(led.machine.handleRequest(request, nowMs))
@@ -137,7 +140,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Handles a client that waits for a session that another node holds, which may allow that node to be fenced early.
+   * Called when a client is waiting to take over a session that is attached to another node. If that node is
+   * unresponsive, it may then be fenced before its lease would normally expire.
    */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
     if (!this.#options.fastTakeover()) return
@@ -199,7 +203,8 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // After a merge, this leader does not know which leases the leader of the absorbed range had granted.
+      // After a merge, this leader does not know which node leases the absorbed range's leader had granted. It
+      // therefore adopts every node with attached sessions as a lease holder.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -220,8 +225,8 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // Propose the fence directly on this replica. The range client would retry it at the next leader, which may have
-      // renewed the node's lease by then.
+      // Propose the fence command directly on this replica, so that it fails if leadership changes. The range client
+      // would retry it at the new leader, which may have renewed the node's lease by then.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {
@@ -247,7 +252,7 @@ export class InboxLeaseGrantor {
       .then(() => ranges.mutate(FIRST_KEY, { type: 'routed', key: FIRST_KEY, node, incarnation }))
       .catch((error: unknown) => {
         const message = `Failed to remove the subscriptions of fenced node ${node}: retrying`
-        // These errors are expected while this node starts or stops.
+        // UNAVAILABLE and CLOSED are expected while this node starts or stops, so they are logged at debug level.
         const isExpected = error instanceof BrokerError && (error.code === 'UNAVAILABLE' || error.code === 'CLOSED')
         this.#options.log[isExpected ? 'debug' : 'warn']({ err: error, host: node }, message)
       })

@@ -5,29 +5,33 @@ import { decodeSubscription, encodeSubscription, open } from './records.ts'
 /** The stored membership of a shared group. */
 export interface SharedGroupRecord {
   members: GroupMember[]
-  /** Index of the next member in round-robin order. */
+  /** Index in `members` of the member whose turn it is to receive a message (round robin). */
   turn: number
   /**
-   * Number of entries that wait for reassignment because a member gave them back, plus those in the members' backlogs.
+   * Number of entries in the group's queue that wait to be delivered to a member: those that a member returned
+   * unacknowledged, plus those reserved for a particular member of an ordered group.
    */
   returned: number
 }
 
 export interface GroupMember {
-  /** Client id. */
+  /** The member's client id, which is also the name of its inbox. */
   inbox: string
-  /** Incarnation of the member's session. */
+  /** The incarnation of the member's session, which distinguishes it from earlier sessions with the same client id. */
   incarnation: number
   /** The member's subscription options. The granted QoS is applied at delivery [MQTT-4.8.2-3]. */
   options: SubscriptionOptions
-  /** The connection whose feed is open, or empty while the member is offline. */
+  /**
+   * The id of the connection through which the member receives the group's messages, or empty while the member is
+   * offline.
+   */
   connection: string
   /**
-   * The session's attach counter when the member last opened its feed. Commands with a lower value come from an older
-   * connection.
+   * The number of times that the member's session had been attached to a connection when it last started receiving from
+   * the group. A command with a lower number comes from an older connection.
    */
   attachment: number
-  /** Node that holds the connection. */
+  /** The id of the node to which the member is connected. */
   node: string
   /** Incarnation of the node that holds the member's connection. */
   nodeIncarnation: number
@@ -35,14 +39,14 @@ export interface GroupMember {
   /** Number of entries assigned to the member and not yet acknowledged. */
   assigned: number
   /**
-   * Ordered groups only: the number of entries that wait for this member (its backlog), and a lower bound of their
-   * sequence numbers.
+   * The member's backlog in an ordered shared subscription: queue entries that are reserved for this member but not yet
+   * delivered. `waiting` is their count, and `waitsFrom` is a lower bound of their sequence numbers.
    */
   waiting: number
   waitsFrom: number
   /**
-   * Exclusive upper bound of the sequence numbers in the member's backlog. Set after its newest entries were dropped,
-   * so that later scans in the same batch skip them. Not persisted.
+   * Exclusive upper bound of the sequence numbers of the entries that wait for this member. It is set when the newest
+   * of those entries are dropped, so that later commands in the same batch do not scan them. Not persisted.
    */
   waitsBefore?: number | undefined
 }
@@ -92,8 +96,8 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       waitsFrom: 0,
     })
   }
-  // Earlier releases did not store the trailing member fields. Without them, entries in a member's backlog are treated
-  // as unassigned.
+  // These trailing fields are optional, because earlier releases did not store them. If they are absent, queue entries
+  // that were waiting for a particular member are treated as unassigned.
   if (reader.left > 0) for (const member of group.members) member.nodeIncarnation = reader.varint()
   if (reader.left > 0) {
     for (const member of group.members) {

@@ -8,8 +8,8 @@ import type { InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /**
- * A rejected QoS 2 publish is remembered for this many later publishes, in case the client resends it. That is enough,
- * because a client resends unacknowledged messages first.
+ * The number of later publishes for which a rejected QoS 2 publish is remembered, so that a resend of it is recognized.
+ * A small number suffices, because a client resends unacknowledged messages before new ones.
  */
 const REFUSED_MAX = 256
 
@@ -44,8 +44,8 @@ export function release(txn: InboxTxn, command: Extract<Command, { type: 'releas
 }
 
 /**
- * Marks a publish as rejected. The client may reuse the packet id for a new message, or resend the same one if it
- * missed the rejection.
+ * Records that the broker rejected an inbound QoS 2 publish. The record is needed to tell two cases apart: the client
+ * reuses the packet id for a new message, or it missed the rejection and resends the same one.
  */
 export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
   const inbox = txn.inbox(command.key)
@@ -59,8 +59,8 @@ export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse'
 }
 
 /**
- * Returns the lowest publish number that the client may still resend. Every lower one belongs to a completed QoS 2
- * publish or a published will.
+ * Returns the lowest sequence number of a QoS 2 publish that the client may still resend. All lower numbers belong to
+ * completed QoS 2 publishes or to wills that were already published.
  */
 function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next

@@ -115,7 +115,10 @@ export function unqueuedEntry(message: Message, { retain, subscriptionIds }: Omi
   }
 }
 
-/** Derives the packet id (1 to 32,767) from the sequence, so that it is the same after every resume. */
+/**
+ * Derives an MQTT packet id (1 to 32,767) from a queue entry's sequence number. A message that is resent after a
+ * reconnect thus keeps its packet id.
+ */
 export function packetIdOf(sequence: number): number {
   return 1 + (sequence % 32_767)
 }

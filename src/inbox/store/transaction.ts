@@ -45,7 +45,10 @@ const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: e
 const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
 const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
-/** One record, decoded on first access and written once at the end of the batch. Null means absent. */
+/**
+ * Caches one stored record of an inbox, such as its session or will, during a batch of commands. The record is decoded
+ * on first access and written once at the end of the batch. A null value means that it does not exist.
+ */
 class Slot<Value extends object> {
   readonly #key: Buffer
   readonly #codec: Codec<Value>
@@ -68,8 +71,8 @@ class Slot<Value extends object> {
   }
 
   /**
-   * Replaces the record and marks it for writing. `value` may be the object that {@link get} returned, modified in
-   * place.
+   * Sets the record's new value, which is written to storage at the end of the batch. `value` may be the object that
+   * {@link get} returned, modified in place.
    */
   set(value: Value | null): void {
     this.#value = value
@@ -90,11 +93,14 @@ export class InboxState {
   readonly name: string
   readonly queue: Slot<QueueState>
   /**
-   * For shared groups: no entry that awaits reassignment has a lower sequence number. It lets later scans in the same
-   * batch skip dropped entries.
+   * In the queue of a shared subscription, a lower bound of the sequence numbers of the entries that wait for
+   * reassignment to a member. Later commands in the same batch start scanning there.
    */
   returnedFrom = 0
-  /** Entries of the current incarnation that this batch wrote (null means deleted). Most batches never read them. */
+  /**
+   * The queue entries that this batch of commands has written for the current session, by sequence number. A null value
+   * marks a deleted entry. The map is allocated on the first write.
+   */
   #entries: Map<number, Uint8Array | null> | null = null
   readonly #reader: Reader
   #session: Slot<Session> | null = null
@@ -111,7 +117,10 @@ export class InboxState {
     this.queue = new Slot(reader, key, QUEUE_STATE)
   }
 
-  /** True for the inbox of a shared group: see `GROUP_MARK`. */
+  /**
+   * True if this inbox is the queue of a shared subscription instead of a client's session. Such an inbox has a name
+   * that starts with `GROUP_MARK`.
+   */
   get isGroup(): boolean {
     return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1
   }
@@ -142,8 +151,8 @@ export class InboxState {
   }
 
   /**
-   * Remembers a write to a queue entry, so that later reads in the batch see it. Call {@link entryKey} with the same
-   * incarnation first.
+   * Remembers a write to a queue entry, so that later commands in the same batch read the new value. {@link entryKey}
+   * must have been called first, which selects the session incarnation.
    */
   recordEntry(sequence: number, value: Uint8Array | null): void {
     this.#entries ??= new Map()
@@ -327,7 +336,10 @@ export class InboxTxn {
     }
   }
 
-  /** Returns the batch's writes and effects. The per-inbox records are written last. */
+  /**
+   * Ends the transaction and returns its storage writes and side effects. The changed records of each inbox (session,
+   * will and so on) are encoded now, and come last in the writes.
+   */
   finish(): { writes: Write[]; effects: Effect[] } {
     for (const inbox of this.#inboxes.values()) inbox.commit(this.#writes)
     for (const count of this.#counts.values()) if (hasCounted(count)) this.effects.push(count)
@@ -335,8 +347,8 @@ export class InboxTxn {
   }
 
   /**
-   * Returns the keys within `bounds` that this batch has put. They are indexed by prefix, because a batch may write
-   * many keys and each command looks for only a few.
+   * Returns the keys within `bounds` that this batch of commands has written, with their values. An index by key prefix
+   * keeps this fast when the batch has written many keys.
    */
   #written(bounds: Bounds): { key: Uint8Array; value: Uint8Array }[] {
     const found: { key: Uint8Array; value: Uint8Array }[] = []
@@ -353,7 +365,7 @@ export class InboxTxn {
   #countFor(name: string): void {
     const tenant = name.slice(0, name.indexOf('\0'))
     let count = this.#counts.get(tenant)
-    // Tenant names are ASCII, so the latin1 key prefix is the name itself.
+    // The key prefix was decoded as latin1. That already yields the tenant name, because tenant names are ASCII.
     if (count === undefined) this.#counts.set(tenant, (count = noCount(tenant as TenantId)))
     this.count = count
     this.#tenantStart = `${tenant}\0`

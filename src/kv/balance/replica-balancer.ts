@@ -43,8 +43,8 @@ export function membershipStep(view: ClusterView, range: RangeView): Step | null
 }
 
 /**
- * Adds learners on the stores in `fresh` and wherever a placement rule requires one, and removes learners that are no
- * longer needed.
+ * Returns the step that updates a range's learners. It adds one on each store in `fresh` (future voters without a
+ * replica) and wherever a placement rule requires one, and removes those that are no longer needed.
  */
 function setLearners(
   view: ClusterView,
@@ -67,7 +67,10 @@ function setLearners(
   return { action: { type: 'change', changes }, reason: describe(view, range, changes, goal) }
 }
 
-/** Switches to the voter set `goal`, whose new members have all caught up. */
+/**
+ * Returns the step that replaces a range's voters with the set `goal`. The new members of that set must have caught up
+ * as learners.
+ */
 function exchangeVoters(
   view: ClusterView,
   range: RangeView,
@@ -94,8 +97,8 @@ function exchangeVoters(
 }
 
 /**
- * Describes what a range with a pending membership change is waiting for. Returns 'its turn' if only the balancers'
- * concurrency limits delay the change.
+ * Returns what a range's pending membership change is waiting for, as a phrase for operators, such as "a leader". The
+ * phrase is "its turn" if only the balancers' concurrency limits delay the change.
  */
 export function waitsFor(view: ClusterView, range: RangeView): string {
   if (range.leaderStore === null) return 'a leader'

@@ -3,11 +3,12 @@ import type { Call, ProposalStream } from './proposal-stream.ts'
 import type { RangeCache } from './range-cache.ts'
 
 /**
- * All proposal streams of a client: one open stream per range for new calls, plus streams that are draining the calls
- * moved by a split or merge.
+ * The numbered streams of commands that a range client proposes. Each range has one open stream, which takes new
+ * commands. After a split or merge it may also have draining streams, which only finish sending the commands that were
+ * pending then.
  *
- * To keep the calls for each key in order, a range's open stream waits for its draining streams, which drain oldest
- * first.
+ * A range's draining streams send first, oldest first, and its open stream last. This keeps each key's commands in
+ * order.
  */
 export class ProposalStreams<Command, Response> {
   /** The command streams that accept new commands, by range id. */
@@ -16,7 +17,7 @@ export class ProposalStreams<Command, Response> {
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
 
-  /** Returns the stream for a range's new calls. */
+  /** Returns the stream to which new commands for a range are added, or undefined if there is none yet. */
   of(range: string): ProposalStream<Command, Response> | undefined {
     return this.#open.get(range)
   }
@@ -30,7 +31,9 @@ export class ProposalStreams<Command, Response> {
     yield* this.#open.values()
   }
 
-  /** Whether the stream must wait for older streams of the same range to drain. */
+  /**
+   * Whether a command stream must not send yet, because an older stream of the same range still has commands pending.
+   */
   isHeld(stream: ProposalStream<Command, Response>): boolean {
     const { id } = stream.descriptor
     for (const each of this.#draining) {
@@ -63,7 +66,10 @@ export class ProposalStreams<Command, Response> {
     this.#draining = []
   }
 
-  /** Moves calls whose keys now belong to another range, keeping their order and sequence numbers. */
+  /**
+   * After a split or merge, moves each pending command to a stream of the range that now holds its key. The commands
+   * keep their order and sequence numbers.
+   */
   reroute(rangeCache: RangeCache): void {
     const current = newest(rangeCache.list())
     const age = ++this.#ages
@@ -75,8 +81,8 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // Close the target range's current stream to new commands too, so that future commands queue behind the ones moved
-    // to that range.
+    // Commands were moved to these ranges. Close each range's current command stream, so that new commands go into a
+    // new stream and are sent after the moved ones.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

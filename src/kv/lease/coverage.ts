@@ -18,7 +18,8 @@ export interface Span {
  */
 export function leasesCover(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   let at = start
-  // Each pass finds the leased key span that covers the next uncovered key, so the spans need not be sorted.
+  // Each pass advances `at` to the end of a leased range that contains it. A pass looks at all ranges, so they need not
+  // be sorted.
   for (let passes = 0; passes <= spans.length; passes++) {
     let reached: Uint8Array | undefined = at
     for (const span of spans) {

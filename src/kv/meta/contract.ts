@@ -9,7 +9,7 @@ export interface ClusterRecord {
   foundedMs: number
 }
 
-/** The only store that may create the first range of a service. */
+/** Names the one store that may create a service's first range, so that two stores never both create it. */
 export interface Origin {
   service: string
   store: NodeId
@@ -52,7 +52,10 @@ export interface RemovedNode {
   goneMs: number
 }
 
-/** One change to the metadata. A snapshot is the list of changes that builds the current state from an empty one. */
+/**
+ * One change to the cluster metadata. A snapshot is the list of changes that builds the current state from an empty
+ * one.
+ */
 export type MetaChange =
   | { type: 'cluster'; cluster: ClusterRecord }
   | { type: 'origin'; origin: Origin }
@@ -65,16 +68,22 @@ export type MetaChange =
 export interface SettingChange {
   section: string
   name: string
-  /** Null removes the setting. */
+  /** The setting's new value, or null to remove the setting. */
   value: Uint8Array | null
-  /** The version that the setting must currently have. 0 requires that it does not exist, and null skips the check. */
+  /**
+   * The version that the setting must currently have for the change to succeed (compare-and-set). 0 requires that the
+   * setting does not exist, and null skips the check.
+   */
   expected: number | null
 }
 
 export type MetaCommand =
   /** Records the identity of a new cluster. This is the first command that any cluster applies. */
   | { type: 'found'; id: string; name: string; founder: NodeId; services: readonly string[] }
-  /** Reassigns the creation of a service's first range from `expected`, which has not created it, to `store`. */
+  /**
+   * Makes `store` responsible for creating a service's first range. It succeeds only if the currently responsible store
+   * is `expected` and has not created the range yet.
+   */
   | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }
   | { type: 'created'; service: string; store: NodeId }
   /** Changes several settings atomically. */
@@ -104,7 +113,8 @@ export type MetaRefusal =
 export type MetaResponse =
   | { type: 'done'; revision: number }
   /**
-   * `detail` is a text for operators. After a version conflict, `current` is the setting, or null if it does not exist.
+   * A rejected metadata command. `detail` explains the rejection to operators. If the reason is a version conflict,
+   * `current` is the stored setting, or null if it does not exist.
    */
   | { type: 'refused'; reason: MetaRefusal; detail: string; revision: number; current?: Setting | null }
 
@@ -119,7 +129,8 @@ export type MetaQuery =
 export type MetaQueryResult =
   | { type: 'same'; revision: number }
   /**
-   * All pages of a snapshot must have the same revision, or the caller starts again. `next` is null on the last page.
+   * One page of a snapshot of the cluster metadata. If `revision` changes between pages, the caller must start again
+   * from the first page. `next` is the cursor for the next page, or null on the last.
    */
   | { type: 'page'; revision: number; changes: readonly MetaChange[]; next: Uint8Array | null }
   | { type: 'setting'; revision: number; setting: Setting | null }

@@ -20,7 +20,9 @@ export class MetaWatch {
     return this.#state
   }
 
-  /** True while a snapshot is incomplete, so that the next query should be sent immediately. */
+  /**
+   * True if more pages of the cluster metadata snapshot remain. The driver should then send the next query immediately.
+   */
   get busy(): boolean {
     return this.#from !== null
   }
@@ -30,7 +32,10 @@ export class MetaWatch {
     return { type: 'snapshot', from: this.#from, bytesMax: PAGE_BYTES, unless: this.#from === null ? known : null }
   }
 
-  /** Handles a response. Returns the changes once a snapshot is complete, and an empty array before that. */
+  /**
+   * Handles the response to a cluster metadata query. Returns the snapshot's contents once its last page has arrived,
+   * and an empty array before that.
+   */
   handleResponse(answer: MetaQueryResult): MetaChange[] {
     if (answer.type !== 'page') return []
     // Discard the pages if the revision went back or changed between them. The responding replica may lag behind the

@@ -31,7 +31,10 @@ export class Inflights {
     this.#bytes += bytes
   }
 
-  /** Releases the appends that end at or before `index`. */
+  /**
+   * Stops counting as in flight the appends that the follower has acknowledged: those that end at or before the log
+   * index `index`.
+   */
   free(index: number): void {
     for (let first = this.#sent.peek(); first !== undefined && first.lastIndex <= index; first = this.#sent.peek()) {
       this.#sent.shift()
@@ -72,12 +75,13 @@ export class Progress {
   /** The commit index last sent to the follower, capped at the entries sent to it. */
   sentCommit = 0
   /**
-   * `waiting` is true while a probe append to the follower is unanswered. `due` is true if an append must be sent, even
-   * an empty one, to detect lost messages.
+   * Two flags for sending appends to this follower. `waiting` is true while the leader awaits the response to a probe.
+   * `due` is true if the leader must send an append even without new entries, to find out whether earlier ones were
+   * lost.
    */
   waiting = false
   due = false
-  /** Whether the follower rejects entries that it had acknowledged. */
+  /** True if the follower has lost log entries: it now rejects entries that it had acknowledged earlier. */
   lost = false
   readonly inflights: Inflights
 
@@ -138,8 +142,8 @@ export class Progress {
   }
 
   /**
-   * Resets the progress of a follower that was cleared for a snapshot and did not finish installing it. Its committed
-   * entries are on a quorum without it, so it starts over like a new replica.
+   * Resets the progress of a follower that erased its data to install a snapshot and then did not finish. It starts
+   * over like a new replica. This is safe because a quorum of other replicas has all committed entries.
    */
   resetAfterClear(): void {
     this.match = 0

@@ -6,7 +6,10 @@
 export class QuiesceTimer {
   readonly #ticksMin: number
   #ticks = 0
-  /** Whether the driver has leases outstanding. Renewing them needs heartbeats. */
+  /**
+   * True while leases granted through this Raft group are outstanding. The group must then not quiesce, because
+   * renewing a lease needs heartbeats.
+   */
   leaseHeld: boolean
 
   constructor(ticksMin: number, leaseHeld: boolean) {

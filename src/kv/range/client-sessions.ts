@@ -12,14 +12,15 @@ export interface ResponseCodec {
 
 export interface StreamLimits {
   /**
-   * Maximum responses cached per stream; the oldest are evicted. Default 65,536, the most a client may have in flight.
+   * Maximum number of responses that are cached for the retries of one client command stream. The oldest are evicted
+   * first. The default, 65,536, is the most commands that a client may have in flight.
    */
   answersMax: number
   /** Above this many client command streams, those that have been idle for `idleMsMax` are evicted. Default 256. */
   streamsMax: number
   /**
-   * Idle time after which a stream may be evicted. It far exceeds any client deadline, so no retry can still arrive.
-   * Default one hour.
+   * Idle time in ms after which a range may drop its deduplication record of a client command stream. It far exceeds
+   * any client deadline, so no retry can still arrive. Default one hour.
    */
   idleMsMax: number
 }
@@ -36,7 +37,7 @@ export interface CachedResponses {
 }
 
 interface Stream {
-  /** The storage key of the record that holds the stream's highest applied sequence number. */
+  /** The storage key under which the highest applied sequence number of this client command stream is persisted. */
   readonly key: Uint8Array
   mark: Mark
   answers: CachedResponses[]
@@ -94,15 +95,18 @@ export class ClientSessions {
     known.count += responses.length
   }
 
-  /** Whether command `number` has been applied. Always true for 0, the predecessor of the first command. */
+  /**
+   * Whether the command with this sequence number in a client's stream has been applied. Numbers start at 1, and 0
+   * always counts as applied.
+   */
   has(stream: string, number: number): boolean {
     const known = this.#streams.get(stream)
     return number === 0 || (known !== undefined && isApplied(known.mark, number))
   }
 
   /**
-   * Checks a client's batch of commands for duplicates and gaps, and advances the stream's highest applied sequence
-   * number past the new commands.
+   * Checks a client's batch of commands for duplicates and for gaps in the sequence numbers. If the batch is accepted,
+   * records its new commands as applied.
    */
   admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
@@ -182,8 +186,8 @@ export class ClientSessions {
       stream.mark = mergeMarks(stream.mark, mark)
       writes.push({ type: 'put', key: stream.key, value: encodeMark(stream.mark) })
       for (const { first, responses } of answers) {
-        // Skip cached responses that this range already has. Both ranges keep the responses that were cached before
-        // they split.
+        // Skip responses that the merged range has already cached. Duplicates occur because a split copies the cache to
+        // both halves.
         if (stream.answers.some((each) => each.first === first)) continue
         insert(stream.answers, { first, responses })
         stream.count += responses.length
@@ -234,15 +238,16 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Returns a stream's record of applied sequence numbers after a batch whose first `repeated` commands are duplicates.
+ * Returns the updated record of which sequence numbers of a client command stream are applied, after the batch `run`.
+ * The first `repeated` commands of the batch are duplicates.
  */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // Sequence numbers that the client skipped count as applied, except those that it reports as pending on another
-  // range.
+  // A gap in the client's sequence numbers is recorded as applied, since those commands were abandoned. The exception
+  // is the numbers that the client reports as pending on another range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)
@@ -256,7 +261,7 @@ function mergeMarks(a: Mark, b: Mark): Mark {
   return open.length === 0 ? mark : { number, nowMs: mark.nowMs, open }
 }
 
-/** Returns the sequence numbers up to `to` that have not been applied. */
+/** Returns the intervals of a client command stream's sequence numbers, up to `to`, that this range has not applied. */
 function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Intervals {
   if (to <= number) return open
   const above: Interval = [number + 1, to]

@@ -107,7 +107,8 @@ export interface Mutation<Response, Effect> {
  */
 export interface RangeObserver<Effect> {
   /**
-   * A replica was opened, at startup or after a split or snapshot. Load derived state here, in slices if it is large.
+   * Called when a replica is opened: at startup, after a split or after a snapshot. The observer should build its
+   * in-memory state from `reader` here, in small steps if there is much data.
    */
   opened(range: RangeDescriptor, reader: Reader): void
   applied(range: RangeDescriptor, applied: Applied<Effect>): void

@@ -10,8 +10,8 @@ import { createEntryReader, createEntryWriter } from './wire.ts'
 export type Entry<Command> = CommandsEntry<Command> | SplitEntry | MergeEntry
 
 /**
- * The entries of the merge protocol; see {@link MergeState}. `freeze` and `thaw` go in the right range's log, the
- * others in the left range's.
+ * The log entries with which two adjacent ranges merge: see {@link MergeState}. `freeze` and `thaw` are appended to the
+ * right-hand range's log, and the others to the left-hand range's.
  */
 export type MergeEntry = MergeBeginEntry | MergeCommitEntry | MergeDecisionEntry | FreezeEntry | ThawEntry
 
@@ -20,7 +20,10 @@ interface EntryHead {
   logic: number
   /** Timestamp in ms since 1970: the later of the leader's clock and the previous entry's timestamp. */
   nowMs: number
-  /** The boundary version at proposal time. The entry is rejected if the version has changed when it is applied. */
+  /**
+   * The version of the range's key boundaries when the entry was proposed. The entry is rejected if a split or merge
+   * has changed that version by the time it is applied.
+   */
   epochVersion: number
 }
 
@@ -50,7 +53,10 @@ export interface MergeBeginEntry extends EntryHead {
   stores: readonly string[]
 }
 
-/** Completes a merge. It is proposed only once all replicas of the right range have persisted its log up to `index`. */
+/**
+ * The log entry that completes a merge. It is proposed only once all replicas of the right-hand range have persisted
+ * that range's log up to `index`.
+ */
 export interface MergeCommitEntry extends EntryHead {
   type: 'merge-commit'
   /** The descriptor of the right-hand range at the time it was frozen for the merge. */
@@ -66,7 +72,10 @@ export interface MergeDecisionEntry extends EntryHead {
   version: number
 }
 
-/** Stops the range from applying further entries, so that it can be merged into `left`. */
+/**
+ * The log entry that freezes the right-hand range of a merge. The range applies no further commands, so that it can be
+ * merged into its neighbour `left`.
+ */
 export interface FreezeEntry extends EntryHead {
   type: 'freeze'
   left: string
@@ -79,22 +88,25 @@ export interface ThawEntry extends EntryHead {
 }
 
 /**
- * Consecutive commands from one client stream, with the sequence numbers `first` to `first + count - 1`.
+ * A batch of consecutive commands from one client command stream, numbered `first` to `first + count - 1`.
  *
- * `previous` must have been applied before them. It is the number of the client's preceding command if that is still
- * pending, and otherwise the last acknowledged number. Numbers in between were abandoned, or went to another range
- * after a split.
+ * The range accepts the batch only if the command numbered `previous` has been applied. That is the client's preceding
+ * command if it is still pending, and otherwise its last acknowledged one. Commands numbered between `previous` and
+ * `first` were abandoned, or went to another range after a split.
  */
 export interface Run {
   /**
-   * Globally unique stream id: the client's incarnation plus a counter. Empty for the range's own scheduled commands,
-   * which have no sequence numbers.
+   * The globally unique id of the client's command stream, made of the client's incarnation and a counter. It is empty
+   * for commands that the range schedules itself, such as expiry, which have no sequence numbers.
    */
   stream: string
   previous: number
   first: number
   count: number
-  /** The client has received all responses up to this number, so they can be evicted from the cache. */
+  /**
+   * The client has received the responses to all its commands up to this sequence number, so the range can drop them
+   * from its retry cache.
+   */
   answered: number
   /**
    * The sequence numbers between `previous` and `first` whose commands are pending on another range after a split.
@@ -148,8 +160,9 @@ export function encodeEntry<Command>(
 }
 
 /**
- * @param logicMax the highest supported logic version. Commands of a later version may be unknown and are not decoded;
- * the range halts on their entry.
+ * Decodes an entry of a range's Raft log.
+ * @param logicMax the highest version of the state machine logic that this node supports. The commands of an entry with
+ * a later version are not decoded, and the range halts at that entry.
  */
 export function decodeEntry<Command>(
   bytes: Uint8Array,
@@ -248,8 +261,8 @@ function decodeAdminEntry(
 }
 
 /**
- * Encodes, for each client batch, the sequence numbers that are pending on another range. Almost no batch has any, so
- * they form an optional trailer of the entry.
+ * Encodes the `apart` field of each client batch: the sequence numbers whose commands went to another range after a
+ * split. They are rare, so they are written as an optional trailer of the log entry.
  */
 function encodeApart(writer: BinaryWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {
@@ -272,8 +285,8 @@ function decodeApart(reader: BinaryReader, runs: Run[]): void {
 }
 
 /**
- * Returns the commands that are neither duplicates nor rejected. In the common case that is the entry's own array,
- * uncopied.
+ * Returns the commands of a log entry that must be applied: those that are neither duplicates nor rejected. If that is
+ * all of them, the entry's own array is returned without copying.
  */
 export function freshCommands<Command>(
   entry: CommandsEntry<Command>,

@@ -6,7 +6,7 @@ interface Pending {
   readonly key: Uint8Array
   /** The value of the pending write, or null if it deletes the key. */
   readonly value: Uint8Array | null
-  /** The next pending write whose key has the same hash. */
+  /** The next pending write in this hash table bucket, or null at the end of the chain. */
   readonly next: Pending | null
 }
 
@@ -20,7 +20,10 @@ export class PendingWritesReader implements Reader {
   readonly #below: Reader
   /** The pending writes, grouped by log entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
-  /** How many log entries of `#entries` have had their writes added to the lookup tables `#pending` and `#deleted`. */
+  /**
+   * The number of log entries, counted from the oldest, whose writes have been indexed for lookup. The others are
+   * indexed on the next read.
+   */
   #indexed = 0
   /** Pending writes by key hash. */
   #pending = new Map<number, Pending>()

@@ -44,7 +44,10 @@ const NAME_BYTES_MAX = 255
 const raft = new FrameWriter()
 const bytes = createFrameWriter()
 
-/** Encodes packets into a frame that is valid until the next call. */
+/**
+ * Encodes the packets for another store into one frame. The returned buffer is reused, so it is valid only until the
+ * next call.
+ */
 export function encodePackets(packets: readonly Packet[]): Uint8Array {
   raft.clear()
   for (const packet of packets) if (packet.type === 'raft') raft.add(packet.range, packet.message)
@@ -55,7 +58,10 @@ export function encodePackets(packets: readonly Packet[]): Uint8Array {
   return bytes.view()
 }
 
-/** Decodes a frame, Raft packets first. Throws INVALID_ARGUMENT if it is malformed. */
+/**
+ * Decodes a frame of packets from another store. The result lists the Raft packets before the others. Throws
+ * INVALID_ARGUMENT if the frame is malformed.
+ */
 export function decodePackets(frame: Uint8Array): Packet[] {
   const cursor = createFrameReader(frame, 'a frame of store packets')
   const version = cursor.u8()

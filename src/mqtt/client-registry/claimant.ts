@@ -5,8 +5,8 @@ export interface ClaimantOptions {
   /** Maximum time that a CONNECT waits for the client id's owner node. After that it is accepted without a response. */
   responseTimeoutMs: number
   /**
-   * Interval in ms at which this node sends each owner node a checksum of the client ids registered there, so that lost
-   * messages are detected.
+   * Interval in ms at which this node sends each other node a checksum of the client ids that it has registered there.
+   * A mismatch reveals lost registry messages.
    */
   digestMs: number
   /** Number of client id registrations that are checked per tick for a new owner node, after a membership change. */
@@ -33,17 +33,21 @@ interface LocalClaim<Token> {
 
 export interface ClaimantOutcome<Token> {
   granted(token: Token): void
-  /** Called if a later CONNECT with the same client id has won before this claim was granted. */
+  /** Called when a connection's claim on a client id is refused, because a later CONNECT with the same id won first. */
   refused(token: Token): void
-  /** A later CONNECT has taken over. The driver must close the connection and then release its claim. */
+  /**
+   * Called when a later CONNECT with the same client id has taken over. The driver must close the connection and then
+   * release its claim on the id.
+   */
   evicted(token: Token): void
 }
 
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * Maximum times that a client id is claimed again with a later timestamp because this node's clock is behind. Each
- * retry means that another CONNECT came in between.
+ * Maximum number of times that a CONNECT repeats its claim on a client id with a later timestamp. A repeat is needed
+ * when another node's clock is ahead, so that its older claim looks newer. Each further one means that another CONNECT
+ * came in between.
  */
 const RESTAMPS_MAX = 8
 
@@ -153,8 +157,9 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // A connection that was accepted because the owner node timed out cannot prove that it is the newer one, so its
-    // older timestamp stands and it is closed.
+    // The owner node has refused this claim as older than another. A CONNECT that is still waiting claims again with a
+    // later timestamp. A connection that was already accepted, because the owner node did not respond in time, cannot
+    // prove that it is the newer one and is closed.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
@@ -183,8 +188,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // The claim need not be withdrawn if its owner node has left, or was told by `reset` to discard all of this node's
-    // claims.
+    // No `withdraw` message is needed if the node that held the claim has left, or if a `reset` message has already
+    // made it discard all of this node's claims.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

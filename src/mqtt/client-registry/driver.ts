@@ -8,8 +8,8 @@ import { ReachableMembers } from './reachable-members.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
 /**
- * The RPC channel of the client registry. It uses the link for Raft traffic, because a CONNECT must not wait behind
- * deliveries to a slow node, and heartbeats on that link detect a failure within 3 s.
+ * The RPC channel of the client registry. It shares the node-to-node link that carries Raft traffic, for two reasons: a
+ * CONNECT then never waits behind message deliveries, and that link's heartbeats detect a failure within 3 s.
  */
 const CLIENTS: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -59,7 +59,7 @@ export interface ClientRegistryDriverOptions {
   /** This node's incarnation, which increases with every start. */
   incarnation: number
   clock: Clock
-  /** Calls `done` when everything that this node has forwarded so far has arrived or been dropped. */
+  /** Calls `done` once every publish that this node has forwarded to other nodes so far has arrived or been dropped. */
   whenFlushed: (done: () => void) => void
   options?: Partial<RegistryOptions>
 }
@@ -67,7 +67,8 @@ export interface ClientRegistryDriverOptions {
 export interface Token {
   key: string
   /**
-   * The connection that claimed the client id, or null once it is closed. Its publishes may then still be in flight.
+   * The connection that claimed the client id. Null after it has closed, while its last publishes may still be in
+   * flight to other nodes.
    */
   connection: ClaimedConnection | null
   respond: ((granted: boolean) => void) | null
@@ -207,7 +208,10 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     if (members !== null) this.#machine.setMembers(members, nowMs)
   }
 
-  /** Applies the state machine's outcomes. Outgoing messages are sent at the end of the turn, in one batch per node. */
+  /**
+   * Performs the client registry's decisions: grants or refuses waiting CONNECTs, and closes connections that were
+   * taken over. Messages to other nodes are sent at the end of the event loop turn, in one batch per node.
+   */
   #perform(): void {
     const { granted, refused, evicted } = this.#machine.outcomes()
     for (const token of granted) this.#respond(token, true)
@@ -241,7 +245,8 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#flushScheduled = false
     const { peers, incarnation } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
-      // A batch that the link drops is not retried: the next periodic checksum detects the loss and triggers a resync.
+      // Registry messages that the RPC link drops are not resent. The nodes periodically compare checksums of their
+      // registrations, which detects the loss and triggers a resync.
       peers.send(node as NodeId, CLIENTS, encodeMessages(incarnation, messages))
     }
   }

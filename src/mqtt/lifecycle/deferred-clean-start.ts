@@ -33,7 +33,10 @@ export class DeferredCleanStarts {
     this.#scheduleRetry()
   }
 
-  /** Deletes the client's old session now, if that is still pending. Call it before a session is resumed. */
+  /**
+   * Deletes the client's old session if an earlier Clean Start should have deleted it but could not. Call it before
+   * resuming a session, so that the old one is never resumed.
+   */
   async complete(key: InboxKey): Promise<void> {
     const pending = this.#pending.get(nameOf(key))
     if (pending === undefined) return

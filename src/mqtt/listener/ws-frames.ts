@@ -17,21 +17,27 @@ const MASK_BYTES = 4
 const CONTROL_PAYLOAD_BYTES_MAX = 125
 const CONTROL_BYTES_MAX = 2 + MASK_BYTES + CONTROL_PAYLOAD_BYTES_MAX
 /**
- * A continuation frame outside a message. It is passed to `ws` for any fragmentation error, so that `ws` closes with a
- * protocol error.
+ * A deliberately invalid WebSocket frame: a continuation frame with no message to continue. When a client breaks the
+ * fragmentation rules, this frame is fed to the `ws` library to make it close the connection with a protocol error.
  */
 const MISPLACED = Buffer.from([0x80, 0x80])
 
 export class WsFrames {
   /** True once the client has begun a WebSocket text message, which MQTT forbids. No further payload is delivered. */
   text = false
-  /** The frame that ended the input: the client's Close, or the start of an invalid frame. Nothing after it is read. */
+  /**
+   * The WebSocket frame at which parsing stopped: the client's Close frame, or the start of an invalid frame. Null
+   * until then. Any input after it is ignored.
+   */
   last: Buffer | null = null
   readonly #onPing: (frame: Buffer) => void
   /** The current frame's header, which ends with the mask, or a whole control frame. */
   readonly #head = Buffer.alloc(CONTROL_BYTES_MAX)
   #headBytes = 0
-  /** Length of the current header, as far as it is known yet. */
+  /**
+   * The expected length in bytes of the current WebSocket frame header. It starts at 2 and grows once those two bytes
+   * reveal the full length.
+   */
   #headEnd = 2
   /** Payload bytes of the current frame that are still to come. */
   #left = 0

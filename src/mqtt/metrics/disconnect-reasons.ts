@@ -33,7 +33,7 @@ const REFUSED: ReadonlyMap<number, Refused> = new Map<number, Refused>([
   [REASON.BAD_AUTHENTICATION_METHOD, 'auth-method'],
   [REASON.KEEP_ALIVE_TIMEOUT, 'timeout'],
   [REASON.CONNECTION_RATE_EXCEEDED, 'quota'],
-  // Before CONNACK, an invalid topic or payload can only be that of the will.
+  // The only topic and payload in a CONNECT are those of the will, so these two reason codes mean an invalid will.
   [REASON.TOPIC_NAME_INVALID, 'will-invalid'],
   [REASON.PAYLOAD_FORMAT_INVALID, 'will-invalid'],
 ])

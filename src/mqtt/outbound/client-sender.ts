@@ -145,8 +145,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Notifies the sender of retained messages that a SUBSCRIBE is in progress, and returns it. The caller must call its
-   * `settled` method when the SUBSCRIBE is finished.
+   * Returns the client's stream of retained messages, after notifying it that a SUBSCRIBE is in progress. The caller
+   * must call the stream's `settled` method when the SUBSCRIBE is finished.
    */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {
@@ -157,7 +157,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return this.#retained
   }
 
-  /** Removes the retained messages that must no longer be sent from a batch of a persistent session's queue entries. */
+  /**
+   * Filters a batch of a persistent session's queue entries, and returns it without the retained messages that must no
+   * longer be sent.
+   */
   withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     return this.#streaming ? this.#retained!.filterEntries(feed, entries) : entries
   }

@@ -36,7 +36,10 @@ export type Negotiation =
   | { result: 'agreed'; agreement: Agreement }
   | { result: 'refused'; reasonCode: number; reason: string }
 
-/** The values that this node contributes when the parameters of a CONNECT are negotiated. */
+/**
+ * The inputs to the negotiation of a CONNECT that come from this node, rather than from the client or the tenant's
+ * settings.
+ */
 export interface NodeParameters {
   /** The client id that the broker assigns if the client sent an empty one. */
   assignedClientId: string

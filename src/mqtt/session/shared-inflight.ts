@@ -6,7 +6,10 @@ import type { GroupKey } from '../../inbox/index.ts'
 export interface UnackedSharedMessage {
   group: GroupKey
   message: Message
-  /** True if no member has seen the message, because it was sent to a node whose last member had left. */
+  /**
+   * True if the message has not been delivered to any member of the shared subscription yet, because it was routed to a
+   * node where the last member had already left.
+   */
   redirected?: boolean
 }
 

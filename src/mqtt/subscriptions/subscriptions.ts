@@ -11,7 +11,7 @@ export interface Subscribed {
 /** The subscriptions of one open session. Clean and persistent sessions implement it differently. */
 export interface Subscriptions {
   readonly size: number
-  /** Whether the filter is subscribed. Becomes false before the UNSUBACK is sent. */
+  /** Whether the session is subscribed to the filter. On UNSUBSCRIBE, it becomes false before the UNSUBACK is sent. */
   has(filter: string): boolean
   list(): Subscribed[]
   /**

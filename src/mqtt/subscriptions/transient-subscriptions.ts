@@ -82,8 +82,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * A closing clean session need not wait for subscription changes: its routes belong to the node, which tracks its own
-   * subscribers.
+   * Resolves immediately, because a closing clean session need not wait for pending subscription changes. Its routes
+   * name the node rather than the session, and the node tracks its subscribers in memory.
    */
   async settled(): Promise<void> {}
 
@@ -100,7 +100,8 @@ export class TransientSubscriptions implements Subscriptions {
       traffic.subscribed('transient', this.#services.clock.monotonic() - beganMs)
       return { request, refusal: 0, fresh }
     } catch (error) {
-      // Remove the refused filter, so that it gets no messages even if its route is applied late.
+      // Adding the route failed, so undo the local subscription. The client then gets no messages for the filter, even
+      // if the route is applied later after all.
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }

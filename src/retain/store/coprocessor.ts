@@ -44,8 +44,8 @@ export type RetainQuery =
 
 export type RetainQueryResult =
   /**
-   * A query result. `next` is the key to continue from, which may be in the next range. It is null if no further topic
-   * can match the filter.
+   * The result of a query for retained messages or for their usage. In a page of messages, `next` is the key to
+   * continue from, which may be in the next range, or null if no further topic can match the filter.
    */
   { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage }
 
@@ -166,7 +166,8 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // A range that is too narrow to hold an expiry index could never remove a tombstone, so it writes none.
+    // Tombstones are removed through the range's expiry index. If the range's key span is too narrow to hold that
+    // index, no tombstone is written, because it would stay permanently.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)
@@ -252,7 +253,10 @@ class Entry {
   #named: Uint8Array | null = null
   #name = ''
 
-  /** Returns a reader that also sees this entry's writes so far, for commands that scan. */
+  /**
+   * Returns a storage reader that also sees what earlier commands of this log entry have written. Commands that scan
+   * keys need it.
+   */
   #readerNow(): Reader {
     if (this.#writes.length === 0) return this.#reader
     const overlay = new PendingWritesReader(this.#reader)

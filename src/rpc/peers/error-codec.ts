@@ -15,7 +15,10 @@ export const errorCodec: Codec<BrokerError> = {
   read: (source) => decode(source.toString()),
 }
 
-/** Caches the last encoding, because `bytes` and `write` are called in succession for the same error. */
+/**
+ * The most recently encoded error and its JSON text. It is cached because the codec is asked first for an error's size
+ * and then for its bytes.
+ */
 let last: { error: BrokerError; text: string } | null = null
 
 function encode(error: BrokerError): string {
@@ -41,7 +44,7 @@ function decode(text: string): BrokerError {
         : new BrokerError('UNAVAILABLE', `${message} (${code})`)
     }
   } catch {
-    // Malformed JSON yields the generic error below.
+    // Ignore the parse error: malformed JSON is reported as the generic UNAVAILABLE error below.
   }
   return new BrokerError('UNAVAILABLE', 'The peer returned an error that cannot be decoded')
 }

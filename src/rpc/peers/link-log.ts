@@ -61,7 +61,10 @@ export class LinkLog {
     }
   }
 
-  /** Logs one-way messages that were lost with their session. That is expected after a clean stop of the peer. */
+  /**
+   * Logs that unacknowledged one-way RPC messages were discarded because the link's session ended. The level is info if
+   * the peer stopped cleanly, and warn otherwise.
+   */
   discarded(messages: number, reason: DiscardReason): void {
     const level = this.#sawStop || this.#hasStopped() ? 'info' : 'warn'
     const fields = { host: this.#host, kind: this.#kind, messages, reason }

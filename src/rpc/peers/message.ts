@@ -7,17 +7,17 @@
 export const TYPE = {
   /** A one-way message, sent by the node that opened the link. */
   send: 1,
-  /** A request. `extra` is the time until its deadline, in ms. */
+  /** A request that expects a response. The header field `extra` holds the time until its deadline, in ms. */
   request: 2,
   answer: 3,
   /** A failed request or stream. The payload is the error. */
   fail: 4,
-  /** Cancels the request or stream `id`. */
+  /** Cancels the request or stream with the id in the header. */
   cancel: 5,
-  /** Opens a stream. `extra` is the initial credit in bytes. */
+  /** Opens a response stream. The header field `extra` holds the initial flow control credit in bytes. */
   open: 6,
   chunk: 7,
-  /** Grants a stream `extra` more bytes of credit. */
+  /** Grants a stream more flow control credit. The header field `extra` holds the amount in bytes. */
   grant: 8,
   end: 9,
   /**
@@ -33,8 +33,8 @@ export type MessageType = (typeof TYPE)[keyof typeof TYPE]
 const HEADER_BYTES: readonly number[] = [0, 6, 14, 10, 10, 10, 14, 10, 14, 10, 10]
 
 /**
- * Offset of the `extra` header field for each message type, or 0 if the type has none. In a fragment of a large
- * message, `extra` takes the place of the id.
+ * Byte offset of the `extra` field in an RPC message header, by message type, or 0 if the type has no such field. A
+ * fragment has no `id` field, so its `extra` comes four bytes earlier.
  */
 const EXTRA_OFFSETS: readonly number[] = [0, 0, 10, 0, 0, 0, 10, 0, 10, 0, 6]
 
@@ -50,7 +50,7 @@ export interface MessageHeader {
   extra: number
 }
 
-/** Writes the header; the payload follows at the returned offset. */
+/** Writes the header of an RPC message at `at`, and returns the offset at which its payload starts. */
 export function writeHeader(target: Buffer, at: number, header: MessageHeader): number {
   const { type, length, id, extra } = header
   target[at] = type

@@ -8,7 +8,10 @@ export interface QuotaAllocatorOptions {
   limitsOf(tenant: TenantId): QuotaLimits
   /** Asks the throttle plugin whether the tenant may use more of a resource. Null if there is no such plugin. */
   allows: ((tenant: TenantId, resource: Resource) => boolean) | null
-  /** Called if one of the tenant's requests was refused or delayed by this quota since the last periodic check. */
+  /**
+   * Called by the periodic quota check for each resource whose limit has refused or delayed one of the tenant's
+   * requests since the previous check.
+   */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
   /** Requests that the tenant's usage be sent to the other nodes now, ahead of the next periodic report. */
   reportNow(tenant: TenantId): void
@@ -35,24 +38,26 @@ export const WAITING_REFILL_MS = 10
 /** The interval at which each node's share of a tenant's quotas is recomputed. */
 const REALLOCATE_MS = 250
 /**
- * The interval at which each tenant is scanned and picks up changed limits. The throttle plugin is polled ten times as
- * often.
+ * Interval in ms at which the quota allocator visits every tenant and applies changed limits. The throttle plugin is
+ * polled ten times as often.
  */
 const SCAN_MS = 1_000
 const THROTTLE_POLL_MS = 100
 /**
- * Tenants scanned per tick, which takes about 0.1 ms. More are scanned if needed to cover all within one scan interval.
+ * Number of tenants whose quotas are checked per tick, which takes about 0.1 ms. More are checked if that is needed to
+ * cover all tenants within {@link SCAN_MS}.
  */
 const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * Usage below a node's equal share of a quota, divided by this number, is not reported to other nodes. The reserve that
- * {@link fairShare} gives every node covers it.
+ * A node reports its usage of a quota to the other nodes only if it reaches `quota / nodes / REPORT_THRESHOLD_DIVISOR`.
+ * Smaller amounts fit in the minimum share that {@link fairShare} gives every node.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
- * The nodes' shares add up to slightly more than the tenant's quota, because the nodes never all use their full shares.
+ * The factor by which a tenant's quota is overbooked when it is divided among the nodes. Without it the tenant could
+ * not reach its quota, because the nodes never all use their full shares.
  */
 const OVERBOOKED = 1.02
 /** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */
@@ -71,7 +76,10 @@ export class QuotaAllocator {
   readonly #reports = new Map<string, { atMs: number; report: Report }>()
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
-  /** The tenants that had waiting clients at the last tick, and the time up to which their buckets are refilled. */
+  /**
+   * The tenants whose clients were waiting for quota at the last tick. `#refilledAtMs` is when their token buckets were
+   * last refilled.
+   */
   readonly #waiting = new Set<TenantQuotaUsage>()
   #refilledAtMs = 0
   #nowMs = 0
@@ -103,12 +111,16 @@ export class QuotaAllocator {
     return use
   }
 
-  /** Call this when a tenant's limits change, or its usage in the ranges that this node leads. */
+  /**
+   * Updates the quota accounting of a tenant's stored data. Call it when the tenant's limits change, and when its usage
+   * changes in a range that this node leads.
+   */
   storedChanged(tenant: TenantId): void {
     const known = this.#uses.get(tenant)
     if (known !== undefined) return this.#addStored(known)
     const limits = this.#options.limitsOf(tenant)
-    // Track the tenant even without local clients, because the nodes that have its clients need this usage.
+    // Start tracking the tenant even if it has no clients on this node. The nodes that serve its clients need this
+    // node's report of how much it stores here.
     if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 
@@ -124,8 +136,9 @@ export class QuotaAllocator {
   }
 
   /**
-   * Records the report of another node, which may be one that only stores ranges.
-   * @param whole false for a partial report, which leaves the other tenants unchanged
+   * Records another node's report of quota usage. The sender may be a node that stores ranges and serves no clients.
+   * @param whole true if the report replaces the node's previous one; false if it only updates the tenants that it
+   * lists
    */
   receiveReport(node: string, report: Report, whole: boolean, nowMs: number): void {
     const before = this.#reports.get(node)?.report ?? {}
@@ -211,7 +224,8 @@ export class QuotaAllocator {
       const lines = reports.map((report) => report[use.tenant])
       for (const name of use.limitedRates) {
         const rate = use.rates[name]
-        // Use the demand that this node last reported, so that all nodes compute from the same input.
+        // Compute the shares from the demand that this node last reported, not its current demand, so that all nodes
+        // use the same input.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
         rate.estimateDemand(elapsedMs, rate.limit / this.#nodes)

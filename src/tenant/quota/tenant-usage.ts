@@ -4,8 +4,8 @@ import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
 /**
- * One second's worth of a tenant's publish quota is processed in at least this many batches, with a quota check between
- * them.
+ * Minimum number of quota checks while a tenant uses one second's worth of its publish quota. It determines how many
+ * messages are processed between two checks.
  */
 const BATCHES_PER_SECOND = 50
 /** The assumed size of a small packet, used to convert a byte rate into a message count. */
@@ -23,13 +23,16 @@ export class TenantQuotaUsage {
   readonly rates: Readonly<Record<RateName, RateQuota>>
   /** True while the tenant is over a publish rate quota. Its publishers must then pause: see {@link hold}. */
   slowed = false
-  /** Maximum messages to process between quota checks. A lower quota needs smaller batches to avoid overshooting. */
+  /**
+   * Maximum number of the tenant's messages that are processed between two quota checks. It is smaller for a lower
+   * quota, so that one batch cannot overshoot the quota by much.
+   */
   runMax = Number.POSITIVE_INFINITY
-  /** The settings from which the current limits were taken. Call {@link limit} to change them. */
+  /** The tenant's quota settings that are currently in effect. To change them, call {@link limit}. */
   limits: QuotaLimits | null = null
   /**
-   * Only the resources that have a limit. Most tenants have one or two, and all tenants are scanned many times per
-   * second.
+   * The names of the tenant's total quotas and rate quotas that have a finite limit. Periodic scans visit only these,
+   * which is faster because most tenants have just one or two.
    */
   limitedTotals: readonly TotalName[] = []
   limitedRates: readonly RateName[] = []
@@ -119,7 +122,8 @@ export class TenantQuotaUsage {
       1,
       Math.floor(Math.min(messagesMax / BATCHES_PER_SECOND, bytesMax / BATCHES_PER_SECOND / PACKET_BYTES)),
     )
-    // Keep rates whose limit was removed while requests are still waiting, so that those get a response.
+    // A rate quota whose limit was just removed stays in the list while requests are waiting on it. Otherwise those
+    // requests would never be resumed.
     this.#limited = RATES.map((name) => this.rates[name]).filter(
       ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
     )
@@ -142,7 +146,10 @@ export class TenantQuotaUsage {
     if (this.slowed) this.#resumePublishers()
   }
 
-  /** Polls the throttle plugin. */
+  /**
+   * Asks the throttle plugin again whether the tenant may use each rate-limited resource, and resumes waiting requests
+   * if it may.
+   */
   check(nowMs: number): void {
     for (const name of RATES) {
       const rate = this.rates[name]
@@ -179,7 +186,7 @@ const sharedUsage = new TenantQuotaUsage(
 /** A quota index that enforces no limits. All tenants share one usage object. */
 export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
 
-/** The rates that pause publishers when they are exceeded. */
+/** The rate quotas that apply to publishing. A tenant's publishers are paused while it exceeds any of them. */
 const PUBLISH_RATES = [
   'inboundBytesPerSecond',
   'inboundMessagesPerSecond',

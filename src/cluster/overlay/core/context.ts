@@ -24,7 +24,7 @@ export class Outbox {
     this.#counters = counters
   }
 
-  /** Sends the messages as one payload. */
+  /** Encodes gossip messages into one payload and queues it for the node `to`. */
   send(to: NodeId, messages: readonly Message[]): void {
     if (messages.length > 0) this.sendEncoded(to, encodePayload(messages), messages)
   }
@@ -52,21 +52,27 @@ export class Outbox {
 export class Reply {
   readonly #messages: Message[] = []
   readonly #wants: Position[] = []
-  /** Remaining capacity in bytes. */
+  /** The number of bytes that can still be added to the gossip reply. */
   freeBytes: number
 
   constructor(bytesMax: number) {
     this.freeBytes = bytesMax
   }
 
-  /** Adds a message if it fits. Otherwise it is dropped, and the peer requests it again. */
+  /**
+   * Adds a message to the gossip reply if there is space. Otherwise the message is omitted, and the peer requests it
+   * again later.
+   */
   add(message: Message, bytes: number): void {
     if (bytes > this.freeBytes) return
     this.freeBytes -= bytes
     this.#messages.push(message)
   }
 
-  /** Adds a request for a node's entries that are newer than the version in `position`. */
+  /**
+   * Adds to the gossip reply a request for one node's entries. `position` names that node and the version after which
+   * entries are wanted.
+   */
   want(position: Position): void {
     if (this.freeBytes < POSITION_BYTES_MAX) return
     this.freeBytes -= POSITION_BYTES_MAX

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../../base/ids.ts'
 
 export interface Now {
-  /** Monotonic time, used for all timers. */
+  /** Monotonic time in ms, used for all timers. */
   readonly monotonicMs: number
   /** Milliseconds since 1970, used only for timestamps and expiry in the shared last-writer-wins map. */
   readonly wallMs: number
@@ -61,6 +61,6 @@ export type OverlayEvent = EntryEvent | HintEvent
 
 export interface Ready {
   payloads: Payload[]
-  /** The changes to report, including those from local writes. */
+  /** The changes to the gossiped state that the driver reports to listeners, including changes made by this node. */
   events: OverlayEvent[]
 }

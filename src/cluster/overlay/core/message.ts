@@ -16,8 +16,8 @@ export interface Position {
    */
   readonly version: number
   /**
-   * 0, unless the sender is fetching all of the owner's entries again. In that case, its partial copy already reflects
-   * all deletions up to this version.
+   * Used while the sender downloads all of a node's entries from scratch: its incomplete copy already reflects that
+   * node's deletions up to this version. 0 at all other times.
    */
   readonly resetTo: number
 }
@@ -28,25 +28,31 @@ export interface Position {
  */
 export interface Digest {
   type: 'digest'
-  /** True if the receiver may reply with a digest that requests entries. */
+  /** True if the receiver may reply with its own digest, to request the entries that it lacks. */
   wantsReply: boolean
   positions: readonly Position[]
   /** Checksum of the sender's copy of the shared last-writer-wins map, or null to skip the comparison. */
   hints: readonly [number, number] | null
 }
 
-/** Entries of one node in version order. Only the owner assigns versions, but any node may forward them. */
+/**
+ * A batch of changes to one node's gossiped entries, in version order. Only that node assigns the versions, but any
+ * node may forward the changes.
+ */
 export interface Delta {
   type: 'delta'
   host: NodeId
   generation: number
   /** The delta starts after this version, which the receiver must already have. 0 means from the beginning. */
   from: number
-  /** The delta is complete up to this version. If that is below `last`, the delta was truncated. */
+  /**
+   * The delta contains all of the node's changes up to this version. It is lower than `last` if not all changes fitted
+   * into the message.
+   */
   to: number
   /** The latest version that the sender has. */
   last: number
-  /** Tombstones up to this version have been purged. */
+  /** The node that owns the entries has purged the tombstones of its deleted entries up to this version. */
   purgedVersion: number
   entries: readonly Entry[]
 }
@@ -60,8 +66,8 @@ export interface HintSums {
 export interface HintPush {
   type: 'hints'
   /**
-   * True if the entries are recent writes, which the receiver gossips further. False if they are a repair after a
-   * checksum mismatch, which is not forwarded.
+   * True if the entries are recent writes, which the receiver gossips on to other nodes. False if they were sent to
+   * repair a checksum mismatch, in which case the receiver does not forward them.
    */
   isGossip: boolean
   /**
@@ -70,8 +76,8 @@ export interface HintPush {
    */
   more: boolean
   /**
-   * The hash buckets for which this message holds all of the sender's entries. The receiver replies with any other
-   * entries that it has in those buckets.
+   * The hash buckets of the shared last-writer-wins map that this message contains in full. If the receiver has further
+   * entries in those buckets, it sends them back.
    */
   buckets: readonly number[]
   hints: readonly Hint[]

@@ -38,8 +38,9 @@ export interface KeyView {
 }
 
 /**
- * The overlay as a pure state machine. It replicates agent memberships, per-node keys and shared hints. The underlay
- * supplies the cluster membership as input and transports the encoded payloads.
+ * The overlay, which is the state that nodes gossip on top of SWIM membership, as a pure state machine. It replicates
+ * service discovery groups (agents), each node's own keys, and a shared last-writer-wins map (hints). The SWIM layer
+ * supplies the list of members and transports the encoded payloads.
  *
  * Call `step` for each input, then `ready` to collect the effects, and send a tick at `deadlineMs()`.
  */

@@ -53,7 +53,10 @@ export class LocalMember {
     return true
   }
 
-  /** Pings an address that claims our node id, at most once a second. */
+  /**
+   * Pings an address from which another process has used this node's id, to find out whether a duplicate node is
+   * running. Sends at most one such ping per second.
+   */
   challenge(address: Address, now: number): void {
     if (address === this.record.address || now - this.#challengedAtMs < 1_000) return
     this.#challengedAtMs = now

@@ -27,17 +27,20 @@ export interface UnderlayOptions {
   /** The node id, stored in the data directory. */
   hostId: NodeId
   /**
-   * The first incarnation of this process: the last persisted one plus 1, itself persisted before the start. If peers
-   * know a higher one, the node learns that from them and raises it.
+   * The SWIM incarnation number with which this process starts. It is the previously persisted number plus 1, and must
+   * be persisted before the start. The node raises it if peers know a higher one.
    */
   incarnation: number
   /** The wall clock at start, in ms since 1970. */
   startedMs: number
   address: Address
   metadata: Metadata
-  /** True if any seed is configured. The resolved addresses arrive as a `seeds` input. */
+  /**
+   * True if at least one seed node is configured. The driver resolves the seeds and passes their addresses in a `seeds`
+   * input.
+   */
   seeded: boolean
-  /** `cluster.expect`, or 0 if unset. */
+  /** The number of nodes that bootstrap a new cluster together (`cluster.expect`), or 0 if that option is unset. */
   expect: number
   /** The persisted cluster identity. Null if the node has never been in a cluster. */
   cluster: ClusterIdentity | null
@@ -52,18 +55,27 @@ export interface UnderlayOptions {
 export type Input =
   | Command
   | { type: 'datagram'; from: Address; bytes: Uint8Array }
-  /** A TCP request. The response appears in `answers` with the same `request` number. */
+  /**
+   * A gossip request that a peer sent over TCP. The state machine puts its response in the `answers` effect, under the
+   * same `request` number.
+   */
   | { type: 'request'; request: number; bytes: Uint8Array }
-  /** The response to a TCP exchange, or null after a failure or timeout. */
+  /** The peer's response to a TCP request that this node sent. `bytes` is null if the request failed or timed out. */
   | { type: 'exchanged'; exchange: number; bytes: Uint8Array | null }
-  /** The result of a `lookup`: the seed addresses. `complete` is true if every name resolved. */
+  /**
+   * The addresses of the seed nodes, which the driver resolved on request. `complete` is true if every seed name
+   * resolved.
+   */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
-  /** Follows a `formed` event, once the founder has initialized the cluster and persisted the result. */
+  /**
+   * Reports that the driver has initialized and persisted the new cluster that this node founded. The driver sends it
+   * in response to a `formed` event.
+   */
   | { type: 'founded' }
   /**
-   * The driver's response to a request to wipe the local single-node cluster (`dissolve`). `done` is false if the
-   * cluster was kept.
+   * Reports whether the driver wiped this node's single-node cluster, as a `dissolve` event requested so that the node
+   * can join another cluster. `done` is false if the driver kept it.
    */
   | { type: 'dissolved'; done: boolean }
 
@@ -228,7 +240,8 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // If the driver declined to wipe the local cluster, restart SWIM in that cluster.
+        // SWIM was stopped so that this node could wipe its cluster and join another. If the driver kept the cluster
+        // after all, start SWIM again.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:

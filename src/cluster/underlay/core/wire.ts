@@ -201,7 +201,8 @@ function readState(body: BinaryReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.u32()
   const record = readRecord(body)
-  // A member's state may have a higher incarnation than its record, but never a lower one.
+  // A state message carries two incarnation numbers: that of the state (such as suspect) and that of the enclosed
+  // member record. It is malformed if the first is lower than the second.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

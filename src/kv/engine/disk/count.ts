@@ -8,8 +8,8 @@ const COUNTED_ROWS = 64
 const COUNTED_BYTES = 64 * 1024
 
 /**
- * Sums the sizes of the first entries of a column family, and closes the cursor. `all` is true if the family has no
- * further entries.
+ * Adds up the key and value sizes of a column family until a row or byte limit is reached, and closes the cursor. `all`
+ * is true if the whole family was counted.
  */
 export function countFirst(cursor: Cursor): { bytes: number; all: boolean } {
   let bytes = 0

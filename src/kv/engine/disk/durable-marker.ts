@@ -13,11 +13,11 @@ const SLOT_DISTANCE = 512
 const MAGIC = 0x464d5131
 
 /**
- * The durable marker: a file next to the database with the sequence number of a batch that is known to be durable. A
- * database that opens with a lower number has lost writes. RocksDB does not report that when it truncates a damaged
+ * A file next to the database that records the sequence number of a write batch known to be on disk. If the database
+ * opens with a lower number, it has lost writes. RocksDB itself does not report such a loss when it truncates a damaged
  * write-ahead log.
  *
- * The file has two slots, and the one synced last is never overwritten. The valid slot with the higher number counts.
+ * The file has two slots for the number, and the one synced last is never overwritten. The higher valid number counts.
  */
 export class DurableMarker {
   readonly #file: number

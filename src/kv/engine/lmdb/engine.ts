@@ -29,7 +29,10 @@ import type { Tree } from './tree.ts'
 export interface LmdbOptions {
   /** The database directory, which is created if missing. The caller must lock out other processes. */
   path: string
-  /** Opens the database even if it has lost durable batches: see {@link LmdbEngine.lost}. Default false. */
+  /**
+   * If true, the database opens even if writes that were already synced to disk are missing from it. {@link
+   * LmdbEngine.lost} then counts the missing batches. Default false.
+   */
   acceptLoss?: boolean
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: (error: Error) => void

@@ -2,9 +2,9 @@ import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync, wri
 import { join } from 'node:path'
 
 /**
- * A file next to the database that records the database file's minimum length. LMDB maps that file into memory, so
- * reading a truncated one would crash the process. The length is written after each commit that grew the file. It is
- * not synced, so it may lag.
+ * A file next to the LMDB database that records how long the database file must at least be. It detects a truncated
+ * database file, which would crash the process because LMDB maps it into memory. The length is written after each
+ * commit that grew the file. It is not synced, so it may lag.
  */
 export class SizeMarker {
   readonly #data: number

@@ -37,7 +37,10 @@ export interface RocksOptions {
   /** The database directory, which is created if missing. Only one process can open it. */
   path: string
   tuning?: TuningOptions
-  /** Opens the database even if it has lost durable batches: see {@link RocksEngine.lost}. Default false. */
+  /**
+   * If true, the database opens even if writes that were already synced to disk are missing from it. {@link
+   * RocksEngine.lost} then counts the missing batches. Default false.
+   */
   acceptLoss?: boolean
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: (error: Error) => void

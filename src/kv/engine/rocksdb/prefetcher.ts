@@ -29,7 +29,8 @@ export class Prefetcher {
   prefetch(family: Family, scan: Scan): Promise<void> | null {
     if (this.#ended || this.#waiting.length >= WAITING_MAX) return null
     this.#worker ??= this.#start()
-    // Copy the keys, because posting a view would clone its whole underlying buffer.
+    // Copy the start and end keys. `postMessage` would otherwise clone the whole buffer of which each key is a small
+    // view.
     this.#worker.postMessage({ family, ...scan, start: new Uint8Array(scan.start), end: new Uint8Array(scan.end) })
     return new Promise((resolve) => this.#waiting.push(resolve))
   }

@@ -29,7 +29,7 @@ export const PRESSURE_LIMITS: PressureLimits = {
 
 /** Hysteresis for a full disk: writes resume only when the free space exceeds the required minimum by this fraction. */
 const RELIEF_SHARE = 0.1
-/** The fraction that must stay free on a disk smaller than 4 GiB. */
+/** The fraction of a small disk (under 4 GiB) that must stay free for writes to be accepted. */
 const SMALL_DISK_SHARE = 0.25
 const POLL_MS = 1_000
 /** Interval for polling the storage engine during a compaction backlog, which is usually brief. */
@@ -51,7 +51,8 @@ export class FreeSpaceMonitor {
   /** The error for commands that need space, while the disk is almost full or overloaded. Otherwise null. */
   refusal: BrokerError | null = null
   /**
-   * The error for rejected writes if the disk problem is likely to last, so that retrying is pointless. Otherwise null.
+   * The error with which writes are rejected during a lasting disk problem, for which a retry is pointless. Null if the
+   * disk is healthy or the problem is likely to be brief.
    */
   lastingRefusal: BrokerError | null = null
   readonly #options: FreeSpaceMonitorOptions

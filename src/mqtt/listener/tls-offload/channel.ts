@@ -21,7 +21,10 @@ export interface ChannelOptions {
   clock: Clock
   /** Runs a callback after the reads of this turn, like `setImmediate`. */
   defer(callback: () => void): void
-  /** Receives a control message from the other end, in order with the streams' data. */
+  /**
+   * Called for each control message from the process at the other end of the pipe. Control messages and client data
+   * arrive in the order in which they were sent.
+   */
   onControl(id: number, note: unknown): void
 }
 
@@ -31,7 +34,7 @@ export class Channel implements Carrier {
   readonly #pipe: ChannelOptions['pipe']
   readonly #onControlMessage: ChannelOptions['onControl']
   readonly #streams = new Map<number, Slot<Stream>>()
-  /** Streams that wait for buffer space in the pipe, in order. */
+  /** The client streams that have data to write and wait for buffer space in the pipe, in arrival order. */
   readonly #waiting = new Set<Stream>()
   #slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
   /** The byte range of the output buffer that has not been written to the pipe yet. */
@@ -39,8 +42,8 @@ export class Channel implements Carrier {
   #end = 0
   #scheduled = false
   /**
-   * Input is copied here before delivery. A view of the pipe's own chunk would keep that chunk alive as long as a
-   * client is idle.
+   * The buffer into which data from the pipe is copied before it is passed to the client streams. Passing a view of the
+   * pipe's own chunk would keep that whole chunk in memory while a client is idle.
    */
   readonly #input = Buffer.allocUnsafeSlow(SLAB_BYTES)
   /** Length of the incomplete frame at the start of the input buffer. */
@@ -59,7 +62,10 @@ export class Channel implements Carrier {
     pipe.onDrain = () => this.#drained()
   }
 
-  /** Opens a stream. The other end must open the same id. `released` is called on close, before `onClose`. */
+  /**
+   * Opens the stream that carries one client's data over the pipe. The other process must open the same id. When the
+   * stream closes, `released` is called before the stream's `onClose`.
+   */
   open(id: number, released: () => void): Stream {
     const stream = new Stream(this, id, released)
     this.#streams.set(id, { item: stream })

@@ -20,10 +20,16 @@ export interface Port {
 export type TlsProcessCommand =
   /** Configures a listener. Sent before its first client and after each certificate change. */
   | { type: 'port'; port: string }
-  /** Hands over a client, with its unread socket handle. `acceptedAt` is a reading of {@link machineMs}. */
+  /**
+   * Hands a newly accepted client to the TLS process, with a socket from which nothing has been read. `acceptedAt` is
+   * the time of the accept, from {@link machineMs}.
+   */
   | { type: 'client'; id: number; listener: string; acceptedAt: number }
 
-/** A control message on the data channel. It is sent with a client's stream id, or with 0. */
+/**
+ * A control message between the node and its TLS process, sent over the pipe that carries client data. It has the
+ * stream id of the client that it concerns, or 0 if it concerns none.
+ */
 export type TlsControlMessage =
   /** Reports to the node that a client's TLS handshake has succeeded and its stream is now open. */
   | ({ type: 'opened' } & Omit<Origin, 'acceptedAtMs'>)

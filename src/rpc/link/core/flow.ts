@@ -13,13 +13,16 @@ export interface OutFrame {
 }
 
 interface KeptFrame extends OutFrame {
-  /** Total body bytes in the session up to and including this frame. */
+  /**
+   * The cumulative size in bytes of all frame bodies in this link session, up to and including this frame. Flow control
+   * compares it with the peer's credit.
+   */
   end: number
 }
 
 /**
- * When the peer may have restarted, it is pinged, and the connection counts as broken unless it responds within this
- * time.
+ * Timeout in ms for the ping that is sent to a peer that may have restarted. Without a response in this time, the
+ * connection counts as broken.
  */
 const PROBE_MS_MAX = 1_000
 
@@ -32,7 +35,8 @@ export type Verdict = 'deliver' | 'nothing' | 'violation'
  */
 export class Flow {
   /**
-   * While false, the peer is granted no new flow control credit. Cleared when there is no buffer space for responses.
+   * Whether the peer is granted new flow control credit. It is set to false while this node has no buffer space for
+   * responses, which stops the peer from sending more.
    */
   granting = true
   /**
@@ -42,17 +46,20 @@ export class Flow {
   wallMs = 0
   readonly #options: LinkOptions
   readonly #meters: LinkMetrics
-  /** The frames from number `#first` on: those not yet acknowledged, followed by those not yet sent. */
+  /**
+   * The outgoing frames that are kept in memory: first those sent but not yet acknowledged, then those not yet sent.
+   * The oldest has the sequence number `#first`.
+   */
   readonly #kept: KeptFrame[] = []
   #head = 0
   #first = 1
-  /** Number of the last frame written to the current connection. */
+  /** Sequence number of the last frame written to the current connection. */
   #written = 0
-  /** Number of the last frame written to any connection. */
+  /** The highest sequence number of a frame written so far, on the current connection or an earlier one. */
   #writtenMax = 0
   /**
-   * Sequence number of the last frame that was queued when a connection broke. Frames up to it are flagged as `late`,
-   * so that the receiver can drop abandoned requests.
+   * Sequence number of the last frame that had been queued when the connection last broke. Frames up to it are sent
+   * with the `late` flag, which lets the receiver drop requests whose callers may have timed out.
    */
   #brokenAt = 0
   #queuedEnd = 0
@@ -77,7 +84,7 @@ export class Flow {
     this.#credit = options.windowBytes
   }
 
-  /** Number of the last frame received. */
+  /** Sequence number of the last frame received from the peer. */
   get seen(): number {
     return this.#seen
   }

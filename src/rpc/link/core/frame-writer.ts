@@ -15,7 +15,10 @@ const SLAB_BYTES = 256 * 1024
  * Hot path: one `reserve` and one `commit` per message. Benchmark: bench/micro/rpc.ts.
  */
 export class FrameWriter {
-  /** The buffer that `reserve` returns offsets into. */
+  /**
+   * The buffer in which the current frame is built. Callers write a message into it at the offset that `reserve`
+   * returned.
+   */
   slab: Buffer = Buffer.alloc(0)
   readonly #bodyBytesMax: number
   #start = 0
@@ -51,7 +54,10 @@ export class FrameWriter {
     return this.#at
   }
 
-  /** Adds the reserved bytes to the frame as one message. `nowMs` is only used for a frame's first message. */
+  /**
+   * Adds one message to the frame, after the caller has written it into the space from `reserve`. For a frame's first
+   * message, `nowMs` is recorded as the time at which the frame was queued.
+   */
   commit(bytes: number, nowMs: number): void {
     if (this.#messages === 0) this.#queuedMs = nowMs
     this.#at += bytes
