@@ -32,8 +32,8 @@ export class TokenBucket {
   }
 
   /**
-   * Like {@link tryTake}, but refills the bucket only once it is empty. After an idle period, this allows the tokens that were
-   * left over plus one full burst.
+   * Takes one token like {@link tryTake}, but refills the bucket only once it is empty. After an idle period, a caller
+   * can therefore take the leftover tokens plus one full burst.
    */
   tryTakeLazily(nowMs: number): boolean {
     if (this.#tokens < 1) return this.tryTake(nowMs)

@@ -19,7 +19,7 @@ const UNITS = new Map<string, OptionUnit>([
  */
 export function normalizeFlagValues(command: Command): void {
   for (const option of command.options) {
-    // `--data` sets node.data, which the configuration expands itself.
+    // Skip `--data`: it sets node.data, and the configuration loader already expands that path.
     if (option.long === '--data') continue
     normalize(option, option.long === '--seconds' ? 'seconds' : (/<(\w+)>/.exec(option.flags)?.[1] ?? ''))
   }

@@ -34,7 +34,10 @@ export interface Built {
   origins: Map<string, Source>
   /** Keys whose value differs from their default. */
   changed: Set<string>
-  /** Keys that are not secrets, but whose value came from a file. */
+  /**
+   * Configuration keys that are not declared as secrets, but whose value was read from a separate file and so must not
+   * be printed.
+   */
   hidden: Set<string>
   /**
    * Problems with environment variables and secret files, by configuration key. These keys fall back to their default.
@@ -56,7 +59,10 @@ export class Layers {
   readonly #root: GroupOption
   readonly #environment: Environment
   readonly #given = new Map<string, Given>()
-  /** The names that the user gave to entries such as listeners, by the path of their section. */
+  /**
+   * For each configuration section with user-named entries, such as `mqtt.listeners`, the names that the user has
+   * defined.
+   */
   readonly #entries = new Map<string, Set<string>>()
 
   /** @param root includes the `File` key of every secret */
@@ -123,7 +129,7 @@ export class Layers {
     }
   }
 
-  /** Reads the secret files and fills in the defaults. */
+  /** Builds the final configuration from the added sources: reads the secret files and fills in the defaults. */
   build(): Built {
     const built: Built = {
       values: {},

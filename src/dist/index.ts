@@ -16,8 +16,8 @@ export { findRoute, verifyDist } from './store/verify.ts'
 
 export interface DistOptions extends RouteTableOptions {
   /**
-   * Opens the route ranges in the node's store. The function must report the opened ranges to the observer before it
-   * returns.
+   * Opens the ranges that hold the subscription routes in this node's store. It must report the opened ranges to
+   * `observer` before it returns.
    */
   serve: (
     coprocessor: RouteCoprocessor,
@@ -33,7 +33,7 @@ export interface DistOptions extends RouteTableOptions {
 
 export interface DistService extends Dist {
   readonly groupQueues: GroupQueues
-  /** True once all ranges are open and loaded on this node. Until then, matches may miss routes. */
+  /** True once all route ranges are open and loaded on this node. Until then, matching a topic may miss subscribers. */
   ready(): boolean
   /** Removes the routes of earlier incarnations of a node, and resolves with their count. */
   fence(node: string, incarnation: number): Promise<number>
@@ -46,8 +46,8 @@ export interface DistService extends Dist {
  */
 const COMMAND_BYTES = 300
 /**
- * Timeout of one attempt to change a route. A response may wait 1.5 s for the previous leader's leases to expire, so an
- * earlier retry would be useless.
+ * Timeout of one attempt to add or remove a route. After a leader change, the new leader may delay its response by 1.5
+ * s until the old leader's leases expire, so retrying sooner would not help.
  */
 const ATTEMPT_MS = 2_000
 

@@ -203,8 +203,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Applies changed tenant settings to open connections. Consecutive connections with the same old settings share one
-   * new settings object.
+   * Applies changed tenant settings to open connections. To save memory, a new settings object is reused for the
+   * tenant's next connection if that had the same old settings.
    */
   #renewSettings(): void {
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()
@@ -259,7 +259,8 @@ export class MqttServer implements MetricSource {
   #onConnectionCount(tenant: TenantId, count: number): void {
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
     connections.setOwn(count)
-    // Session memory is measured per connection on each tick, so it must be reset here when the tenant's last one closes.
+    // Reset the tenant's session memory usage when its last connection closes. The periodic measurement visits only
+    // open connections, so it would leave the old value in place.
     if (count === 0) sessionMemoryBytes.setOwn(0)
   }
 
@@ -309,8 +310,8 @@ export function checkMqttOptions(options: MqttOptions): void {
 }
 
 /**
- * A quota refusal marked as temporary: other clients may disconnect at any time, and the clients of a crashed node stay
- * counted for a few seconds while they reconnect to other nodes.
+ * Builds a Quota Exceeded refusal that tells the client to retry. The quota may free up soon: other clients may
+ * disconnect, and the clients of a crashed node stay counted for only a few seconds while they reconnect.
  */
 function temporaryQuotaRefusal(reason: string): Refusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }

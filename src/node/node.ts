@@ -102,8 +102,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // If the disk lost writes, the first synced batch removes the affected replicas, after which the data loss marker can
-  // be cleared.
+  // If the disk lost writes, the store's first synced write removes the affected replicas. Only after that is it safe
+  // to clear the data directory's record of the loss.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
 
@@ -221,14 +221,15 @@ function startNodeServices(
   })
 }
 
-/** Starts the node's own metrics, which are appended to `metrics`, and then the HTTP server. */
+/** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
 async function startHttp(
   { config, context, plugins, cluster, clock }: NodeCore,
   { services, health, routes, metrics, clientsLog }: HttpParts,
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { version, log } = context
-  // The HTTP API starts last, so its certificate metrics are attached later. They are pushed to InfluxDB too.
+  // Reserve a place for the HTTP API's certificate metrics, which exist only once the API has started. Adding it now
+  // includes them in the InfluxDB export too.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const nodeMetrics = startMetrics({
@@ -267,7 +268,10 @@ function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['st
   return file.clock
 }
 
-/** `left` resolves when `depart` is called, after which the node leaves the cluster permanently. */
+/**
+ * Creates the signal for leaving the cluster permanently. Calling `depart` makes the node leave and resolves the
+ * promise `left`.
+ */
 function leaveSignalOf(cluster: ClusterNode): { left: Promise<void>; depart: () => void } {
   let depart = () => {}
   const left = new Promise<void>((resolve) => {

@@ -114,8 +114,9 @@ export interface Permissions {
    */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
-   * Authorizes the delivery of a retained message. If {@link atHand} is true, it is also called for each message to a
-   * persistent session, which keeps its withdrawn subscriptions but must receive nothing through them.
+   * Returns whether the client may receive a retained message on `topic`. If the rules are evaluated locally ({@link
+   * atHand}), it is also called for each message to a persistent session. Such a session keeps subscriptions that are
+   * no longer allowed, and must receive nothing through them.
    */
   receive(topic: string): boolean
 }

@@ -3,18 +3,24 @@ import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
 
 /**
- * Maximum wait for pending writes, longer than a healthy write takes. A stuck write must not delay all subscribers: a
- * retained message that is sent seconds late may be older than the live messages that the client has received
- * meanwhile.
+ * Maximum time that a read of retained messages waits for earlier writes; a healthy write takes less. It is short so
+ * that a stuck write does not delay all subscribers: a retained message sent seconds late may be older than the live
+ * messages that the client has received meanwhile.
  */
 export const WAIT_MS = 1_000
 
-/** The pending writes of one tenant, identified by sequence number. */
+/**
+ * One tenant's unfinished retained message writes, and the readers that wait for them. `next` is the sequence number
+ * for the next write.
+ */
 interface Calls {
   next: number
   /** Sequence numbers of unfinished writes, in ascending order. */
   readonly open: Set<number>
-  /** Waiters in ascending order of `before`. Each is notified once all writes numbered below `before` have finished. */
+  /**
+   * Readers that wait for earlier retained message writes, in ascending order of `before`. Each is notified once all
+   * writes with a sequence number below its `before` have finished.
+   */
   readonly waiting: Fifo<{ before: number; notify: () => void }>
 }
 
@@ -42,8 +48,8 @@ export class PendingWrites {
   }
 
   /**
-   * Resolves when the tenant's writes that are now in flight have finished, or after one second. Returns null if there
-   * are none.
+   * Resolves when the tenant's retained message writes that are now in flight have finished, or after one second.
+   * Returns null if none is in flight.
    */
   ended(tenant: TenantId): Promise<void> | null {
     const calls = this.#tenants.get(tenant)

@@ -43,8 +43,8 @@ const SHARED_ONLY: readonly SettingName[] = [
 ]
 
 /**
- * The settings of one tenant that differ from their default, but that another setting or the node's limits override.
- * Each reason completes "has no effect ...".
+ * Returns a tenant's non-default settings that have no effect, because another setting or a node limit overrides them.
+ * Each comes with a reason, worded to follow the phrase "has no effect".
  */
 export function ineffectiveSettings(settings: TenantSettings, node: NodeLimits): Map<SettingName, string> {
   const found = new Map<SettingName, string>()

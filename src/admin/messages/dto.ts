@@ -184,7 +184,10 @@ export function showMessage(message: Message, clock: Clock, payload: boolean): M
   }
 }
 
-/** Returns the bytes as a text field if they are valid UTF-8, otherwise as a `Base64` field. */
+/**
+ * Returns a message's payload or correlation data as a JSON field: as text under `name` if it is valid UTF-8, otherwise
+ * in base64 under `name` plus `Base64`.
+ */
 export function showBytes(name: 'payload' | 'correlationData', bytes: Uint8Array): Partial<MessageInput> {
   const buffer = asBuffer(bytes)
   return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}Base64`]: buffer.toString('base64') }

@@ -5,7 +5,7 @@ import type { ClusterState } from '../../kv/balance/index.ts'
 export interface StoreInfo {
   node: string
   id: string
-  /** Null if the node has no zone. */
+  /** The node's availability zone (`node.zone`), or null if it has none. */
   zone: string | null
   alive: boolean
   /** Set if the node is down because it was stopped cleanly, rather than because it failed. */

@@ -5,7 +5,7 @@
 import type { NodeId } from '../../base/ids.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 
-/** A node that serves clients. */
+/** A node that serves MQTT clients, with its connection count, as input for a rebalancing plan. */
 export interface NodeLoad {
   id: NodeId
   name: string
@@ -50,8 +50,8 @@ export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): Redi
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Every redirect target gets a share of at least one client, because clients that connect during the drain are
-    // redirected too.
+    // Give each target node a weight of at least 1, even if it is already above the mean. Clients that connect during
+    // the drain also need a node to be redirected to.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }

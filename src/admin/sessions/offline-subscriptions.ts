@@ -10,8 +10,9 @@ const TIMEOUT_MS = 12_000
 export type OfflineSubscriptions = Pick<StoredSubscriptions, 'subscribe' | 'unsubscribe'>
 
 /**
- * Forwards subscribes for offline sessions to a node with the `mqtt` role, unless this node has it or no such node is
- * alive. Only those nodes receive cluster-wide usage reports and can enforce tenant quotas.
+ * Wraps `local` so that a node without the `mqtt` role forwards admin requests to subscribe an offline session to a
+ * node with that role, if one is alive. Only those nodes receive cluster-wide usage reports and can enforce tenant
+ * quotas.
  * @param withClients broadcasts to the nodes with the `mqtt` role
  */
 export function offlineSubscriptions(

@@ -199,7 +199,8 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   /**
-   * Call after a `formed` notice, once the new cluster has been initialized and persisted. Clears `cluster.founding`.
+   * Reports that this node has finished founding its cluster, which clears the saved flag `cluster.founding`. Call it
+   * after the `formed` event, once the new cluster's data is initialized and on disk.
    */
   founded(): void {
     this.step({ type: 'founded' })
@@ -324,7 +325,7 @@ export class UnderlayLoop implements UnderlayPort {
     })
   }
 
-  /** Persists the state. If that fails, stops the underlay and returns false. */
+  /** Saves the membership state to disk. If that fails, stops the membership protocol and returns false. */
   #persist(persistent: Persistent): boolean {
     const { cluster } = this.#saved!
     const now = JSON.stringify(cluster) !== JSON.stringify(persistent.cluster)

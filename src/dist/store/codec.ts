@@ -20,7 +20,8 @@ const BATCH_VERSION = 1
 const OP_ADD = 1
 const OP_REMOVE = 2
 /**
- * Maximum overhead per command: the op, two varints of up to 3 bytes (keys are at most 200 KB), and the value length.
+ * Maximum encoded bytes per route command besides its key and value: the operation byte, two length varints of up to 3
+ * bytes each (keys are at most 200 KB), and the value's length byte.
  */
 const COMMAND_OVERHEAD_BYTES = 8
 /** Space for a batch's version and count, plus the 8 spare bytes that the writer reserves before each varint. */

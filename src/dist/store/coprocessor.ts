@@ -32,10 +32,11 @@ export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuer
 const ANSWER_BYTES_MAX = 256 * 1024
 
 /**
- * The state machine of a `dist` range: a set of routes, in which the incarnation alone resolves conflicts.
+ * The state machine of a `dist` range, which stores subscription routes. Each route carries an incarnation, a version
+ * number that alone decides between conflicting commands.
  *
- * An add replaces a route of the same or an older incarnation, and a remove deletes one without leaving a tombstone. So
- * commands are idempotent, and the commands of two owners may be applied in any order.
+ * An add replaces a route of the same or an older incarnation, and a remove deletes such a route without leaving a
+ * tombstone. Commands are therefore idempotent, and those of a route's old and new owner may be applied in any order.
  */
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',

@@ -6,7 +6,10 @@ import { TenantFairQueue } from '../../base/fair-queue.ts'
  * send.
  */
 const ROUND_ENTRIES = 128
-/** The fixed overhead of one storage read, counted as this many queue entries against the budget of a round. */
+/**
+ * The fixed cost of one storage read, expressed in queue entries. Each scheduling round may request only a limited
+ * number of entries, and every read is charged this many extra.
+ */
 const READ_ENTRIES = 4
 /**
  * Maximum time in ms that a round of queue reads waits for its responses before the next round starts, because a range
@@ -14,8 +17,8 @@ const READ_ENTRIES = 4
  */
 const ROUND_MS = 4
 /**
- * Maximum entries requested from one node at a time. If its disk is slow, further reads wait here instead of timing out
- * there.
+ * Maximum queue entries that may be requested from one node and not yet received. If that node's disk is slow, further
+ * reads wait on this node instead of timing out on that one.
  */
 const OUTSTANDING_ENTRIES_MAX = 2_048
 

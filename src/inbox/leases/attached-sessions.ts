@@ -3,13 +3,13 @@ import type { InboxRanges } from '../feed/types.ts'
 import type { DetachCommand, Response } from '../store/command.ts'
 import { nameOf } from '../store/schema.ts'
 
-/** A connection of this node that owns a session. */
+/** A client connection on this node that is attached to a persistent session, and so has the exclusive use of it. */
 export interface AttachedSession {
-  /** The session's key prefix. */
+  /** The prefix of the session's storage keys in its inbox range. */
   key: Uint8Array
-  /** The node's incarnation at the time of the attach. */
+  /** This node's incarnation at the time when the connection attached to the session. */
   nodeIncarnation: number
-  /** Called when the node has lost its right to the session. */
+  /** Called when this node may no longer serve the session, for example because its lease has expired. */
   lost: () => void
   /** Stops or resumes all reads and writes of the connection. */
   suspend: (isSuspended: boolean) => void
@@ -21,26 +21,33 @@ interface PendingDetach {
   nodeIncarnation: number
 }
 
-/** Maximum pending detaches that are proposed at a time. */
+/** Maximum number of uncommitted session detach commands that are retried concurrently. */
 const DETACHES_MAX = 256
 
 /**
- * Tracks this node's connections that own sessions, and the detaches that could not be committed yet. Those are retried
- * until they succeed or the node is fenced.
+ * Tracks the persistent sessions that are attached to this node's connections. It also keeps the detach commands of
+ * closed connections that could not be committed yet, and retries them until they succeed or this node's lease is
+ * revoked (fenced).
  */
 export class AttachedSessions {
   readonly #here = new Map<string, AttachedSession>()
-  /** Pending detaches by session name, oldest first. */
+  /**
+   * Commands that detach a closed connection from its persistent session and are not committed yet, by session, oldest
+   * first.
+   */
   readonly #pendingDetaches = new Map<string, PendingDetach[]>()
   #sending = 0
-  /** Number of attaches and detaches in flight. The ownership of their sessions is unknown until they complete. */
+  /**
+   * Number of commands in flight that attach a connection to a session or detach it. Until they complete, it is unknown
+   * whether this node holds those sessions.
+   */
   changing = 0
 
   add(connection: string, owner: AttachedSession): void {
     this.#here.set(connection, owner)
   }
 
-  /** Removes a connection that has ended, and returns its record. */
+  /** Stops tracking a closed connection. Returns the session that it was attached to, or null if it had none. */
   remove(connection: string): AttachedSession | null {
     const owner = this.#here.get(connection) ?? null
     this.#here.delete(connection)
@@ -51,7 +58,7 @@ export class AttachedSessions {
     return this.#pendingDetaches.size
   }
 
-  /** True if no range can have a session attached to this node. */
+  /** True if this node certainly holds no persistent session: none is attached, and no attach or detach is pending. */
   get none(): boolean {
     return this.#here.size + this.#pendingDetaches.size + this.changing === 0
   }
@@ -61,7 +68,10 @@ export class AttachedSessions {
     this.#pendingDetaches.set(name, [...(this.#pendingDetaches.get(name) ?? []), { command, nodeIncarnation }])
   }
 
-  /** Suspends the connections whose session keys match, and resumes the others. */
+  /**
+   * Suspends the reads and writes of each connection for whose session key `isSuspended` returns true, and resumes all
+   * other connections.
+   */
   suspendWhere(isSuspended: (key: Uint8Array) => boolean): void {
     for (const owner of this.#here.values()) {
       if (owner.isSuspended === isSuspended(owner.key)) continue
@@ -78,8 +88,9 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the detach commands that are not committed yet. Those from earlier incarnations of this node are dropped,
-   * because fencing an incarnation detaches all of its sessions.
+   * Retries the commands that detach closed connections from their sessions and are not committed yet. Commands from
+   * earlier incarnations of this node are dropped, because a range detaches all sessions of an incarnation when it
+   * fences it.
    */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return
@@ -90,8 +101,9 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the uncommitted detach commands of one session. They must precede a new attach, which would otherwise take
-   * over the old connection as if it were still open, and publish a will that the client has withdrawn.
+   * Retries the uncommitted detach commands of one session. They must be applied before the client attaches again.
+   * Otherwise the range would treat the old connection as still open and taken over, and publish a will that the client
+   * had cancelled by disconnecting cleanly.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
     for (const owed of this.#pendingDetaches.get(name) ?? []) {

@@ -6,10 +6,12 @@ import { detachSession } from './session.ts'
 import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/** Maximum inboxes that one command scans. */
+/** Maximum inboxes that one cleanup command scans for the sessions of a fenced node. */
 const SWEEP_SLICE = 256
 
-/** Detaches the next batch of a fenced node's sessions. */
+/**
+ * Marks the next batch of sessions as offline that are still attached to a fenced node (one whose lease has expired).
+ */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
@@ -17,8 +19,8 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan reads only stored data. If the current command batch has already changed the node's record, wait for the
-  // next batch.
+  // The scan for the fenced node's sessions does not see unwritten changes. If the current command batch has already
+  // changed that node's record, leave the scan to a later batch.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary
@@ -44,8 +46,8 @@ function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: numb
   }
   const session = inbox.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
-  // The fenced node did not report which messages it had sent, so assume that it sent all that it was allowed to. They
-  // are resent with DUP.
+  // The node lost its lease without reporting which queued messages it had sent to the client. Assume that it sent all
+  // that it could have, so that they are resent with the DUP flag.
   detachSession(txn, inbox, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

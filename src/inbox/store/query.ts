@@ -139,7 +139,7 @@ function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reade
   return { type: 'entries', sequences, values, examined: to }
 }
 
-/** Maximum inboxes scanned for one page, which takes about 10 ms. */
+/** Maximum inboxes scanned for one page of a session listing. Scanning this many takes about 10 ms. */
 const SCANNED_MAX = 2_000
 
 function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context: QueryContext): InboxQueryResult {

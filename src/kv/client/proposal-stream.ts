@@ -4,7 +4,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, Received } from './client.ts'
 
-/** A pending command. */
+/** A command that the range client has accepted and whose response it has not yet delivered to the caller. */
 export interface Call<Command, Response> {
   readonly key: Uint8Array
   readonly command: Command
@@ -15,7 +15,10 @@ export interface Call<Command, Response> {
   /** The command's deadline in monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
   readonly deadlineMs: number
   number: number
-  /** The early acknowledgement callback; null if none was requested or it has been called. */
+  /**
+   * Called once a quorum has the command in memory, possibly before it is on disk. Null if the caller did not ask for
+   * this early acknowledgement, or has already received it.
+   */
   received: Received | null
   /** Whether the command's response has arrived. The response is delivered only after those of all earlier commands. */
   answered: boolean
@@ -60,23 +63,32 @@ export class ProposalStream<Command, Response> {
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
   /**
-   * Whether the current send attempt followed a backoff. If so, a redirect to another leader is followed immediately.
+   * Whether the stream waited for a backoff before its current send attempt. If it did, it need not wait again when the
+   * response redirects it to another leader.
    */
   waited = false
   /** Whether the stream is already queued for the client's next flush. */
   dirty = false
-  /** Monotonic ms of the last response or the start of the current attempt. */
+  /**
+   * The monotonic time in ms at which the stream last made progress: it received a response or started a send attempt.
+   */
   progressMs = 0
-  /** Monotonic ms of the last response, or of the first call since the stream was idle. */
+  /**
+   * The monotonic time in ms since which the stream has waited for a response: that of the last response, or of the
+   * first command after an idle period.
+   */
   answeredMs = 0
   /** The monotonic time in ms of the last response from the range; 0 if there was none. */
   servedMs = 0
   bytes = 0
-  /** Calls rejected because the stream was full, whose callers have not been notified yet. */
+  /**
+   * Number of commands that were rejected because the stream was full, and whose callers have not been notified yet.
+   */
   refusals = 0
   /**
-   * 0 if the stream accepts new commands. Otherwise the stream only drains commands moved by a split or merge, and
-   * streams with lower values drain first.
+   * The stream's position in the sending order after a split or merge. A normal stream, which accepts new commands, has
+   * 0. A stream that only holds commands moved from another range has a positive value, and those with lower values are
+   * sent first.
    */
   age = 0
   closed = false
@@ -232,7 +244,7 @@ export class ProposalStream<Command, Response> {
     }
   }
 
-  /** Removes and returns the first call if its response has arrived. */
+  /** Removes and returns the oldest pending command if its response has arrived, and otherwise returns null. */
   shiftAnswered(): Call<Command, Response> | null {
     const call = this.#calls[this.#head] ?? null
     if (call === null || !call.answered) return null
@@ -287,8 +299,9 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Lists in the outgoing batch the sequence numbers that a split left pending on other ranges, so that this range
-   * treats them as neither abandoned nor acknowledged.
+   * After a split, some of this stream's sequence numbers belong to commands that are pending on other ranges. This
+   * lists them in the outgoing batch, so that the receiving range does not take the gaps for abandoned or acknowledged
+   * commands.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []

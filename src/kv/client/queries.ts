@@ -6,8 +6,9 @@ import { type LeaderCache, timeoutCode } from './leader-cache.ts'
 import type { RangeTransport } from './transport.ts'
 
 /**
- * A call fails after this many ms without a response if no quorum of its range is reachable, so a partitioned node
- * rejects requests within 5 s. If a quorum is reachable the call waits longer, to allow for an election.
+ * Time in ms without a response after which a call to a range fails, if no quorum of that range is reachable. A
+ * partitioned node thus rejects requests within 5 s. If a quorum is reachable, the call waits longer, to allow for an
+ * election.
  */
 const CUT_OFF_MS = 4_000
 

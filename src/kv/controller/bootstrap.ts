@@ -44,7 +44,7 @@ export class MetaBootstrap {
   #stopped = false
   #stopTimer: (() => void) | null = null
 
-  /** @param founds returns true if this node created the first ranges */
+  /** @param founds returns true if this node founded the cluster, and so created its first ranges */
   constructor(options: MetaBootstrapOptions, founds: () => boolean) {
     this.#options = options
     this.#founds = founds
@@ -80,7 +80,10 @@ export class MetaBootstrap {
     }
   }
 
-  /** Writes this node's startup records to the cluster metadata. Returns false if the write must be retried. */
+  /**
+   * Registers this node's incarnation in the cluster metadata and, on the founding node, the cluster's identity and
+   * first ranges. Returns false if the write must be retried.
+   */
   async #write(clusterId: string): Promise<boolean> {
     const { underlay, services, clusterName, features, incarnation, log } = this.#options
     const { id: host } = underlay.self

@@ -9,7 +9,10 @@ export function hasMajority({ replicas }: Pick<RangeDescriptor, 'replicas'>, nea
   return voters.length === 0 || voters.filter(({ store }) => near.has(store)).length > voters.length / 2
 }
 
-/** Whether none of the ranges has a quorum among the `near` nodes. */
+/**
+ * Whether this node is cut off from all the given ranges: none has a majority of its voters among the reachable nodes
+ * (`near`).
+ */
 export function isCutOff(ranges: readonly Pick<RangeDescriptor, 'replicas'>[], near: ReadonlySet<string>): boolean {
   return ranges.length > 0 && !ranges.some((range) => hasMajority(range, near))
 }

@@ -44,7 +44,7 @@ export function encodeRangeReport(report: RangeLeaderReport): Uint8Array {
   return writer.view()
 }
 
-/** Returns null if the report is malformed or has another format version. */
+/** Decodes a leader's gossiped report on its range. Returns null if it is malformed or has another format version. */
 export function decodeRangeReport(bytes: Uint8Array): RangeLeaderReport | null {
   return attempt(bytes, (reader) => {
     const descriptor = decodeDescriptor(new Uint8Array(reader.bytes()))
@@ -66,7 +66,10 @@ export function encodeStoreReport({ freeBytes, diskBytes, full, draining }: Stor
   return writer.view()
 }
 
-/** Returns null if the report is malformed or has another format version. */
+/**
+ * Decodes a store's gossiped report on its disk and state. Returns null if it is malformed or has another format
+ * version.
+ */
 export function decodeStoreReport(bytes: Uint8Array): StoreStateReport | null {
   return attempt(bytes, (reader) => {
     const freeBytes = reader.varint()
@@ -76,7 +79,7 @@ export function decodeStoreReport(bytes: Uint8Array): StoreStateReport | null {
   })
 }
 
-/** Decodes input from another node, returning null instead of throwing. */
+/** Decodes a gossiped report with `read`. Returns null if it is malformed or has another format version. */
 function attempt<Report>(bytes: Uint8Array, read: (reader: BinaryReader) => Report): Report | null {
   try {
     const reader = createEntryReader(bytes)

@@ -11,7 +11,10 @@ import {
   type StoreStateReport,
 } from './store-report-codec.ts'
 
-/** A leader's report on its range, with the time since this node saw its descriptor and its leader change. */
+/**
+ * A leader's report on its range, plus the time in ms since this node last saw the range's descriptor change
+ * (`changedForMs`) and its leader change (`ledForMs`).
+ */
 export interface ReportedRange extends RangeLeaderReport {
   leader: NodeId
   changedForMs: number
@@ -125,8 +128,8 @@ export class StoreReports {
   }
 
   /**
-   * Returns the ranges for the balancers. Call it regularly, because changes are timestamped when this method first
-   * sees them.
+   * Returns the reported state of every range, as input for the balancers. Call it regularly: the age of a change in a
+   * range's descriptor or leader is measured from the call that first sees the change.
    */
   ranges(): ReportedRange[] {
     const nowMs = this.#clock.monotonic()
@@ -172,8 +175,8 @@ export class StoreReports {
 }
 
 /**
- * True if a report should be published now. Changes that affect replica placement always are; size and load are rate
- * limited.
+ * True if a range's new report should be gossiped now. A change that affects replica placement is published
+ * immediately. Changes in size and load are rate limited.
  */
 function needsPublishing(before: RangeLeaderReport, now: RangeLeaderReport, ageMs: number): boolean {
   const epoch = ({ descriptor: { epoch } }: RangeLeaderReport) => `${epoch.version}/${epoch.confVersion}`
@@ -196,7 +199,7 @@ function caughtUp({ lag }: RangeLeaderReport): string {
     .join()
 }
 
-/** True if the values differ by more than a quarter and by more than `least`. */
+/** True if `now` differs from `before` by more than 25 % of `before`, and by more than the absolute minimum `least`. */
 function differs(before: number, now: number, least: number): boolean {
   return Math.abs(before - now) > Math.max(least, before / 4)
 }

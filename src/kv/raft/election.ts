@@ -59,7 +59,10 @@ export function shouldConsiderVote(replica: RaftState, request: VoteRequest): bo
   return request.term >= replica.term && (request.transfer || !replica.hasLiveLeader)
 }
 
-/** Rejects a pre-vote immediately. A real candidate gets no response, because the leader will contact it. */
+/**
+ * Refuses a vote request. A pre-vote is rejected explicitly. A real vote request gets no response, because the current
+ * leader will contact that candidate.
+ */
 export function refuseVote(replica: RaftState, request: VoteRequest): void {
   if (request.pre) answer(replica, request, false)
 }
@@ -118,9 +121,9 @@ export function learnCommit(
 }
 
 /**
- * Sends the leader the position of this replica's unfinished snapshot install, which is known to be committed. The
- * replica accepts no older snapshot, and a leader that needs this replica for a quorum could not commit that far by
- * itself.
+ * Reports to the leader the log position of a snapshot that this replica began to install but did not finish. That
+ * position is committed, and the replica rejects older snapshots. A leader that needs this replica for its quorum
+ * cannot commit up to that position by itself, so without the report neither could make progress.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

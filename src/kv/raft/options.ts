@@ -45,7 +45,7 @@ export interface RaftOptions {
   random: Random
   /** The Raft hard state as last written to disk. A new replica has `{ term: 0, vote: null, commit: 0 }`. */
   hardState: HardState
-  /** The index of the last entry applied to the driver's state. */
+  /** The index of the last log entry that was applied to the state machine. */
   applied: number
   /**
    * The Raft configuration as of the applied index. The founding members of a group start at an index above 0. A
@@ -53,10 +53,10 @@ export interface RaftOptions {
    */
   config: ConfState
   /**
-   * The position of the snapshot that this replica was cleared for, if that install did not finish. The replica then
-   * starts with an empty log, {@link NO_CONFIG} and its last hard state with commit 0. Its discarded entries may have
-   * been what kept a candidate of an obsolete configuration from winning, so it votes as if its log ended at this
-   * position, and accepts no older snapshot.
+   * Set if this replica deleted its data to install a snapshot and the install did not finish: that snapshot's log
+   * position. The replica then starts with an empty log, {@link NO_CONFIG} and its last hard state with commit 0. It
+   * votes as if its log ended at this position, because with an empty log it could help elect a candidate from an
+   * obsolete configuration. It also accepts no older snapshot.
    */
   emptiedFor?: { index: number; term: number } | null
   limits?: Partial<RaftLimits>

@@ -5,7 +5,10 @@ import type { RaftState } from './state.ts'
 
 /** A follower is late if persisting an entry takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
-/** A follower counts as fast if it has not been late for this many election timeouts. */
+/**
+ * A follower's disk counts as fast if, for this many election timeouts, it has persisted every entry in time (see
+ * `LATE_SHARE`).
+ */
 const FAST_TIMEOUTS = 2
 
 /**

@@ -5,10 +5,13 @@ import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeState } from './merge.ts'
 import type { AppliedState } from './schema.ts'
 
-/** The result of applying one run (one client's consecutive commands) of an entry. */
+/** The result of applying one client's batch of consecutive commands (a run) from a Raft log entry. */
 export interface RunResult<Response> {
   error: BrokerError | null
-  /** One response per command. */
+  /**
+   * The responses to the batch's commands, in order. `LOST` marks a duplicate command whose original response is no
+   * longer cached.
+   */
   responses: readonly (Response | typeof LOST)[]
 }
 
@@ -28,8 +31,8 @@ export interface ApplyResult<Response, Effect> {
    */
   effects: readonly Effect[]
   /**
-   * One result for each client's group of commands in the entry, in order. Clients get these responses after the
-   * service's observer has been notified.
+   * The results of the log entry's commands, in order, with one element per client batch. They are sent to the clients
+   * only after the service's observer has been notified of the entry.
    */
   runs: RunResult<Response>[]
   /** Why a split or merge entry was rejected; null if it took effect. */

@@ -3,8 +3,8 @@ import type { Write } from '../engine/engine.ts'
 
 const KINDS = { put: 1, delete: 2, deleteRange: 3 }
 /**
- * Inputs of at least this size are copied to a buffer that is read a word at a time: 0.22 instead of 0.36 us for 300
- * bytes.
+ * Minimum input size in bytes at which the hash first copies its input to a buffer that it can read a word at a time.
+ * That is faster for large inputs: 0.22 instead of 0.36 us for 300 bytes.
  */
 const COPIED_BYTES_MIN = 64
 const copy = new Uint8Array(4_096)

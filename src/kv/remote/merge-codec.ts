@@ -7,7 +7,7 @@ import type { MergeRequest, MergeResponse } from '../store/transport/packet.ts'
 const STATES = ['frozen', 'thawed', 'refused'] as const
 const NAME_BYTES_MAX = 255
 const REASON_BYTES_MAX = 4_096
-/** Maximum stores per range. */
+/** Maximum number of store ids that a merge request may list. A request with more is malformed. */
 const STORES_MAX = 256
 
 export function encodeMergeRequest(bytes: BinaryWriter, { left, version, stores, thaw }: MergeRequest): void {

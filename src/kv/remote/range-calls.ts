@@ -224,7 +224,10 @@ function linkDownError(store: string): BrokerError {
   return new BrokerError('UNAVAILABLE', `The connection to store "${store}" is down`)
 }
 
-/** Makes NOT_FOUND retryable: a starting node accepts connections before its store is open. */
+/**
+ * Converts a remote node's NOT_FOUND error to the retryable UNAVAILABLE. A starting node accepts connections before its
+ * store is open, and returns NOT_FOUND until then.
+ */
 function asRetryable(error: BrokerError): BrokerError {
   return error.code === 'NOT_FOUND' ? new BrokerError('UNAVAILABLE', error.message, { cause: error }) : error
 }

@@ -60,7 +60,7 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
       const scan = scanOf?.(query)
       return (scan && this.#context.engine.prefetch?.(service, scan)) ?? null
     } catch {
-      // An invalid query is rejected later, when it is executed.
+      // Skip the prefetch for an invalid query. The error is reported later, when the query is executed.
       return null
     }
   }

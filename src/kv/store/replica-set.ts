@@ -66,8 +66,8 @@ export class ReplicaSet implements ReplicaOwner {
   readonly #initialized = new Map<string, Replica>()
   readonly #uninitialized = new Map<string, UninitializedReplica>()
   /**
-   * Records of the replicas destroyed since startup, which may not be on disk yet. Recreating a replica under a removed
-   * id could let it vote twice.
+   * Tombstones of the replicas destroyed since startup, kept in memory because they may not be on disk yet. They
+   * prevent recreating a replica under its old id, which could let it vote twice in one term.
    */
   readonly #tombstones = new Map<string, ReplicaTombstone>()
 
@@ -104,8 +104,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Opens the stored ranges, or creates the initial ones, split at `splits`. Appends the necessary writes to `meta` and
-   * `raft`.
+   * Opens the service's stored ranges. If it has none yet, creates the initial ones, with the keys `splits` as their
+   * boundaries. The resulting metadata and Raft log writes are appended to `meta` and `raft`.
    */
   open({ splits, stores }: InitialRanges, meta: Write[], raft: Write[]): void {
     const { engine, storeId } = this.#context
@@ -118,8 +118,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeTombstone(0, null) })
     const isHere = ({ descriptor }: StoredRange) => descriptor.replicas.some(({ store }) => store === storeId)
     for (const each of ranges) {
-      // The replica applied its own removal, but the process stopped before destroying it. The tombstone covers every
-      // replica id that the range has used so far.
+      // This replica was removed from its group, but the process stopped before deleting it, so delete it now. Its
+      // tombstone forbids recreating it under any replica id that the range has used so far.
       if (!isHere(each)) {
         this.#erase(each.descriptor, each.log, {
           replica: storedConfig(engine, each.descriptor).next - 1,
@@ -164,7 +164,7 @@ export class ReplicaSet implements ReplicaOwner {
 
   /**
    * Handles a range descriptor sent by another store, and creates an uninitialized replica if the descriptor lists this
-   * store. Returns the replica's id if the replica has been destroyed although it is still a member, and otherwise 0.
+   * store. If the listed replica has already been destroyed here, returns its id. Otherwise returns 0.
    */
   handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -184,8 +184,8 @@ export class ReplicaSet implements ReplicaOwner {
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
     if (own.role === 'voter' && (this.#context.lossy || hasLostWrites(engine))) {
-      // A voter must once have had state on this store. That state is missing, so it was among the writes that the disk
-      // lost.
+      // The descriptor lists this store as a voter, so the store once held the replica's state. That state is missing,
+      // which means that the disk lost it, and the replica must not vote again.
       this.#dropUntrusted(descriptor, own.replica, LOSS)
       return own.replica
     }
@@ -239,9 +239,9 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the local replica of the right-hand range of a merge, once it has applied its `freeze` entry. Until then,
-   * returns 'waits' and wakes the left-hand replica `by` whenever the right-hand one advances. Returns null if there is
-   * no such replica.
+   * Returns the local replica of a merge's right-hand range, once that replica has applied the entry that freezes it.
+   * Until then it returns 'waits', and the left-hand replica (`by`) is scheduled to run again whenever the right-hand
+   * one makes progress. Returns null if this store has no replica of the right-hand range.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -291,12 +291,14 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // A replica that was cleared for a newer snapshot still needs a snapshot, but cannot use this older one.
+      // An uninitialized replica gets here if it deleted its data for a newer snapshot than the offered one. It still
+      // needs a snapshot, so it refuses this one instead of reporting that it needs none.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // The snapshot includes the data of ranges that were merged into this one, so their local replicas are obsolete.
+    // Refuse a snapshot from before a split. A snapshot from after a merge includes the data of the absorbed ranges, so
+    // it may overlap their local replicas, which are obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {
@@ -447,8 +449,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the boundaries of local replicas and incoming snapshots that overlap `bounds`, ignoring the replicas in
-   * `but`.
+   * Returns the key spans of the local replicas and incoming snapshots that overlap `bounds`. The replicas listed in
+   * `but` are ignored.
    */
   #covering(bounds: Bounds, but: readonly ReplicaHandle[] = []): Bounds[] {
     const covering: Bounds[] = []

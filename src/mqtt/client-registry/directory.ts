@@ -22,8 +22,8 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * Number of the node's claims that were not stored because of `claimsMax`. While it is above 0, the node's checksums
-   * cannot match and are ignored.
+   * Number of the claiming node's client id claims that were not stored because the limit `claimsMax` was reached.
+   * While it is above 0, the checksum that the node sends of its claims cannot match, and is ignored.
    */
   unstored: number
   /**
@@ -37,8 +37,8 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this node or a previous owner has granted the claim, so its connection is older than any CONNECT that
-   * arrives now.
+   * True if this claim on a client id was already granted, by this node or by the node that was responsible for the id
+   * before. Its connection is then older than any CONNECT that arrives now.
    */
   settled: boolean
   /** True while the claim's CONNECT waits for other connections with the same client id to close. */

@@ -1,8 +1,9 @@
 /**
- * Reads and writes PUBACK, PUBREC, PUBREL and PUBCOMP by offsets, and PINGRESP.
+ * Parses and writes the publish acknowledgements (PUBACK, PUBREC, PUBREL, PUBCOMP) directly in a buffer, and writes
+ * PINGRESP.
  *
- * Hot path for QoS 1 and 2: no object per packet. An ack with a reason string or user properties is written by
- * `encodePacket`.
+ * This is the hot path for QoS 1 and 2, so it allocates no object per packet. An acknowledgement with a reason string
+ * or user properties is written by `encodePacket` instead.
  *
  * Source: MQTT 5.0 sections 3.4 to 3.7.
  */
@@ -16,7 +17,7 @@ import { readVarint, varintSize } from './varint.ts'
 /** The parsed fields of an acknowledgement. The caller owns it, and every {@link parseAck} overwrites it. */
 export class AckView {
   buffer: Buffer = Buffer.alloc(0)
-  /** PACKET.PUBACK, PUBREC, PUBREL or PUBCOMP. */
+  /** The packet type: PACKET.PUBACK, PUBREC, PUBREL or PUBCOMP. */
   type = 0
   packetId = 0
   reasonCode = 0
@@ -25,7 +26,10 @@ export class AckView {
   propertiesEnd = 0
 }
 
-/** Fills `view` from the ack whose body is [body, end). Returns 0, or the reason code to close with. */
+/**
+ * Parses an acknowledgement into `view`. Its bytes after the fixed header are at offsets `body` up to `end`. Returns 0
+ * if it is valid, and otherwise the reason code with which to close the connection.
+ */
 export function parseAck(
   view: AckView,
   buffer: Buffer,

@@ -186,7 +186,10 @@ export class WriteBuffer {
     if (this.onRoom !== null) this.onRoom()
   }
 
-  /** Stops or resumes writing. What is appended in between is buffered, and counts towards the slow-consumer bound. */
+  /**
+   * Suspends or resumes writing to the socket. Output appended while suspended is buffered, and counts towards the
+   * client's limit on unsent bytes.
+   */
   suspend(isSuspended: boolean): void {
     this.#suspended = isSuspended
     if (!isSuspended && !this.queued) this.#queue.add(this)

@@ -10,9 +10,10 @@ import type { ListenerOptions, StageContext } from './contract.ts'
 import { fail, type Handshake, quoted } from './handshake.ts'
 
 /**
- * A handshake blocks this thread for a millisecond or more and delays all messages. Each event loop turn therefore
- * starts one handshake, plus one for every `MS_PER_START` that the previous turn took. The value must exceed the cost
- * of the slowest handshake, or handshakes alone would keep turns long (bench: `isolation tls-storm`).
+ * Limits how many TLS handshakes start per event loop turn, because each blocks this thread for a millisecond or more
+ * and delays all messages. A turn starts one handshake, plus one for every `MS_PER_START` ms that the previous turn
+ * took. This value must exceed the duration of the slowest handshake, or handshakes alone would keep turns long (bench:
+ * `isolation tls-storm`).
  */
 const MS_PER_START = 8
 const STARTS_MAX = 4
@@ -41,9 +42,11 @@ export class TlsStage {
   readonly #running = new Map<string, Handshake>()
   /** The running handshakes that occupy a concurrency slot. */
   readonly #slots = new Set<Handshake>()
-  /** Handshakes that wait for a slot. */
+  /** TLS handshakes that wait because the maximum number of concurrent handshakes is reached. */
   readonly #waiting = new Fifo<Handshake>()
-  /** Handshakes whose first bytes have arrived and that wait for an event loop turn. */
+  /**
+   * TLS handshakes whose first bytes have arrived. They wait here because only a few are started per event loop turn.
+   */
   readonly #ready = new Fifo<Handshake>()
   #turnScheduled = false
 
@@ -138,7 +141,7 @@ export class TlsStage {
     }
     socket.on('error', () => {})
     this.#release(key, handshake)
-    // A certificate that cannot be verified counts as none.
+    // Treat a client certificate that failed verification as if the client had sent none.
     const peer = socket.authorized ? socket.getPeerCertificate() : null
     // A resumed TLS session does not verify its certificate again, so check the expiry here.
     if (peer !== null && Date.parse(peer.valid_to) > this.#clock.now())
@@ -159,7 +162,8 @@ export class TlsStage {
 function describeMissingCertificate(socket: TLSSocket): string {
   const { raw, subject, issuer } = socket.getPeerCertificate()
   if (raw === undefined) return 'the client sent no certificate, and tls.requireClientCert is set'
-  // An authorized socket gets here only by resuming a session whose certificate has expired since.
+  // If Node reports no verification error, the client resumed a TLS session whose certificate has expired since it was
+  // verified.
   const problem = describeRejectedCertificate(socket.authorizationError ?? 'CERT_HAS_EXPIRED')
   return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
 }

@@ -24,7 +24,7 @@ export class SharedAckTimeout {
   #isSilent = false
   #stop: () => void
 
-  /** @param groups returns the ordered groups that the client belongs to */
+  /** @param groups returns the ordered shared subscriptions (`$oshare`) that the client is a member of */
   constructor(
     client: ClientInfo,
     reads: { readonly paused: boolean },
@@ -85,8 +85,8 @@ export class SharedAckTimeout {
     }
     this.#isSilent = true
     this.#sender.redeliverShared(unfinished)
-    // Resume sending, because messages of the client's other subscriptions may have been queued behind those that went
-    // to other group members.
+    // Resume sending to this client. Messages of its other subscriptions may have been waiting behind the shared
+    // subscription messages that were just moved to other members.
     this.#sender.outbound.resume()
   }
 

@@ -6,8 +6,8 @@ import type { TenantId } from '../../base/ids.ts'
  */
 const SHARED_MAX = 1_024
 /**
- * Limit on pending storage writes for a tenant that is the only writer on this node. It is a quarter of a range's
- * proposal queue, because other nodes write to the range too.
+ * Limit on pending storage writes (commands plus payload KiB) for a tenant that is the only writer on this node. It is
+ * only a quarter of the capacity of a range's proposal queue, because other nodes write to the range too.
  */
 const ALONE_MAX = 32_768
 /**
@@ -17,13 +17,17 @@ const ALONE_MAX = 32_768
 const ALONE_AFTER = 262_144
 
 /**
- * Tracks each tenant's pending writes from this node to inboxes and the retained store. Ranges work in arrival order,
- * so one tenant's backlog delays all others. A size is the number of commands plus the payload in KiB.
+ * Tracks each tenant's pending writes from this node to inboxes and the retained store, so that its publishers can be
+ * paused. Ranges process writes in arrival order, so one tenant's backlog would delay all others. Write sizes are
+ * measured as the number of commands plus the payload in KiB.
  */
 export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
-  /** How much the most recent tenant has written since the last write by any other tenant. */
+  /**
+   * The amount (commands plus payload KiB) that the last tenant to write has written with no other tenant's write in
+   * between. It shows whether that tenant is the only writer.
+   */
   #run = ALONE_AFTER
 
   /**

@@ -20,7 +20,10 @@ const TEMPORARY_REASONS: ReadonlySet<number> = new Set([
   REASON.SERVER_SHUTTING_DOWN,
 ])
 
-/** Whether the reason code reports a fault of the broker or of a backend that heals without a change to the client. */
+/**
+ * Whether the MQTT reason code reports a temporary failure of the broker or a backend, so that the same request may
+ * succeed later.
+ */
 export function isTemporaryReason(reasonCode: number): boolean {
   return TEMPORARY_REASONS.has(reasonCode)
 }
@@ -32,8 +35,9 @@ export function failureReason(error: unknown): number {
 }
 
 /**
- * The code that a SUBACK carries for a refused filter, or null if the connection must be closed instead. MQTT 5 can
- * report an exceeded subscribe rate as a quota. MQTT 3 has only 0x80, which would look permanent.
+ * Returns the SUBACK reason code for a refused filter, or null if the failure is temporary and the connection must be
+ * closed instead. An exceeded subscribe rate is reported as Quota Exceeded in MQTT 5. In MQTT 3 it closes the
+ * connection, because the only failure code, 0x80, would look permanent.
  */
 export function subackReason(refusal: number, version: number): number | null {
   if (refusal === REASON.MESSAGE_RATE_TOO_HIGH) return version === 5 ? REASON.QUOTA_EXCEEDED : null

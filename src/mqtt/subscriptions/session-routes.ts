@@ -36,8 +36,8 @@ const RETRIES_PENDING_MAX = 20_000
 const RETRY_MS = 1_000
 
 /**
- * Maximum number of shared subscription groups that this node remembers as having queue limits that match one version
- * of a tenant's settings.
+ * Maximum size of the cache of shared subscription groups whose queue limits this node has already updated. There is
+ * one cache per version of a tenant's settings.
  */
 const LIMITED_MAX = 10_000
 
@@ -69,7 +69,7 @@ export class SessionRoutes {
   }
 
   /**
-   * Adds a persistent session's stored filter to the routing table, and resolves when every node that matches publishes
+   * Adds a persistent session's stored filter to the routing table, and resolves once every node that routes messages
    * has applied the change. The caller then marks the stored subscription as complete.
    */
   async add(owner: SessionHandle, filter: string, options: SubscriptionOptions): Promise<void> {

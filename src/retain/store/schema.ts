@@ -47,7 +47,10 @@ export function tenantStart(tenant: TenantId): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01`)
 }
 
-/** Returns the key of a topic, or of the literal prefix of a filter. */
+/**
+ * Returns the storage key of a topic's retained message. Given the levels of a filter before its first wildcard,
+ * returns the key prefix of the topics below them.
+ */
 export function topicKey(tenant: TenantId, topic: string): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01${escaped(topic).replaceAll('/', '\x01')}\x01`)
 }
@@ -72,7 +75,7 @@ export function tenantLength(key: Uint8Array): number {
   return end + 1
 }
 
-/** The reverse of {@link tenantStart}. */
+/** Returns the tenant id encoded in a key prefix that {@link tenantStart} produced. */
 export function tenantOfStart(start: Uint8Array): TenantId {
   return unescaped(Buffer.from(start.buffer, start.byteOffset, start.length - 1).toString()) as TenantId
 }
@@ -98,7 +101,7 @@ export function keyAfter(key: Uint8Array): Buffer {
   return Buffer.concat([key, Buffer.of(0)])
 }
 
-// Values of the per-topic records (slots).
+// Encoding of the record stored for each topic (a slot), which holds a retained message or a tombstone.
 
 export interface Slot {
   message: boolean
@@ -202,7 +205,8 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return key
-  // A key of the expiry index ends with a topic's storage key, and a range may be split at that key.
+  // A range must not be split inside its usage index. If `key` is in the expiry part of that index, it ends with a
+  // topic's storage key, so use that as the split key.
   const slotKey = key[at + 1] === INDEX_TIME ? key.subarray(at + 10) : NO_BYTES
   return slotKey.length > 0 ? slotKey : null
 }

@@ -24,7 +24,7 @@ export class IncomingLinks {
   readonly #wake: DeadlineTimer
   readonly #wires = new Map<number, AcceptedWire>()
   readonly #served = new Map<AcceptedSession, Served>()
-  /** The sessions that have open streams. */
+  /** The incoming RPC sessions that are serving at least one streaming call. */
   readonly #streaming = new Set<ServerCalls>()
   readonly #reader = new BodyReader()
   #lastConnection = 0
@@ -47,7 +47,7 @@ export class IncomingLinks {
     return pending
   }
 
-  /** Bytes that peers have not acknowledged. */
+  /** Bytes sent or queued on incoming RPC links that the other nodes have not acknowledged yet. */
   get bufferedBytes(): number {
     let bytes = 0
     for (const { sender } of this.#served.values()) bytes += sender.bufferedBytes

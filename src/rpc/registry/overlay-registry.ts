@@ -6,7 +6,7 @@ import type { ServiceInstance, ServiceRegistry } from './contract.ts'
 
 interface Service {
   agent: Agent
-  /** The cached instances, or null if they must be rebuilt. */
+  /** The cached list of the service's instances, or null if it must be rebuilt from gossip. */
   instances: readonly ServiceInstance[] | null
 }
 

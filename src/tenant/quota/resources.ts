@@ -1,8 +1,9 @@
 import type { IntegerOption, OptionUnit } from '../../base/option.ts'
 
 /**
- * The resources that have a cluster-wide quota per tenant. A `total` limits the amount held at a time, and a `rate` the
- * amount per second. The limit is the tenant setting with the same name and the suffix `Max`.
+ * The resources that have a cluster-wide quota per tenant. A `total` quota limits the amount in use at a time, and a
+ * `rate` quota the amount per second. Each limit is the tenant setting named after the resource plus `Max`, such as
+ * `connectionsMax`.
  */
 export const RESOURCES = {
   connections: 'total',
@@ -38,7 +39,10 @@ const names = Object.keys(RESOURCES) as Resource[]
 export const TOTALS = names.filter((name): name is TotalName => RESOURCES[name] === 'total')
 export const RATES = names.filter((name): name is RateName => RESOURCES[name] === 'rate')
 
-/** The resources with a total quota that are kept in storage. The leaders of the storing ranges count their usage. */
+/**
+ * The quota resources that are held in storage, unlike connections or rates. Their usage is counted by the leaders of
+ * the ranges that store them.
+ */
 export const STORED = [
   'persistentSessions',
   'persistentSessionBytes',

@@ -13,7 +13,7 @@ import { positionBytes } from './wire.ts'
  * gap.
  */
 const REQUEST_ATTEMPTS = 5
-/** Upper bound on the size of a delta without its entries. */
+/** Upper bound on the header size of a delta, the anti-entropy message that carries the entries that a peer lacks. */
 const DELTA_HEAD_BYTES = 128
 /** Upper bound on the size of an anti-entropy digest, excluding its per-node version records. */
 const DIGEST_HEAD_BYTES = 16
@@ -191,7 +191,7 @@ export class AntiEntropy {
     for (const change of changes) this.#changed(delta.host, change)
     if (replica.entries.version > version) this.#startGossip(replica)
     replica.requestedUntilMs = 0
-    // The delta was truncated, so request the rest from the same peer.
+    // The peer's reply held only some of the missing entries, so request the rest from the same peer.
     if (replica.position.version < delta.last && this.#want(replica, delta.last, from, nowMs))
       reply.want(replica.position)
   }

@@ -161,7 +161,10 @@ export function bucketOf(key: string): number {
   return hashText(key)[0] % BUCKETS
 }
 
-/** True if `a` supersedes `b`. This is a total order. */
+/**
+ * True if map entry `a` wins over `b`. Entries are totally ordered by timestamp, then writer, then value, then time to
+ * live.
+ */
 export function isNewer(a: Hint, b: Hint): boolean {
   if (a.timestamp !== b.timestamp) return a.timestamp > b.timestamp
   if (a.by !== b.by) return a.by > b.by

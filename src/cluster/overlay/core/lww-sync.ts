@@ -104,8 +104,8 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // If not even the first differing hash bucket fits into the reply, send some of its entries, and do not ask the
-      // peer for its copy of that bucket.
+      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Leave
+      // it out of `buckets`, which lists the buckets whose entries the peer should send back.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size

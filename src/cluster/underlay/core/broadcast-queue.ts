@@ -23,7 +23,7 @@ interface Entry {
  * Source: memberlist, TransmitLimitedQueue.
  */
 export class BroadcastQueue {
-  /** Entries grouped by transmit count. Within a group, the newest is last. */
+  /** The queued gossip updates, indexed by how often they have been sent. Within each list, the newest is last. */
   readonly #levels: Entry[][] = []
   readonly #bySubject = new Map<NodeId, Entry[]>()
 

@@ -1,13 +1,16 @@
 import type { NodeId } from '../../../base/ids.ts'
 import type { Address, ClusterId, Metadata, UnderlayMember } from './member.ts'
 
-/** The inputs that `Underlay` passes to `Swim` unchanged. */
+/** The inputs of the membership layer (`Underlay`) that it passes unchanged to its SWIM state machine (`Swim`). */
 export type Command =
-  /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
+  /**
+   * Runs the protocol's timers that are due. The driver sends this input when the time returned by `deadlineMs()` is
+   * reached.
+   */
   | { type: 'tick' }
   /**
-   * The driver has measured this much event loop lag. A stall that the state machine already detected from a late tick
-   * is not counted twice.
+   * Reports event loop lag that the driver has measured, so that the failure detector allows for this node's own
+   * stalls. A stall that it already detected from a late tick is not counted twice.
    */
   | { type: 'lag'; lagMs: number }
   /** Changes this node's address or metadata. Omitted fields keep their values. */
@@ -31,9 +34,9 @@ export interface Datagram {
 }
 
 /**
- * A TCP request to perform: connect, send one frame, and read one frame. The driver reports the result as an
- * `exchanged` input, with null after a failure or timeout. If `answered` is false, it closes after sending and reports
- * nothing.
+ * A TCP exchange that the membership state machine asks its driver to perform: connect, send one frame, and read one
+ * frame. The driver reports the reply as an `exchanged` input, or null after a failure or timeout. If `answered` is
+ * false, no reply is expected: the driver closes after sending and reports nothing.
  */
 export interface Exchange {
   exchange: number
@@ -52,7 +55,7 @@ export interface ExchangeResponse {
 export type MembershipEvent =
   /** The member was seen for the first time. */
   | { type: 'joined'; host: UnderlayMember }
-  /** The member is alive again after being suspect, dead or left. */
+  /** The member is alive again after being in the state `suspect`, `dead` or `left`. */
   | { type: 'alive'; host: UnderlayMember; previous: UnderlayMember }
   | { type: 'suspect'; host: UnderlayMember; by: NodeId }
   /** The member was declared dead by the node `by`. If that is the member itself, it stopped cleanly. */
@@ -62,10 +65,13 @@ export type MembershipEvent =
   | { type: 'restarted'; host: UnderlayMember; previous: UnderlayMember }
   /** The member's address or metadata changed. */
   | { type: 'changed'; host: UnderlayMember; previous: UnderlayMember }
-  /** The member was removed from the table after being dead or left for a long time. */
+  /** The member was removed from the member list, after a long time in the state `dead` or `left`. */
   | { type: 'forgotten'; host: UnderlayMember }
 
-/** Another running process has our node id. The process that started later is `refused` and stops sending. */
+/**
+ * Another running process has this node's id. `refused` is true if this process started later, in which case it stops
+ * sending.
+ */
 export interface DuplicateId {
   type: 'duplicate-id'
   address: Address
@@ -98,8 +104,9 @@ export type BootstrapEvent =
   /** This node joined an existing cluster. */
   | { type: 'adopted'; clusterId: ClusterId; contact: Address }
   /**
-   * This node's empty single-node cluster must yield to another cluster with the same name. The driver wipes the local
-   * cluster and replies with a `dissolved` input. The state machine sends nothing in between.
+   * This node founded a cluster that is still empty, has found another cluster with the same name, and must join that
+   * one instead. The driver deletes the local cluster's data and replies with a `dissolved` input. The state machine
+   * sends nothing in between.
    */
   | { type: 'dissolve'; clusterId: ClusterId; into: ClusterId; contact: Address }
   /**

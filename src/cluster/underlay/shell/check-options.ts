@@ -5,7 +5,10 @@ import { type Endpoint, isLoopback, parseEndpoint } from './addresses.ts'
 import { SECRETS_MAX } from './keyring.ts'
 import type { SavedState } from './state-file.ts'
 
-/** The port for seeds that specify none, if this node's own port is 0. */
+/**
+ * The default gossip port. A seed address without a port normally gets this node's own gossip port, and gets this one
+ * if that is configured as 0 (any free port).
+ */
 const DEFAULT_PORT = 7_946
 const NAME = /^[!-~]{1,64}$/
 

@@ -9,12 +9,13 @@ import {
 } from 'node:crypto'
 
 /**
+ * The first byte of an encrypted gossip packet, which has this layout:
  * ```
- * sealed   0x81 | nonce, 12 random bytes | AES-256-GCM ciphertext | tag, 16 bytes
+ * 0x81 | nonce, 12 random bytes | AES-256-GCM ciphertext | tag, 16 bytes
  * ```
- * The first byte differs from a plain packet's version. It and how the packet travels are authenticated, so that an
- * answer is never taken for a request. Random nonces of one key repeat with probability 2^-25 after 2^36 packets: at
- * 2,000 a second in the whole cluster, a year.
+ * An unencrypted packet starts with its version, which is never 0x81. This byte and the packet's transport kind are
+ * authenticated too, so that a response cannot be replayed as a request. Under one key, a random nonce repeats with
+ * probability 2^-25 after 2^36 packets, which is a year at 2,000 packets per second in the whole cluster.
  */
 const SEALED = 0x81
 const NONCE_BYTES = 12
@@ -150,7 +151,8 @@ class SeenNonces {
 
   /** Records a nonce. Returns false if it was seen before. */
   add(nonce: Uint8Array): boolean {
-    // Only 48 of the 96 bits are kept. With 32,768 stored nonces, the false positive rate is 2^-33.
+    // To save memory, only 48 of a nonce's 96 bits are stored. With 32,768 stored nonces, a new packet is mistaken for
+    // a replay with probability 2^-33.
     const prefix = Buffer.from(nonce.buffer, nonce.byteOffset, 6).readUIntBE(0, 6)
     if (this.#current.has(prefix) || this.#previous.has(prefix)) return false
     this.#current.add(prefix)

@@ -12,7 +12,10 @@ export interface FeedWatchServerOptions {
   clock: Clock
   /** The ranges that this node's store leads. */
   led: () => readonly RangeDescriptor[]
-  /** Called with a forwarded QoS 0 message for a session that is believed to be on this node. */
+  /**
+   * Called when another node forwards a QoS 0 message for a persistent session whose client it believes to be connected
+   * to this node.
+   */
   onQos0: (request: ForwardedQos0) => void
 }
 
@@ -23,36 +26,48 @@ export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'at
 interface Watch {
   name: string
   key: Uint8Array
-  /** The connection id of a group member, or '' for a session's own queue. */
+  /**
+   * If the watched inbox is a shared subscription's queue, the connection id of the member that reads it. Empty for a
+   * session's own queue.
+   */
   connection: string
   upTo: number
   stream: Stream
 }
 
-/** A chunk is sent before the end of the event loop turn once it reaches this size. */
+/**
+ * Inbox updates are buffered and sent at the end of the event loop turn, or as soon as the buffer holds this many
+ * bytes.
+ */
 const CHUNK_BYTES = 256 * 1024
-/** A stream is ended if more than this is buffered for a node that is not reading. */
+/**
+ * Maximum bytes of inbox updates buffered for a node that is not reading them. Above it, the update stream to that node
+ * is closed.
+ */
 const HELD_BYTES_MAX = 16 * 1024 * 1024
 /** Interval of the heartbeats on idle streams, and of the check for lost leadership. */
 const HEARTBEAT_MS = 1_000
-/** Maximum watches per node. Further requests are rejected. */
+/** Maximum subscriptions to inbox updates (watches) that one other node may hold. Further requests are rejected. */
 const WATCHES_MAX = 1_000_000
 
 /**
- * Sends the queue updates of the ranges that this node leads to the feeds on other nodes. A feed queries the queue
- * state after it receives the confirmation `watching`, so it misses nothing. If updates are skipped because the stream
- * has no credit, `watching` is sent again.
+ * Sends other nodes the updates of the inboxes whose ranges this node leads. There, a feed (the reader of one inbox's
+ * queue) delivers the messages to the client.
  *
- * Hot path: an entry for a remote session is encoded once, into the chunk of the current event loop turn.
+ * A feed subscribes to its inbox (a watch), waits for the confirmation `watching`, and then queries the queue state, so
+ * it misses no update. If flow control forces updates to be skipped, `watching` is sent again, which makes the feed
+ * query again.
+ *
+ * Hot path: a queue entry is encoded once, into a buffer that is sent at the end of the event loop turn.
  */
 export class FeedWatchServer {
-  /** Counts of entries pushed to other nodes, and of requests that could not be decoded. */
+  /** Number of queue entries sent to other nodes. `malformed` counts their requests that could not be decoded. */
   pushed = 0
   malformed = 0
   readonly #options: FeedWatchServerOptions
   readonly #streams = new Map<NodeId, Stream>()
   readonly #watches = new Map<string, Watch[]>()
-  /** Ids of the ranges that have watches. */
+  /** Ids of the ranges with an inbox whose updates another node has subscribed to. */
   readonly #ranges = new Set<string>()
   #count = 0
   #stopHeartbeat: (() => void) | null = null
@@ -79,7 +94,10 @@ export class FeedWatchServer {
     }
   }
 
-  /** Ends the watches of a range that this node no longer leads. */
+  /**
+   * Called when this node stops leading a range. Cancels other nodes' subscriptions to the updates of that range's
+   * inboxes.
+   */
   follows(range: RangeDescriptor): void {
     if (this.#ranges.delete(range.id)) this.#lose((key) => within(key, range))
   }
@@ -209,8 +227,8 @@ export class FeedWatchServer {
 }
 
 /**
- * The stream of queue updates to one node. While flow control blocks the stream, updates are not buffered: it records
- * only which watches have missed some.
+ * The stream of inbox updates to one other node. While flow control blocks it, updates are dropped instead of buffered.
+ * The stream records which subscribers (watches) missed some, and notifies them when it resumes.
  */
 class Stream {
   readonly number: number
@@ -254,7 +272,7 @@ class Stream {
     this.#missed.delete(watch)
   }
 
-  /** Resumes the stream when it has credit again. */
+  /** Resumes sending inbox updates once flow control allows it, and notifies the readers that missed some. */
   ready(): void {
     if (!this.#stalled) return
     this.#stalled = false
@@ -318,8 +336,8 @@ class Stream {
   }
 
   /**
-   * Sends the buffered updates. If the stream has no flow control credit they stay buffered, and only the control
-   * messages `lost` and `watching` are added to them.
+   * Sends the buffered inbox updates to the other node. If flow control blocks the stream, they stay buffered. Until it
+   * resumes, new updates are skipped and only control messages (`lost`, `watching`) are buffered.
    */
   #send(): void {
     if (this.#ended) return

@@ -10,7 +10,7 @@ import type { Writer } from './writer.ts'
 export interface GroupCommitOptions {
   writer: Writer
   clock: Clock
-  /** The sequence number of the last batch in the database. */
+  /** The sequence number of the last write batch that the database already contains at startup. */
   number: number
   /** A disk write that takes longer than this is reported as hung by {@link GroupCommit.health}. Default 10,000 ms. */
   hangMs?: number | undefined
@@ -56,12 +56,12 @@ export class GroupCommit {
     this.#durable = options.number
   }
 
-  /** The sequence number of the last durable batch. */
+  /** The sequence number of the last write batch that is synced to disk. */
   get durable(): number {
     return this.#durable
   }
 
-  /** The sequence number of the last readable batch. */
+  /** The sequence number of the last write batch that is visible to reads. */
   get lastWritten(): number {
     return this.#number
   }

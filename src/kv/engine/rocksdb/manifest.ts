@@ -145,7 +145,10 @@ export class Manifest {
   }
 }
 
-/** RocksDB's varints have up to 64 bits. Only sequence numbers exceed 2^53, and the manifest reader ignores those. */
+/**
+ * The binary format of a MANIFEST record. Its varints have up to 64 bits and lose precision above 2^53. That is
+ * harmless: only sequence numbers are so large, and they are ignored here.
+ */
 const EDIT_FORMAT = binaryFormat('a version edit', null, 10, Number.POSITIVE_INFINITY)
 
 interface Edit {

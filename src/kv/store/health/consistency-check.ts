@@ -58,8 +58,8 @@ export class ConsistencyCheck {
   }
 
   /**
-   * Replaces a follower that lacks log entries it had acknowledged, in two consecutive checks. Such a follower has lost
-   * data, so it could vote twice in one term.
+   * Replaces a follower if two consecutive checks find that it lacks log entries that it had acknowledged. Its disk has
+   * lost data, possibly including its vote, so it could vote twice in one term.
    */
   #checkForLostEntries({ id, group }: Replica, suspectedBefore: ReadonlySet<string>): void {
     for (const peer of group.peers()) {

@@ -110,8 +110,8 @@ export class Merger {
   }
 
   /**
-   * Handles a request to freeze or unfreeze the right-hand range of a merge. Returns null if this replica does not lead
-   * or has no response yet.
+   * Handles a request to freeze or unfreeze this range as the right-hand side of a merge. Returns null if this replica
+   * is not the leader, or cannot respond yet.
    */
   handleRequest({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
     const { range, group } = this.#replica
@@ -202,8 +202,8 @@ export class Merger {
   }
 
   /**
-   * Returns the merge step if the range's boundary version is unchanged, and otherwise throws. A split may have been
-   * queued ahead of the step.
+   * Returns `step` if the range's boundaries are still at `version`, and otherwise throws. They can change because a
+   * split may be ahead of this merge step in the proposal queue.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest

@@ -13,7 +13,7 @@ import {
   tombstoneKey,
 } from '../replica/raft-schema.ts'
 
-/** The records of one range found in the column family `raft`. */
+/** A summary of one range's Raft log records, collected while scanning the column family `raft`. */
 interface LogRecords {
   state: LogState | null
   /** The last log entry scanned so far, or null before the first one. */

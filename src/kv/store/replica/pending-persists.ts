@@ -33,7 +33,7 @@ export class PendingPersists {
     this.#replica = replica
   }
 
-  /** Records that the next batch contains log entries or hard state, and so must be synced. */
+  /** Records that `writeBatch` contains Raft log entries or hard state, and marks it to be synced to disk. */
   write(writeBatch: WriteBatch, persisted: Persisted, messages: readonly Message[], applied: number): void {
     writeBatch.sync = true
     this.#lastWrite = { persisted, messages: [...messages], applied }

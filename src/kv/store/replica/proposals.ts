@@ -45,11 +45,14 @@ export class Proposals {
   readonly #queue = new Fifo<Queued>()
   #commands = 0
   #bytes = 0
-  /** The numbers of queued commands, of their bytes, and of queued batches that want an early acknowledgement. */
+  /**
+   * Totals for the proposal queue: commands, bytes, and batches that want an acknowledgement as soon as a quorum has
+   * them in memory.
+   */
   #waiting = { commands: 0, bytes: 0, early: 0 }
   /**
-   * The time, in ms since 1970, at which the queued time-triggered commands were found to be due. Their log entry must
-   * not have an earlier timestamp.
+   * The time, in ms since 1970, at which the queued timer commands (such as expiries) were found to be due. The log
+   * entry that carries them must not have an earlier timestamp, or they would not be due when it is applied.
    */
   #dueMs = Number.NEGATIVE_INFINITY
 
@@ -114,7 +117,10 @@ export class Proposals {
     return null
   }
 
-  /** Sends the client responses for an applied proposal. A lease watcher on the replica may delay them. */
+  /**
+   * Sends the responses for an applied proposal to its clients. If the service uses leases, the replica's watcher may
+   * hold the responses back until it is safe to acknowledge the write.
+   */
   answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
     if (watcher?.answers === undefined || proposal.type === 'admin') return this.#answer(proposal, outcome)
@@ -141,7 +147,9 @@ export class Proposals {
     this.#dueMs = Number.NEGATIVE_INFINITY
   }
 
-  /** Fails all queued proposals and notifies the watcher that the replica is closed. */
+  /**
+   * Fails all queued proposals because the replica is closing, and notifies the replica's lease watcher, if it has one.
+   */
   close(error: BrokerError): void {
     this.failQueued(error)
     this.#group.watcher?.closed()

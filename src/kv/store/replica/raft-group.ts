@@ -39,8 +39,8 @@ const NO_WRITES: Write[] = []
 const SENDING_LOG_FACTOR = 4
 
 /**
- * Log entries that all replicas have are compacted once their size exceeds {@link StoreLimits.logBytesGroup} divided by
- * this number (256 KiB by default).
+ * The divisor for the early compaction threshold. Log entries that all replicas have are deleted once their size
+ * exceeds {@link StoreLimits.logBytesGroup} / `SPARE_PART`, which is 256 KiB by default.
  */
 const SPARE_PART = 64
 
@@ -63,8 +63,8 @@ export class RaftGroup {
   readonly #stores = new Map<number, string>()
   readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
   /**
-   * In a group with one replica, the Raft output returned by {@link take} whose log entries {@link write} has yet to
-   * append.
+   * Raft output whose log entries have not been added to a write batch yet. Only a single-replica group defers them,
+   * from {@link take} until {@link write}.
    */
   #unwritten: Ready | null = null
   #config: ConfState
@@ -74,8 +74,8 @@ export class RaftGroup {
   #leader: number | null = null
   #established = false
   /**
-   * The highest log index that all replicas are known to have. The next field is the highest such index announced to
-   * followers.
+   * The highest log index that all replicas are known to have. `#announcedIndex` is the last such value that the leader
+   * announced to its followers.
    */
   #replicatedIndex = 0
   #announcedIndex = 0
@@ -191,8 +191,9 @@ export class RaftGroup {
   }
 
   /**
-   * Submits a request to Raft. The callback runs during {@link take}. A leadership transfer is granted when this
-   * replica steps down, and refused if the target does not take over in time.
+   * Submits a proposal, configuration change, read or leadership transfer to Raft. `done` is called with the result
+   * during a later {@link take}. A transfer succeeds when this replica steps down, and fails if the target does not
+   * take over in time.
    */
   submit(
     request:
@@ -213,9 +214,9 @@ export class RaftGroup {
   }
 
   /**
-   * Takes Raft's pending output and completes the requests that it resolves. Entries and hard state are appended to
-   * `writes`, or for a single replica are left for {@link write}. For `deferCommitBroadcast`, see
-   * {@link RaftNode.ready}.
+   * Takes Raft's pending output (a Ready) and completes the proposals and reads that it resolves. New log entries and
+   * hard state are appended to `writes`. In a single-replica group, the caller gets those writes later from {@link
+   * write}. For `deferCommitBroadcast`, see {@link RaftNode.ready}.
    */
   take(writes: Write[], deferCommitBroadcast = false): Ready {
     const ready = this.#raft.ready(deferCommitBroadcast)
@@ -239,9 +240,9 @@ export class RaftGroup {
   }
 
   /**
-   * Appends the Raft log writes that {@link take} deferred in a single-replica group. If the results of all those
-   * entries (up to `applied`) are in the same write batch or an earlier one, the entries are not written at all,
-   * because no other replica needs them.
+   * Appends to `writes` the Raft log writes that {@link take} deferred in a single-replica group. If all those entries
+   * are already applied (their index is at most `applied`), their results reach the disk in this write batch or an
+   * earlier one. The entries themselves are then not stored, because no other replica needs them.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return
@@ -269,11 +270,11 @@ export class RaftGroup {
   }
 
   /**
-   * Returns the writes that compact the log, if enough can be dropped. Entries up to `persistedIndex` have their
-   * results in the engine.
+   * Returns the writes that compact the Raft log, or none if too little can be dropped. `persistedIndex` is the last
+   * entry whose results are in the storage engine.
    *
-   * Entries that all replicas have are deleted early, usually before the engine flushes them to a file. Otherwise they
-   * make up a third of all bytes written (bench: `cluster offline-acks`).
+   * Entries that all replicas have are deleted early, usually before the engine flushes them from memory to a file. If
+   * they were kept longer, they would make up a third of all bytes written (bench: `cluster offline-acks`).
    */
   compact(persistedIndex: number, limits: StoreLimits): Write[] {
     const { log } = this
@@ -307,8 +308,8 @@ export class RaftGroup {
   /** Returns the highest index, at most `persistedIndex`, up to which no follower needs the log. */
   neededFrom(persistedIndex: number): number {
     let index = persistedIndex
-    // Keep the log entries that follow a snapshot being sent. Otherwise its recipient could need one snapshot after
-    // another.
+    // While a snapshot is being sent to a follower, keep the log entries after the snapshot's index. Otherwise the
+    // follower would need another snapshot as soon as it had installed this one.
     for (const { state, match, snapshotIndex } of this.#raft.peers()) {
       index = Math.min(index, state === 'snapshot' ? snapshotIndex : match)
     }
@@ -340,8 +341,8 @@ export class RaftGroup {
   }
 
   /**
-   * Marks the Raft log as committed up to `index`. A committed merge proves this for the right-hand range, because all
-   * its replicas have those entries.
+   * Marks the Raft log as committed up to `index` without a message from the leader. It is used on the right-hand range
+   * of a merge: the merge commits only after all replicas of that range have those entries.
    */
   learnCommitted(index: number, term: number): void {
     this.#raft.step({ type: 'committed', index, term })

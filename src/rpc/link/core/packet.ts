@@ -19,7 +19,10 @@ export interface FramePacket {
   credit: number
   /** If true, the receiver of this frame must acknowledge it immediately instead of delaying the acknowledgement. */
   ping: boolean
-  /** The frame was queued or in flight when a connection broke, so its senders may have abandoned their requests. */
+  /**
+   * True if the frame was queued or in flight when a connection broke. It then arrives late, and the callers may
+   * already have abandoned the requests in it.
+   */
   late: boolean
   /**
    * The accepting node's wall clock in ms since 1970. It is sent only in acknowledgement-only packets, and is 0
@@ -72,8 +75,9 @@ export interface Terms {
   /** The flow control credit granted to the other side. See {@link FramePacket.credit}. */
   credit: number
   /**
-   * From the dialling node, true means that the session was accepted on an earlier connection. From the accepting node,
-   * true means that the session is resumed or new, and false that it was lost.
+   * The state of the RPC link's session, as reported in the handshake. The dialling node sends true if the session was
+   * already accepted on an earlier connection. The accepting node sends true if it resumes or creates the session, and
+   * false if it no longer has it.
    */
   established: boolean
   /** The initiator's wall clock in ms since 1970, or 0 if not sent. */
