@@ -17,12 +17,15 @@ export interface EventSink {
   end(): void
 }
 
-/** Starts producing events. Returns a cleanup function that is called once, when the stream closes. */
+/**
+ * Starts producing the events of a server-sent event stream. Returns a cleanup function that is called once, when the
+ * stream closes.
+ */
 type Begin = (sink: EventSink) => (() => void) | Promise<() => void>
 
 /** Maximum open streams on this node. */
 const STREAMS_MAX = 256
-/** Maximum bytes buffered for one slow client. */
+/** Maximum bytes of server-sent events that are buffered for one slow HTTP client. */
 const WAITING_BYTES_MAX = 1_048_576
 /**
  * The interval of heartbeats on an event stream. They keep it alive through proxies, which typically close idle

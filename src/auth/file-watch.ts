@@ -3,7 +3,10 @@ import { stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { Clock } from '../base/clock.ts'
 
-/** Debounce delay. It merges the notifications of a busy directory, and gives an editor time to finish writing. */
+/**
+ * Delay in ms between a file system notification and the check of the files. It merges the notifications of a busy
+ * directory, and gives an editor time to finish writing.
+ */
 const SETTLE_MS = 50
 
 /**

@@ -25,13 +25,16 @@ export interface FileAuthOptions {
   logger: Logger
   /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
-  /** False if no listener takes user names from certificates, so that every user must be in the file. Default true. */
+  /**
+   * Whether some listener takes user names from client certificates. If false, every user must be in the users file.
+   * Default true.
+   */
   certificateUsers?: boolean
   /** Maximum number of concurrent password hashes. Each occupies one of libuv's 4 pool threads. */
   hashesMax?: number
   /** Maximum number of queued password hashes. Further logins are refused with 0x89. */
   hashesWaitingMax?: number
-  /** Polling interval, for file systems that send no change notifications. */
+  /** Interval in ms at which the users and ACL files are polled, for file systems that send no change notifications. */
   pollMs?: number
 }
 
@@ -47,7 +50,7 @@ const HASHES_WAITING_MAX = 256
  */
 const HASH_WAIT_MS_MAX = 4_000
 const POLL_MS = 5_000
-/** A file that is modified in place is read only after it has been unchanged for this long. */
+/** Time in ms that a users or ACL file must stay unchanged after an in-place write before it is read. */
 const QUIET_MS = 1_000
 const CACHE_OPTIONS = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }
 
@@ -76,7 +79,10 @@ export class FileAuth implements AuthPlugin, MetricSource {
   #watch: FileWatch | null = null
   #reloading: Promise<void> | null = null
   #lastRead = ''
-  /** The fingerprint of files that are being modified in place, and when it last changed. */
+  /**
+   * The last fingerprint (inode, size and timestamps) of the users and ACL files while they are being modified in
+   * place, and since when it has been unchanged.
+   */
   #changing = { found: '', sinceMs: 0 }
   #cancelCheck: () => void = () => {}
   #reloadFailures = 0
@@ -276,8 +282,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
 }
 
 /**
- * True if one of the files changed but kept its inode, or is newly created. A file renamed over the old one is always
- * complete.
+ * Whether the users or ACL file was written in place, and so may be incomplete: it changed but kept its inode, or is
+ * newly created. A file that was renamed over the old one is always complete.
  */
 function isWrittenInPlace(before: string, now: string): boolean {
   const known = before.split(' ')

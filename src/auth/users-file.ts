@@ -215,7 +215,7 @@ class Reader {
     return value
   }
 
-  /** Returns the string at `path`. Digits count as a string. */
+  /** Returns the string at `path` in the YAML document. An unquoted number is read as a string. */
   text(path: Path): string {
     const value = this.#at(path)
     if (typeof value === 'string' && /\$\{\w+\}/.test(value)) {

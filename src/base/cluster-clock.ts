@@ -17,8 +17,8 @@ export interface ClockSample {
 }
 
 /**
- * The offset between cluster time and the wall clock during one boot of the machine. `offsetMs` is added to cluster
- * times up to `untilMs` to display them.
+ * Converts the cluster times of one boot of the machine to wall clock times for display: `offsetMs` is added to cluster
+ * times up to `untilMs`.
  */
 export interface WallOffset {
   untilMs: number
@@ -33,7 +33,7 @@ export interface ClockState extends ClockSample {
 
 /** Wall clock readings are clamped to 1 January 2200, because hybrid logical timestamps are only exact until 2248. */
 const WALL_MS_MAX = 7_258_118_400_000
-/** If two nodes' clocks differ by less than this, the difference is attributed to network delay. */
+/** Clock differences between two nodes below this many ms are attributed to network delay. */
 export const TOLERANCE_MS = 1_000
 
 /**
@@ -177,7 +177,8 @@ export class ClusterClock implements Clock {
   #set(rank: number, timeMs: number): void {
     const jumpMs = timeMs - this.now()
     const isNew = rank !== this.#rank
-    // Setting the time that the clock already shows would drop the fraction of the current millisecond.
+    // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
+    // current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
     // Forget hybrid timestamps that are now in the future. Without cluster time (rank 0), they came from the wall
     // clock, which may have been ahead earlier even if it is correct now.

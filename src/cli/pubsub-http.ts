@@ -15,7 +15,7 @@ const MQTT_ONLY_FLAGS = [
   ...['willTopic', 'willMessage', 'willQos', 'willRetain'],
 ] as const satisfies (keyof ClientFlags)[]
 
-/** The target node and the API path of the tenant. */
+/** Where `pub` and `sub` send HTTP requests: the node, and the tenant's path prefix in its API. */
 export interface TenantEndpoint {
   target: Target
   path: string

@@ -25,7 +25,7 @@ export interface Target {
   /** The node's process id, or null if the node was selected by URL. */
   pid: number | null
   token: string | null
-  /** PEM file to trust instead of the system's certificates. */
+  /** A PEM file with the certificates to trust for the node's API, instead of the system's certificates. */
   cert: string | null
 }
 

@@ -13,7 +13,8 @@ export class ReservedTopics {
   readonly #sinks: readonly TopicSink[]
 
   /**
-   * @param sinks this node's topic sinks. `$events` is reserved even without any, because other nodes may have them.
+   * @param sinks the components that publish broker events to MQTT topics on this node. `$events` is reserved even if
+   * there are none, because other nodes may have some.
    */
   constructor(sinks: readonly TopicSink[] = []) {
     this.#sinks = sinks

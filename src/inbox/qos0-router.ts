@@ -40,19 +40,24 @@ export interface Qos0RouterOptions {
   dropped: (key: InboxKey) => void
 }
 
-/** Maximum times that a message is forwarded between nodes. */
+/** Maximum number of times that a QoS 0 message is forwarded between nodes on the way to its session. */
 const HOPS_MAX = 2
 /**
- * Maximum memory of one tenant's QoS 0 messages that wait while their session's node is looked up. Further messages are
- * dropped.
+ * Maximum bytes of one tenant's QoS 0 messages that may wait for the lookup of their session's node. Further messages
+ * are dropped.
  */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** Approximate memory of a waiting message for each inbox, without the payload. */
+/**
+ * Approximate bytes of memory that a QoS 0 message takes for each inbox that it waits for, not counting the payload.
+ */
 const MESSAGE_BYTES = 250
 
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
-/** The messages that were accepted between two calls of {@link Qos0Router.whenSent}. */
+/**
+ * Counts the QoS 0 messages accepted between two calls of {@link Qos0Router.whenSent} that are still unsent, and holds
+ * the callbacks that wait for them.
+ */
 interface Generation {
   waiting: number
   callbacks: (() => void)[]
@@ -69,11 +74,17 @@ interface WaitingMessage {
   done: ResultCallback
 }
 
-/** A QoS 1 or 2 insert that waits behind QoS 0 messages for the same inbox, so that it does not overtake them. */
+/**
+ * The write of a QoS 1 or 2 message to an inbox, delayed so that it does not overtake earlier QoS 0 messages for that
+ * inbox.
+ */
 interface WaitingInsert {
   type: 'insert'
   publisher: string
-  /** Proposes the waiting insert, or fails it with the given error. Null once it has been called. */
+  /**
+   * Proposes the delayed QoS 1 or 2 queue insert to Raft, or fails it with the given error. Null once it has been
+   * called.
+   */
   start: ((error: Error | null) => void) | null
 }
 
@@ -81,13 +92,13 @@ interface WaitingInbox extends Lookup {
   name: string
   items: Fifo<WaitingMessage | WaitingInsert>
   /**
-   * Number of waiting messages that arrived before the current location lookup started, and may therefore use its
-   * result.
+   * Number of waiting QoS 0 messages that arrived before the current lookup of the session's node started. Only these
+   * may use its result.
    */
   covered: number
   /**
-   * Number of waiting messages that other nodes forwarded here. Messages forwarded later must wait behind them, to keep
-   * the order.
+   * Number of this inbox's waiting QoS 0 messages that other nodes forwarded here. While there are any, newly forwarded
+   * messages must wait too, to keep the order.
    */
   forwarded: number
 }
@@ -97,11 +108,14 @@ export class Qos0Router implements InsertLog {
   readonly #locator: Locator
   readonly #inboxes = new Map<string, WaitingInbox>()
   readonly #bytes = new Map<TenantId, number>()
-  /** QoS 1 and 2 inserts that wait behind QoS 0 messages, indexed by the publisher's tenant and client id. */
+  /**
+   * Writes of QoS 1 and 2 messages to inboxes that wait behind QoS 0 messages, indexed by the publisher's tenant and
+   * client id.
+   */
   readonly #inserts = new Map<string, Set<WaitingInsert>>()
   readonly #generations = new Fifo<Generation>()
   #generation: Generation = { waiting: 0, callbacks: [] }
-  /** Round robin over the members of unordered groups. */
+  /** The round-robin counter that picks the member of an unordered shared group for the next QoS 0 message. */
   #turn = 0
 
   constructor(options: Qos0RouterOptions) {
@@ -116,7 +130,7 @@ export class Qos0Router implements InsertLog {
       const feed = feedOf(tenant, target.inbox)
       if (feed?.isOpen && !this.#inboxes.has(feed.name) && deliverToFeed(feed, insert.message, target, 0)) return 'ok'
     }
-    // The payload is shared by all targets.
+    // All target inboxes share one copy of the payload, so each is charged only its fraction of that memory.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
     return this.#enqueue({ tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }) ? null : 'dropped'
@@ -140,8 +154,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Handles a message that could not be stored by failing its publisher's waiting inserts too. The publisher will
-   * resend the message, and they must not be stored before it.
+   * Called when a message could not be stored. Fails the same publisher's later QoS 1 and 2 messages that still wait
+   * here, because they must not be stored before the publisher has resent the failed one.
    */
   failed(tenant: TenantId, message: Message, error: Error): void {
     const publisher = publisherKey(tenant, message)
@@ -156,9 +170,10 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
-    // If the session has moved since the sender looked it up, its client reconnected after this QoS 0 message was
-    // accepted and may already have later messages, so the message is not forwarded again. The exceptions are messages
-    // for shared groups, and those from earlier releases, which cache session locations.
+    // Decide whether this QoS 0 message may be forwarded again if its session has moved to another node. Normally it
+    // may not: the client reconnected after the message was accepted, and may already have later messages. The
+    // exceptions are messages for shared groups, and messages from earlier releases, whose cached session locations may
+    // be stale.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
@@ -168,7 +183,10 @@ export class Qos0Router implements InsertLog {
     if (!this.#enqueue(waiting)) this.#options.dropped(key)
   }
 
-  /** Calls back when every message accepted so far has been handed to a feed, a queue or a link, or has been dropped. */
+  /**
+   * Calls `done` when every QoS 0 message accepted so far has been passed to a local connection, a stored queue or
+   * another node, or has been dropped.
+   */
   whenSent(done: () => void): void {
     this.#generation.callbacks.push(done)
     this.#generations.push(this.#generation)
@@ -212,8 +230,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // The next location lookup starts only after the QoS 0 messages that had to be stored are committed, so that later
-    // messages are ordered after them.
+    // Some of these QoS 0 messages may have to be stored in the session's queue. Wait until those writes commit before
+    // the next lookup of the session's node, so that later messages cannot overtake them.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)
@@ -312,7 +330,8 @@ export class Qos0Router implements InsertLog {
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
-    // The lookup may still list a group member that has just disconnected from this node, so check for an open feed.
+    // The list of receivers may include a group member that has just disconnected from this node, so check that a local
+    // member is really reading the group's queue.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
       node === scheduler.node ? isHere : forwarder?.reaches(node as NodeId),

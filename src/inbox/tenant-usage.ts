@@ -25,7 +25,10 @@ import {
  * publishers wait for, are loaded at the same time.
  */
 const SLICE = 64
-/** Maximum cursor steps before seeking to the next inbox. A step costs a tenth of a seek. */
+/**
+ * Maximum number of keys that the usage scan steps over to reach the next inbox before it seeks instead. A cursor step
+ * costs a tenth of a seek.
+ */
 const STEPS_BEFORE_SEEK = 8
 
 export function emptyInboxUsage(): InboxUsage {
@@ -51,7 +54,7 @@ type RangeStored = Map<TenantId, InboxUsage>
 /** Tracks per-tenant usage in the `inbox` ranges that are open on this node. */
 export class InboxUsageTracker implements InboxUsageByTenant {
   readonly #ranges = new Map<string, RangeStored>()
-  /** Tenants with changes that {@link changes} has not returned yet. */
+  /** Tenants whose inbox usage has changed since the last call of {@link changes}. */
   #changed = new Set<TenantId>()
   #lastRanges: ReadonlySet<string> = new Set()
 
@@ -82,7 +85,10 @@ export class InboxUsageTracker implements InboxUsageByTenant {
     this.close(right)
   }
 
-  /** @param ranges the ranges to count; default: all */
+  /**
+   * Returns the inbox usage of all tenants together.
+   * @param ranges the ranges to count; default: all
+   */
   sum(ranges?: ReadonlySet<string>): InboxUsage {
     const sum = emptyInboxUsage()
     for (const [range, tenants] of this.#ranges) {
@@ -137,9 +143,12 @@ export class InboxUsageScan {
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
   readonly #defer: (callback: () => void) => void
-  /** The range that the usage is added to, or null if it has been closed. */
+  /** The range to whose totals the scanned usage is added, or null if that range has been closed. */
   #range: string | null
-  /** After a split: the parent range, from which the usage is subtracted. */
+  /**
+   * When the scanned range was just split off another: that parent range, from whose totals the scanned usage is
+   * subtracted. Otherwise null.
+   */
   #from: string | null
   #more: boolean
   #ended = false
@@ -162,7 +171,10 @@ export class InboxUsageScan {
     return this.#ended
   }
 
-  /** Redirects the usage scan when its range is merged into the range `to`, or is closed (`to` is null). */
+  /**
+   * Tells this scan of tenant usage that `range` was merged into the range `to`, which now receives its counts, or was
+   * closed (`to` is null).
+   */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to
     if (this.#from === range) this.#from = to

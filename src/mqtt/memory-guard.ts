@@ -42,8 +42,9 @@ export class MemoryGuard {
   }
 
   /**
-   * A node that refuses connections allocates too little for V8 to collect what departed clients left behind, so it would
-   * never recover. An eager measurement is the only way to start an incremental collection; `gc()` would stall the process.
+   * Requests a garbage collection. A node that refuses connections allocates too little to trigger one, so the memory
+   * of disconnected clients would never be freed. An eager `measureMemory` is the only way to start an incremental
+   * collection; `gc()` would stall the process.
    */
   #collectGarbage(): void {
     const nowMs = this.#clock.monotonic()

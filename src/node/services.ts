@@ -65,17 +65,22 @@ export interface ServiceOptions {
    * routes. Default true.
    */
   matches?: boolean
-  /** Access to the other nodes. Absent for a standalone store. */
+  /** Access to the MQTT servers of the other nodes. Absent if this node runs without a cluster. */
   others?: RemoteMqttServers
-  /** Issues this node's lease incarnations: see `StoredIncarnations`. */
+  /** Allocates the incarnation numbers under which this node holds its leases: see `StoredIncarnations`. */
   incarnations: Incarnations
-  /** The messaging that the node leases of the `inbox` ranges need. Absent for a standalone store. */
+  /**
+   * Carries the lease messages between nodes and the leaders of `inbox` ranges. A node needs such a lease to serve a
+   * range's sessions. Absent if this node runs without a cluster.
+   */
   leases?: LeasePorts
   /** Schedules a callback for the next event loop iteration. Default setImmediate. */
   defer?: (callback: () => void) => void
 }
 
-/** How long a shutdown waits for the wills and route removals of sessions that just ended. */
+/**
+ * Time in ms that a shutdown waits for the wills of just-ended sessions to be published and their routes to be removed.
+ */
 const SETTLE_MS = 3_000
 
 /** The stateful services of a node (dist, inbox and retain), and the parts of them that the MQTT server uses. */
@@ -104,7 +109,7 @@ export interface RemoteMqttServers {
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
 }
 
-/** The range layer on which the services run. */
+/** The replicated key-value storage, sharded into ranges, on which the dist, inbox and retain services run. */
 export interface RangeLayer extends MetricSource {
   serve<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
@@ -115,7 +120,10 @@ export interface RangeLayer extends MetricSource {
   led?(service: ServiceName): readonly RangeDescriptor[]
   /** Whether a feature gate is open. If this method is absent, all gates are open, because there are no other nodes. */
   isOpen?(gate: string): boolean
-  /** Match leases of the local `dist` replicas. Absent for a standalone store. */
+  /**
+   * The leases which confirm that the subscriptions in the local `dist` replicas are current. Absent if this node runs
+   * without a cluster.
+   */
   matchLeases?: MatchLeases
   health(): HealthReason[]
   /**
@@ -124,7 +132,7 @@ export interface RangeLayer extends MetricSource {
    */
   readiness?: Pick<Readiness, 'require' | 'health'>
   close(): Promise<void>
-  /** Stops serving the opened ranges without writing anything more. */
+  /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
   abandon(): void
 }
 
@@ -152,8 +160,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // The inbox's lease holder obtains the node's first incarnation number, from which the ids of subscription routes are
-  // derived.
+  // Remember the incarnation number that the inbox service allocates for this node's leases, because the ids of this
+  // node's subscription routes are derived from it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({

@@ -49,7 +49,10 @@ export interface Expired {
 const EXPIRE_MAX = 2_000
 /** The number of idle sessions that are checked and deleted concurrently. */
 const EXPIRE_SLICE = 200
-/** Timeout of an operation on a client's node, which may have to wait for ranges and unresponsive nodes. */
+/**
+ * Timeout in ms of an admin request to the node that a client is connected to. It is long because that node may itself
+ * wait for ranges and unresponsive nodes.
+ */
 const WORK_MS_MAX = 12_000
 const HEAD_MS = 1_000
 
@@ -64,7 +67,7 @@ export class SessionAdmin {
   async list(tenant: TenantId, query: SessionQuery): Promise<SessionList> {
     const { names, inbox } = this.#options
     const { state, node, after, prefix, limit } = query
-    // Filtering by node implies online sessions.
+    // Only an online session has a node, so a filter by node lists only online sessions.
     const connected = state === 'online' || node !== null
     const detached = state === 'offline'
     const page = { ...(after === '' ? {} : { after: after as InboxId }), prefix, limit, detached }

@@ -8,7 +8,9 @@ import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } f
 
 /** A tenant's cluster-wide use of one resource: the current total, or the rate over the last second. */
 export interface QuotaInfo {
-  /** The resource. Its limit is the setting with this name plus `Max`. */
+  /**
+   * The name of the resource, such as `connections`. The setting that limits it has the suffix `Max`: `connectionsMax`.
+   */
   name: Resource
   kind: 'total' | 'rate'
   /** The tenant's usage of the resource, or null if the ranges that count it do not respond. */
@@ -20,7 +22,7 @@ export interface QuotaInfo {
 export interface QuotaList {
   tenant: TenantId
   quotas: QuotaInfo[]
-  /** Nodes that did not respond. Their usage is missing. */
+  /** Nodes that did not respond. The tenant's usage on them is missing from the result. */
   silent: UnreachableNode[]
 }
 

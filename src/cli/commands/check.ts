@@ -11,7 +11,7 @@ import { printFailure } from '../report-error.ts'
 
 /** Maximum number of damaged records that are listed. Further ones are only counted. */
 const DAMAGE_MAX = 1_000
-/** Interval between progress lines, and the delay before the first. */
+/** Interval in ms between the progress lines of `flockmq check`, and the delay before the first one. */
 const PROGRESS_MS = 2_000
 /** To decide whether a progress line is due, the clock is read once per this many records. */
 const PROGRESS_STEPS = 10_000

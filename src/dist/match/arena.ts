@@ -17,7 +17,7 @@ const CHUNK_MASK = CHUNK_RECORDS - 1
 export class Records {
   readonly stride: number
   #chunks: Int32Array[] = []
-  /** The lowest id that has never been allocated. */
+  /** The lowest record id that has never been allocated. */
   #fresh = 1
   /** Head of the free list, which is linked through the first field of each record. */
   #free = 0
@@ -31,7 +31,7 @@ export class Records {
     return this.#count
   }
 
-  /** Exclusive upper bound of the ids in use. */
+  /** Exclusive upper bound of the record ids in use. */
   get limit(): number {
     return this.#fresh
   }
@@ -96,11 +96,11 @@ export class HashIndex {
   readonly #hashOf: (id: number) => number
   readonly #heads: Int32Array[] = [new Int32Array(CHUNK_RECORDS)]
   #buckets = BUCKETS_MIN
-  /** Smallest 2^n - 1 that covers every bucket. */
+  /** The bit mask that maps a hash to a bucket: the smallest 2^n - 1 that covers every bucket index. */
   #mask = BUCKETS_MIN - 1
   #count = 0
 
-  /** @param chain the field that holds the next record of the bucket */
+  /** @param chain the index of the record field that stores the id of the next record in the same bucket */
   constructor(records: Records, chain: number, hashOf: (id: number) => number) {
     this.#records = records
     this.#chain = chain

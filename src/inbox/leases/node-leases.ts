@@ -6,7 +6,7 @@ import { InboxLeaseGrantor } from './lease-grantor.ts'
 import { InboxLeaseHolder } from './lease-holder.ts'
 
 export interface NodeLeasesOptions {
-  /** Host id of this node. */
+  /** The id of this node. */
   node: string
   incarnations: Incarnations
   clock: Clock
@@ -18,7 +18,10 @@ export interface NodeLeasesOptions {
 
 const TICK_MS = 250
 
-/** Runs both sides of the lease protocol on this node: granting leases as a range leader, and holding its own. */
+/**
+ * Manages node leases, which give a node the right to serve the sessions of an `inbox` range. It runs both sides on
+ * this node: granting leases for the ranges that it leads, and holding its own.
+ */
 export class NodeLeases {
   readonly leaders: InboxLeaseGrantor
   readonly holder: InboxLeaseHolder

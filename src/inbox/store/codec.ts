@@ -251,7 +251,7 @@ function writeOptional(writer: BinaryWriter, value: number | null): void {
 export function decodeCommands(entry: Uint8Array): Command[] {
   const reader = createRecordReader(entry)
   const version = reader.u8()
-  if (version !== VERSION) throw damaged(`a batch has version ${version}`)
+  if (version !== VERSION) throw damaged(`a command batch has the unsupported format version ${version}`)
   const messages: Message[] = []
   for (let left = reader.varint(); left > 0; left--) messages.push(reader.message())
   const commands: Command[] = []

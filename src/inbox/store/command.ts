@@ -30,9 +30,12 @@ export type Command =
   | TrimCommand
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
-  /** Records an inbound QoS 2 PUBLISH that has DUP set. The digest shows whether it repeats a rejected message. */
+  /**
+   * Records that a client resent a QoS 2 PUBLISH (DUP is set). `digest`, a hash of the message, shows whether it
+   * repeats one that the broker rejected earlier.
+   */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
-  /** Records that the QoS 2 publish was rejected. */
+  /** Records that the broker rejected the client's QoS 2 PUBLISH with this packet id. */
   | (Fenced & { type: 'refuse'; packetId: number; digest: number })
   | (Fenced & { type: 'release'; packetId: number })
   | { type: 'fired'; key: Uint8Array; number: number }
@@ -76,8 +79,8 @@ export interface Fenced {
 }
 
 /**
- * Identifies a member of the group whose inbox is `key`. The command is valid only for the connection that opened the
- * member's feed.
+ * Identifies a member of the shared group whose inbox has the key prefix `key`. A command with these fields is accepted
+ * only from the connection that is reading the group's queue as that member.
  */
 export interface Member {
   key: Uint8Array
@@ -102,8 +105,8 @@ export interface AttachCommand {
 }
 
 /**
- * Detaches a connection from its session. An `incarnation` of 0 matches any session, because the connection id is
- * unique.
+ * Detaches a connection from its stored session. `incarnation` may be 0 to match any incarnation of the session,
+ * because the connection id alone is unique.
  */
 export interface DetachCommand extends Fenced {
   type: 'detach'
@@ -129,12 +132,15 @@ export interface InsertCommand {
   dedup: Dedup | null
 }
 
-/** Deletes acknowledged entries and extends the window of entries that the owner may push. */
+/**
+ * Deletes the queue entries that the client has acknowledged, and advances the send window so that the session's
+ * connection may send further entries.
+ */
 export interface TrimCommand extends Fenced {
   type: 'trim'
   /**
-   * Serial number of this trim command within its connection, starting at 1, so that a retried command is applied only
-   * once.
+   * Serial number of this command among the connection's `trim` commands, which delete acknowledged queue entries. It
+   * starts at 1 and ensures that a retried command is applied only once.
    */
   number: number
   /**
@@ -150,15 +156,17 @@ export interface TrimCommand extends Fenced {
   bytes: number
   /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /** The requested new send window: the highest sequence number that the connection may push. */
+  /**
+   * The requested end of the send window: the highest queue sequence number that the connection may send to its client.
+   */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The member's session incarnation and attach counter, so that an older connection cannot replace a newer one in the
-   * shared group.
+   * The incarnation of the member's session and, in `attachment`, its count of attached connections. Together they
+   * order the member's connections, so that an older one cannot replace a newer one in the shared group.
    */
   incarnation: number
   attachment: number
@@ -195,7 +203,7 @@ export type Response =
   | InsertResult
   /** Success. For `release` and `remove`, it also means that the target existed. */
   | 'done'
-  /** The target did not exist, so nothing changed. */
+  /** The session or other record that the command refers to does not exist, so nothing changed. */
   | 'none'
   /** The session has ended, or another connection owns it. */
   | 'conflict'
@@ -223,7 +231,7 @@ export interface AttachResponse {
   received: { packetId: number; number: number }[]
   ended: { incarnation: number; subscriptions: InboxSubscription[] } | null
   previous: { connection: string; node: string } | null
-  /** The last sequence in the session's queue. Earlier releases do not send it. */
+  /** The sequence number of the last entry in the session's queue. Nodes of earlier releases do not send it. */
   tail?: number
   /** Set while a will of an earlier connection is being published. Earlier releases never set it. */
   willPending?: true
@@ -239,7 +247,10 @@ export interface Receiver {
   /** Name of the shared group member, or empty if the receiver is a session's own queue. */
   inbox: string
   node: string
-  /** Sequence of the last queue entry for this receiver; 0 if there is none. */
+  /**
+   * The sequence number of the last entry queued for this receiver, which a QoS 0 message must not overtake; 0 if there
+   * is none.
+   */
   after: number
 }
 
@@ -259,8 +270,8 @@ export type Query =
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up the nodes to which a QoS 0 message for an inbox must go. If `others` is set, the `locations` response
-   * covers those inboxes too. Earlier releases ignore `others`.
+   * Looks up the nodes to which a QoS 0 message for an inbox must go. `others` adds more inboxes to the same query, and
+   * the response is then of type `locations`. Nodes of earlier releases ignore `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /** Lists the sessions in [from, to), up to the end of the range. */
@@ -273,25 +284,31 @@ export type InboxQueryResult =
   | 'conflict'
   | InboxHead
   | FeedStart
-  /** A page of encoded queue entries. It contains every requested entry up to the sequence number `examined`. */
+  /**
+   * A page of encoded queue entries. The page is complete up to the sequence number `examined`: no requested entry up
+   * to that one is left out.
+   */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
   | 'drop'
   | 'queue'
   | 'will-pending'
-  /** The location of each requested inbox, or null for an inbox outside this range. */
+  /**
+   * For each requested inbox, the nodes to which its QoS 0 messages must go, or null if the inbox is outside this
+   * range.
+   */
   | { type: 'locations'; locations: (Location | null)[] }
   /**
    * The nodes that the session or the group's members are connected to. If `queue` is true, a QoS 0 message is stored
    * when none of them takes it.
    */
   | { type: 'online'; nodes: string[]; queue: boolean }
-  /** `last` is the last inbox that was scanned, or null if there was none. */
+  /** A page of sessions. `last` is the last inbox that was scanned, or null if there was none. */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | { type: 'queue'; messages: number; bytes: number }
 
-/** The queue state that a feed starts from: see `QueueState`. */
+/** The state of a session's queue when a connection starts reading it. `QueueState` describes the fields. */
 export interface FeedStart {
   type: 'feed'
   head: number
@@ -302,15 +319,18 @@ export interface FeedStart {
   queueQos0: boolean
 }
 
-/** What an applied log entry reports to the node's observer. `name` is `nameOf(start)` of the inbox. */
+/**
+ * An event that results from applying a log entry of an `inbox` range, reported to the observer on this node. `name`
+ * identifies the inbox: it is the inbox's key prefix as a string (`nameOf`).
+ */
 export type Effect =
-  /** An entry was appended to an attached session's queue and can be pushed. */
+  /** An entry was appended to the queue of a connected session and can be sent to its client. */
   | { type: 'grown'; name: string; incarnation: number; entry: FeedEntry; bytes: number }
-  /** A group entry was assigned to a member whose feed is open. */
+  /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A connection has attached to the session or is waiting to. Any other connection whose attach counter is not higher
-   * must release the session.
+   * A connection has attached to the session or is waiting to attach. `attachment` counts the session's connections,
+   * and any other connection whose count is not higher must release the session.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached. */
@@ -324,7 +344,7 @@ export type Effect =
    * entries to make space. `session-ended`: the last member left the shared group.
    */
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
-  /** The batch's changes to a tenant's counters. */
+  /** The changes that a batch of commands made to a tenant's usage counters. */
   | CountEffect
 
 /** A will is due and must be published. */
@@ -340,7 +360,7 @@ export interface WillEffect {
 export interface NodeEffect {
   type: 'node'
   node: string
-  /** The node's incarnation that may hold sessions in this range, or 0 if none. */
+  /** The incarnation of the node that is currently allowed to attach sessions in this range, or 0 if none is. */
   present: number
   fenced: number
   owesRoutes: boolean
@@ -362,14 +382,17 @@ export interface EndedEffect {
   key: Uint8Array
   name: string
   incarnation: number
-  /** Why the session ended. If a new session `replaced` it, the node of the new connection removes the old routes. */
+  /**
+   * Why the session ended. `replaced` means that a new session took its place, in which case the node of the new
+   * connection removes the old session's routes.
+   */
   reason: 'expired' | 'removed' | 'replaced'
   subscriptions: InboxSubscription[]
   /** Number of messages that were still queued. */
   messages: number
 }
 
-/** Changes to a tenant's usage in the range, and counts of inserts, drops and wills. */
+/** Changes to a tenant's usage in this range, with the numbers of queued messages, dropped messages and wills. */
 export interface CountEffect {
   type: 'count'
   tenant: TenantId

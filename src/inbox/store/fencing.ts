@@ -18,18 +18,18 @@ import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
 export interface NodeRecord {
-  /** The incarnation that may hold sessions in this range, or 0 if none. */
+  /** The incarnation of the node that is currently allowed to attach sessions in this range, or 0 if none is. */
   present: number
-  /** The highest fenced incarnation, or 0 if none. All earlier ones are fenced too. */
+  /** The node's highest fenced incarnation, or 0 if none is fenced. All earlier incarnations are fenced too. */
   fenced: number
   /**
-   * Progress of the scan that detaches the fenced node's sessions: inboxes below this key are done. Null when the scan
-   * is complete.
+   * Progress of the scan that detaches a fenced node's sessions: all inboxes before this key have been processed. Null
+   * when the scan is complete.
    */
   swept: Uint8Array | null
   /**
-   * True until the routes of the fenced incarnations are removed. Only the first range does this, on behalf of all
-   * ranges.
+   * True while the subscription routes of the node's fenced incarnations still have to be removed. Only the first range
+   * of the key space removes them, on behalf of all ranges.
    */
   owesRoutes: boolean
 }
@@ -60,8 +60,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // The first range of the key space also removes any routes left by the node's earlier incarnations, even those that
-  // shut down cleanly.
+  // If this is the first range of the key space, schedule the removal of subscription routes left by the node's earlier
+  // incarnations, even those that shut down cleanly.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
@@ -78,7 +78,10 @@ export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   return 'done'
 }
 
-/** Handles a clean shutdown: like a fence, but there are no sessions left to detach. */
+/**
+ * Records that a node's incarnation has shut down cleanly. The incarnation is fenced, but has no sessions left to
+ * detach.
+ */
 export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
   if (record.present !== incarnation) return 'none'
@@ -177,7 +180,7 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
   return nodeKey(txn.context.boundary.start, node)
 }
 
-/** Whether an earlier command in this batch changed the node's record. */
+/** Whether an earlier command in the batch being applied changed this range's fencing record of `node`. */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))
 }

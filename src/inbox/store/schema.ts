@@ -46,7 +46,7 @@ const TIMER_HEAD = 0x00
 const TIMER_ENTRY = 0x01
 const NODE = 0x02
 
-/** Stands for the start key of the first range, which is empty. */
+/** The empty key, which is the start key of the first range. */
 const NO_BYTES = Buffer.alloc(0)
 
 /** Returns the common prefix of an inbox's keys, which is also a valid split key. */
@@ -166,8 +166,10 @@ function incarnationStart(start: Uint8Array, incarnation: number, extraBytes: nu
 }
 
 /**
- * `expiry`: a session expires. `will`: a will's delay has elapsed. `firing`: a will's publication was not confirmed and
- * is retried.
+ * The kinds of inbox timer:
+ * - `expiry`: a session expires.
+ * - `will`: a will's delay has elapsed.
+ * - `firing`: the publication of a will was not confirmed and is retried.
  */
 export const TIMERS = ['expiry', 'will', 'firing'] as const
 export type TimerKind = (typeof TIMERS)[number]
@@ -175,9 +177,12 @@ export type TimerKind = (typeof TIMERS)[number]
 export interface Timer {
   dueMs: number
   kind: TimerKind
-  /** The will's publish number for a `firing` timer, otherwise 0. */
+  /**
+   * For a `firing` timer, which retries publishing a will: the number that identifies that will in its inbox. Otherwise
+   * 0.
+   */
   number: number
-  /** The {@link inboxStart} of the inbox that the timer belongs to. */
+  /** The key prefix ({@link inboxStart}) of the inbox that the timer belongs to. */
   start: Uint8Array
 }
 
@@ -210,12 +215,18 @@ export function readTimer(key: Uint8Array, timersStart: Uint8Array): Timer {
   return { dueMs: readU64(bytes, at), kind, number: readU64(bytes, at + 9), start: bytes.subarray(at + 17) }
 }
 
-/** Returns the first key after a range's metadata, which is its time index and its node records. */
+/**
+ * Returns the first key after the metadata at the start of an inbox range. That metadata consists of the timer index
+ * and the fencing record of each node.
+ */
 export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX + 1])
 }
 
-/** Returns the key prefix of a range's node records: see `fencing.ts`. */
+/**
+ * Returns the key prefix of the records in which a range tracks which nodes may attach sessions and which are fenced:
+ * see `fencing.ts`.
+ */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
 }

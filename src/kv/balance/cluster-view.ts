@@ -106,7 +106,7 @@ export class ClusterView implements PlacementView {
     return targets
   }
 
-  /** Returns the number of zones that the service's {@link targets} are in. */
+  /** Returns the number of distinct zones among the stores that may receive voters of the service. */
   zonesOf(service: string): number {
     return new Set(this.targets(service).map((id) => this.zone(id))).size
   }
@@ -163,8 +163,8 @@ export class ClusterView implements PlacementView {
   }
 
   /**
-   * True if no rule requires a learner on this store, which means that a learner there is about to be promoted or
-   * removed.
+   * True if a learner of the range on this store is only temporary: no placement rule requires it, so it is about to be
+   * promoted or removed.
    */
   isTransitionalLearner(range: RangeView, id: string): boolean {
     return !this.wanted(range, id) || !this.stays(id)

@@ -8,13 +8,16 @@ export interface Rules {
    * others began, so it cannot be disabled.
    */
   enabled: Partial<Record<BalancerName, boolean>>
-  /** Overrides of {@link SERVICE_RULES}, by service. */
+  /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
   services: Readonly<Record<string, Partial<ServiceRules>>>
-  /** The replicas of a store that has been dead for this long are replaced. */
+  /** Time in ms that a store must be dead before its replicas are replaced on other stores. */
   replaceDeadAfterMs: number
-  /** After a descriptor change or an election, non-urgent balancers leave the range alone for this long. */
+  /**
+   * Time in ms after a range's descriptor changes or it elects a leader, during which balancers make no non-urgent
+   * changes to it.
+   */
   coolDownMs: number
-  /** Two idle adjacent ranges are merged only if neither has changed for this long. */
+  /** Time in ms that two idle adjacent ranges must both be unchanged before they may be merged. */
   mergeCoolDownMs: number
   /** Maximum concurrent replica copies, in the cluster and to one store. */
   copiesMax: number
@@ -23,7 +26,10 @@ export interface Rules {
   proposalsMax: number
   /** A replica that lags by at most this many entries counts as caught up. */
   caughtUpEntries: number
-  /** A store with less free space gets no new replicas or leaders. On a small disk, 40 % free is sufficient. */
+  /**
+   * Minimum free disk space in bytes for a store to get new replicas or leaders. A small disk also qualifies if 40 % of
+   * it is free.
+   */
   freeBytesMin: number
   /**
    * Differences between stores in replica or leader counts are tolerated below this percentage of the mean count. A
@@ -40,17 +46,20 @@ export interface ServiceRules {
    * already a voter.
    */
   learnersOn: readonly string[]
-  /** A range larger than this is split in the middle. */
+  /** Size threshold in bytes. A larger range is split in the middle. */
   splitBytes: number
-  /** A range with more commands and queries per second than this is split at the key that its service suggests. */
+  /** Load threshold in commands and queries per second. A range above it is split at a key that its service chooses. */
   splitLoad: number
   /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */
   rangesMax: number
-  /** Keys at which ranges are always split, in ascending order. */
+  /**
+   * Keys at which the service's key space is always split into separate ranges, regardless of size and load, in
+   * ascending order.
+   */
   preSplit: readonly Uint8Array[]
   /**
-   * Two adjacent ranges may be merged if together they are smaller than this and have less than a quarter of the load
-   * at which a range is split.
+   * Size threshold in bytes for merging. Two adjacent ranges may be merged if their combined size is below it and their
+   * combined load is below a quarter of `splitLoad`.
    */
   mergeBytes: number
 }

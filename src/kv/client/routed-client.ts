@@ -36,8 +36,8 @@ export interface ClientLimits {
   /** Default deadline of a call, in milliseconds. Default 10,000. */
   deadlineMs: number
   /**
-   * Time without a response after which batches are resent, in ms, plus the same again per MiB in flight. Default
-   * 1,000.
+   * Time in ms without a response after which command batches are resent. It is multiplied by 1 + the MiB in flight.
+   * Default 1,000.
    */
   attemptMs: number
   /** Minimum and maximum retry backoff in ms. It doubles with each failure. Default 5 and 100. */
@@ -49,7 +49,10 @@ export interface ClientLimits {
   /** Maximum commands and bytes per batch. Default 4,096 and 1 MiB. */
   batchCommandsMax: number
   batchBytesMax: number
-  /** Maximum unacknowledged bytes per range, which one batch may exceed. Default 2 MiB. */
+  /**
+   * Maximum bytes of commands that are sent to one range and not yet acknowledged. A single batch may exceed it.
+   * Default 2 MiB.
+   */
   windowBytesMax: number
 }
 
@@ -183,8 +186,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether the command stream is full and rejects new commands. It stays full until earlier rejections have been
-   * delivered; otherwise a smaller command could overtake the retry of a rejected one.
+   * Whether a range's queue of pending commands is full, so that a new command must be rejected. It counts as full
+   * until the callers have received all earlier rejections. Otherwise a smaller command could overtake the retry of a
+   * rejected one.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -357,12 +361,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // If the range reports a lower applied sequence number than it had already acknowledged, it has evicted this
-      // client stream rather than missed a batch. None of the pending commands was applied there.
+      // A range deduplicates commands by remembering the last applied sequence number of each client stream. If it
+      // reports a lower number than it had already acknowledged, it has evicted this stream rather than missed a batch.
+      // None of the pending commands was applied there, so they can be resent on a new stream.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
-    // After a disk-full error the remaining commands need no space, so they can be resent immediately.
+    // After a disk-full error, the commands that need disk space have already been failed above. The remaining ones can
+    // be resent immediately.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
@@ -378,7 +384,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     if (stream.length === 0) return
     stream.failures++
     stream.progressMs = this.#now()
-    // Limit immediate retries, or two replicas that redirect to each other would cause a busy loop.
+    // Limit the number of retries without backoff. Otherwise two replicas that each name the other as leader would
+    // cause a busy loop.
     if (learned && (stream.failures <= 3 || stream.waited)) {
       stream.waited = false
       this.#markDirty(stream)
@@ -424,7 +431,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Deliver the responses that were queued behind a call that has now moved to another stream.
+    // Responses are delivered in call order. Deliver those that were blocked by an earlier call which has now moved to
+    // another range's stream.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -458,16 +466,16 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Returns the response timeout. It grows with the bytes in flight, because resending a large batch would only add
-   * load.
+   * Returns how long to wait for a range's response before resending. The timeout grows with the bytes in flight,
+   * because a large batch takes longer and resending it would only add load.
    */
   #attemptTimeoutMs({ sentBytes }: ProposalStream<Command, Response>): number {
     return this.#limits.attemptMs * (1 + sentBytes / MIB)
   }
 
   /**
-   * Fails all pending calls of the stream and of the streams waiting for it. Otherwise later calls could overtake the
-   * callers' retries.
+   * Fails all pending commands for a range after a timeout, along with those in the streams that are ordered behind it.
+   * If the later commands stayed pending, they could overtake the callers' retries.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

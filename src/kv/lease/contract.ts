@@ -7,11 +7,17 @@ export interface LeaseRequest {
   holder: string
   /** The holder's incarnation, which changes with every start of its process. */
   incarnation: number
-  /** The sequence number of this lease request, counted per start of the requesting process. */
+  /** The sequence number of this lease request. Numbering restarts when the requesting process restarts. */
   sequence: number
-  /** For a match lease, the last log index that the requesting replica has applied. For a node lease, 0. */
+  /**
+   * In a request for a match lease (the right to match publishes against the local subscriptions): the last log index
+   * that the requesting replica has applied. Otherwise 0.
+   */
   applied: number
-  /** For a node lease, the version of the range's boundaries that the holder knows. Otherwise 0. */
+  /**
+   * In a request for a node lease (the right to serve a range's sessions): the version of the range's key boundaries
+   * that the requester knows. Otherwise 0.
+   */
   version: number
 }
 
@@ -32,6 +38,7 @@ export interface LeaseRefused {
   incarnation: number
   sequence: number
   /**
+   * Why the leader refused the lease:
    * - `not-ready`: retry, possibly with another leader.
    * - `version`: the range's boundaries have changed, so look the range up again.
    * - `fenced`: this incarnation is fenced and must never serve sessions in this cluster again.
@@ -41,7 +48,10 @@ export interface LeaseRefused {
 
 export type LeaseResponse = LeaseGranted | LeaseRefused
 
-/** Sent by a match lease holder to the leader when its applied index advances. */
+/**
+ * Reports a replica's new applied index to its leader. It is sent by replicas that hold a match lease, which is the
+ * right to match publishes against the local copy of the subscriptions.
+ */
 export interface AppliedReport {
   holder: string
   incarnation: number

@@ -47,7 +47,7 @@ export class NodeLeader {
   }
 
   /**
-   * Call this when the term's first entry is applied.
+   * Lets this leader start granting node leases. Call it once the first Raft entry of its term is applied.
    *
    * @param attached the nodes that have sessions in the range
    * @param fenced the highest fenced incarnation of each node
@@ -132,7 +132,7 @@ export class NodeLeader {
     this.#nodes.get(host)!.attached = true
   }
 
-  /** Records that the node has no more sessions in this range, so that its leases can expire without a fence. */
+  /** Records that a node has no more sessions in this range. It then need not be fenced when its lease expires. */
   detached(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation && !node.fencing) node.attached = false
@@ -187,7 +187,10 @@ export class NodeLeader {
     return ends.length === 0 ? null : Math.min(...ends)
   }
 
-  /** True while leases are outstanding or nodes have sessions here. The Raft group must not quiesce meanwhile. */
+  /**
+   * True while a granted lease has not expired or a node has sessions in this range. The Raft group must keep ticking
+   * (not quiesce) meanwhile.
+   */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null || [...this.#nodes.values()].some(({ attached }) => attached)
   }
@@ -207,7 +210,8 @@ export class NodeLeader {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return
     if (node?.attached) this.#replaced.push({ host, incarnation: node.incarnation })
-    // The node may still hold a lease from an earlier leader.
+    // The node may still hold a lease from an earlier leader, so assume one that lasts a full lease period from this
+    // leader's election.
     const untilMs = this.#electedMs + this.#options.leaseMs
     this.#nodes.set(host, { incarnation, attached: false, untilMs, fencing: false })
   }

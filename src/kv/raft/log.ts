@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import type { Entry, LogStorage, Persisted, SnapshotMeta } from './contract.ts'
 
-/** Bytes counted per entry in addition to its data. */
+/** Bytes of overhead that are added to the data length of each Raft log entry when its size is computed. */
 const ENTRY_OVERHEAD_BYTES = 32
 const NONE: readonly Entry[] = []
 
@@ -71,7 +71,7 @@ export class RaftLog {
     return this.#persisted
   }
 
-  /** The size of the entries not yet known to be on disk. */
+  /** The total bytes of the log entries that are not yet known to be on disk. */
   get unpersistedBytes(): number {
     return this.#bytes
   }
@@ -191,8 +191,8 @@ export class RaftLog {
   }
 
   /**
-   * Starts a disk write. Returns the completion report that the driver passes back once this write and all earlier ones
-   * are on disk.
+   * Numbers a new disk write of the Raft log. Returns the `persisted` input that the driver must pass back to the state
+   * machine once this write and all earlier ones are on disk.
    */
   startWrite(hardTerm: number): Persisted {
     const term = this.term(this.#issued) ?? 0

@@ -128,7 +128,8 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // If the log storage could not supply the committed entries yet, the driver calls `ready` again once it can.
+    // Report more work only if this call returned committed entries. If the log storage could not supply them yet, the
+    // driver calls `ready` again once it can.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -166,8 +167,8 @@ export class RaftNode {
   }
 
   /**
-   * The hard state last returned in a Ready. A driver that clears this replica for a snapshot must keep the term and
-   * vote.
+   * The Raft hard state that was last handed to the driver to persist. A driver that wipes this replica to install a
+   * snapshot must preserve its term and vote.
    */
   get hardState(): HardState {
     return { ...this.#writtenState }
@@ -231,8 +232,8 @@ export class RaftNode {
   }
 
   /**
-   * Wakes a quiesced group on any input except a tick, a write completion, or suspicion of a replica other than the
-   * leader. A follower may be down without harm, because it has the whole log.
+   * Wakes a quiesced (idle, not heartbeating) Raft group on input. Ticks and write completions do not wake it. Neither
+   * does a report that a follower may be down, because every follower of a quiesced group already has the whole log.
    */
   #wake(input: Input): void {
     const replica = this.#replica
@@ -323,8 +324,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // Restart the pre-vote. The rival candidate refused it while it still had a leader, but would grant it now that it
-    // is campaigning itself.
+    // Restart this replica's pre-vote. The rival candidate rejected it because it still followed a leader. Now that the
+    // rival is campaigning, it has no leader and would grant the pre-vote.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

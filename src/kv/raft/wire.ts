@@ -27,7 +27,7 @@ import { createFrameReader, createFrameWriter } from './frame-bytes.ts'
 const VERSION = 1
 const SAME_GROUP = 0x80
 const GROUP_BYTES_MAX = 255
-/** Maximum members in a configuration (all roles together) or in one change. */
+/** Maximum number of replicas in a Raft configuration (voters and learners together) or in one configuration change. */
 const MEMBERS_MAX = 256
 
 const KINDS = {
@@ -242,7 +242,8 @@ function readAppend(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: 
     const data = cursor.bytes()
     entries.push({ index, term: entryTerm, type, data: data.length === 0 ? NO_BYTES : data, change })
   }
-  if (!Number.isSafeInteger(index) || !Number.isSafeInteger(entryTerm)) throw cursor.malformed('a number is too large')
+  if (!Number.isSafeInteger(index) || !Number.isSafeInteger(entryTerm))
+    throw cursor.malformed('an entry index or term is too large')
   return { type: 'append', from, to, term, previousIndex, previousTerm, entries, commit, answer }
 }
 
@@ -258,7 +259,8 @@ function readChange(cursor: BinaryReader): ConfigChange {
   const leave = cursor.flag() ? 'explicit' : 'auto'
   const members: MemberChange[] = []
   const count = cursor.varint()
-  if (count > MEMBERS_MAX) throw cursor.malformed(`a change has ${count} members`)
+  if (count > MEMBERS_MAX)
+    throw cursor.malformed(`a configuration change has ${count} members, more than the maximum of ${MEMBERS_MAX}`)
   for (let left = count; left > 0; left--) {
     const type = MEMBERS[cursor.u8()]
     if (type === undefined) throw cursor.malformed('unknown member change type')

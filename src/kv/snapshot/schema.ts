@@ -26,7 +26,10 @@ const encoder = new TextEncoder()
 export interface Marker {
   replica: ReplicaId
   snapshot: { index: number; term: number }
-  /** The key spans to clear: those that the replica covered before, and that of the incoming snapshot. */
+  /**
+   * The key spans to delete before the snapshot is installed: those that the replica covered before, and the span of
+   * the snapshot.
+   */
   boundaries: readonly Bounds[]
 }
 
@@ -39,7 +42,8 @@ export function markerKey(service: string, range: string): Uint8Array {
 }
 
 /**
- * Whether a metadata record makes the range valid, and so must be written only in the last batch of a snapshot install.
+ * Whether a metadata record must be written in the last batch of a snapshot install, because its presence marks the
+ * range's data as complete.
  */
 export function isLast(key: Uint8Array, service: string): boolean {
   return LAST_KINDS.includes(recordOf(key, service).kind)
@@ -72,7 +76,8 @@ export function decodeMarker(value: Uint8Array): Marker {
   const replica = cursor.positive()
   const snapshot = { index: cursor.positive(), term: cursor.varint() }
   const count = cursor.varint()
-  if (count > BOUNDARIES_MAX) throw cursor.malformed(`it has ${count} boundaries`)
+  if (count > BOUNDARIES_MAX)
+    throw cursor.malformed(`it has ${count} boundaries, more than the maximum of ${BOUNDARIES_MAX}`)
   const bound = () => (cursor.flag() ? cursor.bytes() : undefined)
   const boundaries = Array.from({ length: count }, (): Bounds => ({ start: bound(), end: bound() }))
   cursor.end()
@@ -86,8 +91,9 @@ export function findMarker(engine: Engine, service: string, range: string): Mark
 }
 
 /**
- * Returns the writes that clear a range and store its marker. They form the first, synced batch of an install. After a
- * crash they are repeated with the stored marker, and `boundaries` then excludes keys that another range now owns.
+ * Returns the first, synced batch of a snapshot install: it deletes the range's data and stores a marker that the
+ * install is unfinished. After a crash the batch is repeated from the stored marker, and `boundaries` then excludes
+ * keys that another range now owns.
  */
 export function emptyRange(
   { id, service }: Pick<RangeDescriptor, 'id' | 'service'>,

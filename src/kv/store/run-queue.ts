@@ -45,7 +45,10 @@ export class RunQueue {
     this.schedule()
   }
 
-  /** Queues a replica for the store loop without scheduling an iteration. */
+  /**
+   * Queues a replica for the next iteration of the loop that drives all Raft replicas of the store, but does not
+   * schedule that iteration.
+   */
   add(replica: ReplicaHandle): void {
     this.#replicas.add(replica)
   }

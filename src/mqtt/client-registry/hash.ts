@@ -1,6 +1,9 @@
 import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 
-/** Hashes one claim. A digest is the XOR of these hashes, so their order does not matter. */
+/**
+ * Hashes one claim, the client registry's record that a client id connected at `time`. The digest of a set of claims is
+ * the XOR of their hashes, so their order does not matter.
+ */
 export function hashClaim(key: string, time: number): number {
   return murmurFinish(hashText(key) ^ murmurFinish(time % 0x1_0000_0000) ^ Math.floor(time / 0x1_0000_0000))
 }

@@ -1,6 +1,6 @@
 /**
- * How long in ms a link must be down before its node stops owning client ids. That allows three reconnect attempts, so
- * a single connection reset does not reassign any.
+ * Time in ms that the link to a node must be down before that node's share of the client registry is reassigned to
+ * other nodes. It allows three reconnect attempts, so a single connection reset reassigns nothing.
  */
 const BROKEN_MS = 400
 

@@ -6,8 +6,8 @@ export interface Flushable {
 }
 
 /**
- * When the write buffers of all connections together exceed this size, they are flushed without waiting for the end of
- * the event loop turn.
+ * Maximum bytes in the write buffers of all connections together. Above it, they are flushed without waiting for the
+ * end of the event loop turn.
  */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
 /**

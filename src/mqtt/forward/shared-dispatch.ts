@@ -9,12 +9,15 @@ import { type BatchTopic, BatchWriter, topicBlock } from './batch-writer.ts'
 import { OUTCOME } from './receiver.ts'
 
 export interface SharedDispatchLimits {
-  /** Maximum pending messages and their bytes. Further messages are refused. */
+  /**
+   * Maximum number, and total bytes, of shared subscription messages that no member has accepted yet. Further messages
+   * are refused.
+   */
   messagesMax: number
   bytesMax: number
-  /** Maximum batch size. */
+  /** Maximum bytes in one batch of messages to a node. */
   batchBytes: number
-  /** How long a node is skipped after it reported no capacity. */
+  /** Time in ms that a node gets no messages of a shared group after it reported that its members have no capacity. */
   skipMs: number
 }
 
@@ -26,11 +29,14 @@ export const SHARED_DISPATCH_LIMITS: SharedDispatchLimits = {
 }
 
 export interface SharedDispatchLink {
-  /** Monotonic time. */
+  /** Returns the monotonic time in ms. */
   nowMs(): number
   /** False if the node is unreachable. */
   reaches(node: string): boolean
-  /** Sends a batch, copying it before returning. The callback gets an {@link OUTCOME} for each message, or an error. */
+  /**
+   * Sends a batch of shared subscription messages to a node, copying the bytes before it returns. The callback gets an
+   * {@link OUTCOME} for each message, or an error.
+   */
   request(
     node: string,
     batch: Uint8Array,
@@ -49,7 +55,7 @@ interface Offer {
   tried: string[]
   /** The nodes that declined this message because their group members had no capacity. */
   full: string[]
-  /** True if the node must take the message even without capacity. */
+  /** True if the receiving node must accept the message even if none of its group members has capacity. */
   force: boolean
 }
 
@@ -79,9 +85,12 @@ export class SharedDispatcher {
   readonly #random: Random
   readonly #incarnation: number
   readonly #limits: SharedDispatchLimits
-  /** The current turn's batch for each node. */
+  /** The batch of shared subscription messages collected for each node during the current event loop turn. */
   readonly #batches = new Map<string, Batch>()
-  /** For each group and node, until when the node is assumed to have no capacity. */
+  /**
+   * For each shared group and node: the time until which that node is skipped, because its members recently had no
+   * capacity.
+   */
   readonly #skippedUntil = new WeakMap<MatchedGroup, Map<string, number>>()
   #messages = 0
   #bytes = 0
@@ -109,7 +118,10 @@ export class SharedDispatcher {
     return untilMs === undefined || untilMs <= this.#link.nowMs() ? 1 : 0
   }
 
-  /** Starts dispatching a message. Returns false if too many are pending. */
+  /**
+   * Starts offering a shared subscription's message to members on other nodes. Returns false if too many messages are
+   * pending.
+   */
   dispatch(groupMessage: GroupMessage): boolean {
     const { message } = groupMessage
     const bytes = MESSAGE_BYTES + message.payload.length + message.properties.length + message.topic.length
@@ -153,7 +165,10 @@ export class SharedDispatcher {
     this.#add(fullNode, { ...offer, force: true })
   }
 
-  /** Returns a reachable node that has members but recently had no capacity, or null. */
+  /**
+   * Returns a reachable node with members of the shared group that was skipped or declined the message for lack of
+   * capacity, or null if there is none.
+   */
   #findFullNode({ groupMessage, tried, full }: Offer): string | null {
     for (const member of groupMessage.group.members) {
       if (member.kind !== 'node' || !this.#link.reaches(member.node)) continue

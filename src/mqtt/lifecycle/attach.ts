@@ -22,7 +22,10 @@ import type { LocalClient, LocalClients } from './local-clients.ts'
  */
 export interface AttachOutcome extends Attachment {
   subscriptions: readonly InboxSubscription[]
-  /** Packet ids of publishes that earlier connections refused. See `mqtt/inbound/refused-publishes.ts`. */
+  /**
+   * Packet ids of the client's publishes that the broker refused on earlier connections of this session. See
+   * `mqtt/inbound/refused-publishes.ts`.
+   */
   refusedPacketIds: readonly number[]
 }
 
@@ -58,8 +61,8 @@ const READY_MS = 4_000
 const HEAD_MS = 1_500
 
 /**
- * Longest time that the packets of a client's new connection wait until the will of its previous connection is
- * published.
+ * Maximum time in ms that a reconnected client's packets are held back while the will of its previous connection is
+ * being published.
  */
 const WILL_MS = 5_000
 

@@ -13,7 +13,7 @@ export interface ReloaderOptions {
   files: PemFiles
   clock: Clock
   logger: Logger
-  /** Interval between checks for changed files. Default 10 s. */
+  /** Interval in ms between checks for changed certificate and key files. Default 10 s. */
   everyMs?: number | undefined
   /** An existing object in which to count certificate reloads, for a caller that exports these metrics itself. */
   counters?: CertificateCounters

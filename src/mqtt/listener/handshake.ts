@@ -28,22 +28,24 @@ export interface Outcome {
 export interface Handshake extends Origin {
   /** The raw accepted socket, below TLS. */
   readonly socket: Socket
-  /** Set if the raw socket itself will carry MQTT, without TLS or WebSocket. */
+  /** The MQTT transport over the raw socket. Null if MQTT will run over TLS or WebSocket instead. */
   readonly transport: SocketTransport | null
   readonly outcome: Outcome
-  /** The first failure. It is counted when the socket closes. */
+  /**
+   * The first reason why the handshake failed, or null. It is added to the listener's counters when the socket closes.
+   */
   failure: HandshakeFailure | null
   /** A description of why the handshake failed, for the log. */
   reason: string | null
   /** The handshake step that is in progress. */
   stage: 'PROXY' | 'TLS' | 'WebSocket'
-  /** Length of the PROXY header, once it is complete. */
+  /** Length in bytes of the PROXY protocol header, set once all of it has been read. */
   proxyBytes: number
   done: boolean
   readonly cancelTimeout: () => void
 }
 
-/** Records a failure, unless an earlier one is recorded. */
+/** Records why a client's handshake failed, unless an earlier failure is already recorded. */
 export function recordFailure(handshake: Handshake, failure: HandshakeFailure, reason: string | null): void {
   if (handshake.failure !== null) return
   handshake.failure = failure

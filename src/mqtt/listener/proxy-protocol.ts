@@ -14,7 +14,7 @@ export type ProxyHeader =
 
 export interface ProxySource {
   family: 'ipv4' | 'ipv6' | 'unix'
-  /** Address, or path of a unix socket (may be empty). */
+  /** The client's IP address, or the path of its unix socket, which may be empty. */
   address: string
   /** The client's source port, or 0 for a unix socket. */
   port: number

@@ -1,12 +1,15 @@
 /**
- * A transport over a TCP, TLS or unix socket.
+ * The byte stream of a client connection over a TCP, TLS or unix socket.
  *
- * Hot path: every byte in and out passes here, so it adds one call to what Node's own socket does (bench: `pairs`, `fan-out`).
+ * Hot path: every byte in and out passes here, so this class adds only one function call on top of Node's own socket
+ * (bench: `pairs`, `fan-out`).
  */
 import type { Socket } from 'node:net'
 import type { Transport } from './contract.ts'
 
-/** After the transport has ended, the time that the peer gets to read the last bytes and close its side. */
+/**
+ * Time in ms that the peer gets to read the last bytes and close its side, after this side has ended the connection.
+ */
 export const LINGER_MS = 2_000
 
 const ignoreData = (_buffer: Buffer) => {}

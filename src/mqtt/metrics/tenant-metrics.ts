@@ -161,7 +161,8 @@ function collectAuthFailures(sink: MetricSink, failures: number, labels: MetricL
 }
 
 /**
- * Do not add labels with an object spread: Node 20 creates a hidden class for each such object, about 1 MB per scrape.
+ * Reports a tenant's message counters to the metrics sink. The label objects are built without an object spread,
+ * because Node 20 creates a hidden class for each spread object, about 1 MB per scrape.
  */
 function collectMessages(sink: MetricSink, traffic: TrafficCounters, labels: { tenant: string }): void {
   const { tenant } = labels

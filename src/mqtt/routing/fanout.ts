@@ -8,20 +8,26 @@ import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 /** The match result from which a fan-out is built. It is computed locally or received from another node. */
 export type FanoutEntry = Pick<TopicEntry, 'tenant' | 'topic' | 'nodes' | 'inboxes' | 'groups' | 'plugins'>
 
-/** Estimated memory of a fan-out itself, of each target, and of each overlapping subscription. */
+/**
+ * Estimated bytes of memory of a {@link Fanout} object, of each receiver in it, and of each additional matching
+ * subscription of one receiver.
+ */
 const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
 const OVERLAPPING_BYTES = 24
 
-/** Number of receivers from which a topic's fan-out counts as expensive: see {@link Fanout.wide}. */
+/** A topic with at least this many receivers counts as expensive to deliver to: see {@link Fanout.wide}. */
 const WIDE = 1_000
 
 /**
- * The receivers of one topic, arranged for the delivery loop. It is derived from a `TopicEntry` and cached in its
- * `derived` slot, so it is discarded when the routes change.
+ * The fan-out of one topic: its receivers, grouped for fast delivery. It is cached in the `derived` field of the
+ * topic's `TopicEntry`, so it is discarded with that entry when the subscriptions change.
  */
 export class Fanout {
-  /** "Plain" subscribers, by protocol version: they can all get the same bytes for a QoS 0 packet without RETAIN. */
+  /**
+   * Subscribers that can all be sent the same encoded QoS 0 PUBLISH without RETAIN. There is one list for MQTT 3 and
+   * one for MQTT 5.
+   */
   readonly plain3: Subscriber[] = []
   readonly plain5: Subscriber[] = []
   /** Subscribers that need individual handling because of subscription identifiers, No Local or topic aliases. */
@@ -30,11 +36,14 @@ export class Fanout {
   readonly targets: LocalTarget[] = []
   /** Routes to the other nodes that have subscribers. */
   readonly remotes: NodeRoute[] = []
-  /** The node id for each entry of {@link remotes}. */
+  /** The id of the node that each route in {@link remotes} leads to, in the same order. */
   readonly remoteNodes: string[] = []
-  /** The tenant's fan-out byte rate, to which local deliveries are charged. */
+  /** The tenant's quota on delivered bytes per second. Deliveries to subscribers on this node count against it. */
   readonly rate: RateQuota
-  /** Approximate memory of this fan-out in bytes, excluding the cached inbox targets in {@link inserts}. */
+  /**
+   * Approximate bytes of memory that this receiver list takes, not counting the inbox targets cached in {@link
+   * inserts}.
+   */
   bytes = FANOUT_BYTES
   /** The smallest Maximum Packet Size among the subscribers that share one encoded packet. */
   packetBytesMax = Number.POSITIVE_INFINITY
@@ -42,14 +51,21 @@ export class Fanout {
   readonly localOnly: boolean
   /** True if the only receivers are clean sessions, on any node: no inbox, group or plugin. */
   readonly transientOnly: boolean
-  /** True if the message may go to other nodes: for their clean sessions, for an inbox or for a group. */
+  /**
+   * True if a message on this topic may have to be sent to another node: for a clean session there, an inbox or a
+   * shared group.
+   */
   readonly mayForward: boolean
   /** True if there are no receivers at all. */
   readonly empty: boolean
-  /** True if there are so many receivers that one message takes as long as hundreds of normal ones. */
+  /**
+   * True if the topic has so many receivers that delivering one message takes as long as delivering hundreds of
+   * ordinary ones.
+   */
   readonly wide: boolean
   /**
-   * Cached inbox targets for each combination of QoS and RETAIN. Null if groups or No Local make them vary by message.
+   * The inboxes to which a message on this topic is written, cached for each combination of QoS and RETAIN. Null if
+   * shared groups or No Local make the list vary by message.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
   /**

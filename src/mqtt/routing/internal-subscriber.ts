@@ -11,7 +11,7 @@ import type { Subscriber } from './subscriber.ts'
  */
 const NO_OUTPUT = new WriteBuffer({ write: () => false, writableBytes: 0 }, new FlushQueue(() => {}))
 
-/** Discarded counters, because internal subscribers do not count as client traffic. */
+/** Traffic counters that are never reported, because subscribers inside the broker do not count as client traffic. */
 const NO_TRAFFIC = new TrafficCounters()
 
 /** A subscriber inside the broker. It receives messages of any size as objects and does not acknowledge them. */

@@ -15,8 +15,8 @@ import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
 
 /**
- * Maximum unacknowledged messages that one stored queue may have in flight to a client. The limit comes from the range
- * of packet ids: see `FeedEntry.packetId`.
+ * Maximum unacknowledged messages that one stored queue may have in flight to a client. It is bounded by the number of
+ * packet ids available for queue entries: see `FeedEntry.packetId`.
  */
 const FEED_CREDIT_MAX = 32_766
 
@@ -185,8 +185,8 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Start reading the queue of a shared subscription even if its route may be missing: no packet id is allocated
-    // until every such queue has reported the ids that are still in use.
+    // Start reading the shared subscription's queue even if its route may be missing. The resumed connection cannot
+    // allocate packet ids until each such queue has reported which ids its unacknowledged messages still use.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -208,9 +208,9 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Adds a stored subscription to the routing table. Returns 0, or a failure's reason code after removing the filter
-   * from the session. A subscription that existed before survives a temporary failure: it stays marked pending, and the
-   * next connection restores its route.
+   * Adds a stored subscription to the routing table. Returns 0 on success. On failure it removes the filter from the
+   * session and returns the MQTT reason code. As an exception, a subscription that existed before survives a temporary
+   * failure: it stays marked pending, and the next connection restores its route.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -219,8 +219,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // Mark the stored subscription as complete. If retained messages are due, `RetainedStream` does that instead,
-      // after it has sent them.
+      // Clear the stored subscription's pending mark, now that its route exists. If retained messages must be sent for
+      // it, `RetainedStream` clears the mark after sending them.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -235,7 +235,10 @@ export class PersistentSubscriptions implements Subscriptions {
     }
   }
 
-  /** Throws if the session has ended, because its routes may then have been removed before this one was added. */
+  /**
+   * Throws if the stored session has ended. The cleanup of an ended session may have run before the new route was
+   * added, which would leave that route behind.
+   */
   async #assertSessionExists(): Promise<void> {
     const { inbox, incarnation } = this.#owner
     const head = await this.#services.inbox.head(this.#owner).catch(() => undefined)
@@ -246,7 +249,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #openGroup(filter: string): void {
     const group = groupOf(this.#owner.tenant, filter)
     if (group === null || this.#client.session.state !== 'open') return
-    // The client unsubscribed while the route was being added.
+    // Do not read the shared subscription's queue if the client unsubscribed while its route was being added.
     if (!this.#filters.has(filter)) return
     const feed = this.#openGroupFeed(group, filter)
     this.#groups.set(filter, feed)

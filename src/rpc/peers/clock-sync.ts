@@ -53,8 +53,8 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
  */
 const SYNC_MS = 1_000
 /**
- * Time limit for one round of sending this node's latest timestamp to all peers. A peer that has not responded by then
- * can be skipped, because its own clock has passed that timestamp.
+ * Time limit in ms for sending this node's latest timestamp to all peers. A peer that has not responded by then no
+ * longer needs the timestamp, because its own clock has passed it.
  */
 const ROUND_MS_MAX = 100
 
@@ -126,8 +126,8 @@ export class ClockSync {
     this.#isRunning = true
     let pending = nodes.length
     let isFinished = false
-    // Ends the round, after the last response or on the timeout. Both can fire if the process was paused, so only the
-    // first call counts.
+    // Ends this round of clock synchronization, after the last peer's response or on the timeout. Both can fire if the
+    // process was paused, so only the first call counts.
     const finish = () => {
       if (isFinished) return
       isFinished = true
@@ -160,8 +160,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Merge the peer's hybrid timestamp only if both nodes follow the same cluster time (equal rank). A lower-ranked
-    // time is about to be replaced.
+    // Advance the local hybrid logical clock to the peer's timestamp only if both nodes' cluster times have the same
+    // rank (precedence). Otherwise the lower-ranked time is about to be replaced anyway.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

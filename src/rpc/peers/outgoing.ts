@@ -133,8 +133,8 @@ export class OutgoingLink {
   }
 
   /**
-   * Closes the link's current connection. If the link will reconnect, the connection is reset, so that unsent frames
-   * are not delivered by TCP later but are resent with the `late` flag.
+   * Closes the link's current TCP connection. If the link will reconnect, a TCP reset discards the unsent frames, so
+   * that they cannot arrive later on the old connection. They are resent on the new one with the `late` flag.
    */
   #hangUp(ends: boolean): void {
     if (ends) this.#wire?.close()

@@ -19,7 +19,10 @@ export class PortProbe {
     this.#clock = clock
   }
 
-  /** Resolves with the result of a connection attempt that starts after this call. Concurrent callers share attempts. */
+  /**
+   * Resolves with true if the peer's host refuses a connection to its RPC port. Only an attempt that starts after this
+   * call counts, and concurrent callers share that attempt.
+   */
   isRefused(target: DialTarget): Promise<boolean> {
     return new Promise((resolve) => {
       const queued = this.#queued.get(target.node)

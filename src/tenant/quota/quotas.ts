@@ -19,7 +19,10 @@ export interface QuotasOptions {
 
 /** Sends usage reports to the other nodes. */
 export interface QuotaExchange {
-  /** @param whole false for a partial report, with only the tenants whose usage changed sharply */
+  /**
+   * Sends this node's tenant usage to the other nodes.
+   * @param whole false for a partial report, with only the tenants whose usage changed sharply
+   */
   send(report: Report, whole: boolean): void
 }
 
@@ -51,7 +54,7 @@ export class Quotas implements QuotaIndex, MetricSource {
   readonly #allocator: QuotaAllocator
   readonly #reported = new Set<string>()
   #reportedSinceMs = 0
-  /** Seconds in which a quota was exceeded, by tenant and resource. */
+  /** The number of seconds during which a quota was exceeded, by tenant and resource. */
   readonly #exceeded = new Map<string, Map<Resource, number>>()
   #exchange: QuotaExchange | null = null
   #stored: StoredSource | null = null
@@ -93,7 +96,10 @@ export class Quotas implements QuotaIndex, MetricSource {
     return Object.fromEntries(entries) as Record<Resource, number>
   }
 
-  /** @param stored usage in the ranges that this node leads, which it reports on behalf of the cluster */
+  /**
+   * Starts sharing tenant usage with the other nodes.
+   * @param stored the usage in the ranges that this node leads, which it reports on behalf of the cluster
+   */
   connect(exchange: QuotaExchange, stored: StoredSource): void {
     this.#exchange = exchange
     this.#stored = stored

@@ -19,7 +19,7 @@ export interface ClusterIdentity {
 export interface BootstrapOptions {
   self: NodeId
   generation: number
-  /** The wall clock at start, in ms since 1970. */
+  /** The wall clock time at which this node started, in ms since 1970. */
   startedMs: number
   address: Address
   /** Whether any seed address is configured. */
@@ -69,11 +69,11 @@ interface DiscoveredNode {
 
 /** Interval at which a node without a cluster sends discovery messages (hellos) to every address that it knows. */
 export const HELLO_MS = 500
-/** A discovered node is forgotten if no discovery message (hello) arrives from it for this long. */
+/** Time in ms after which a discovered node is forgotten if no further discovery message (hello) arrives from it. */
 export const DISCOVERY_TTL_MS = 5_000
 /**
- * A peer's reply only counts as support for founding a cluster if it echoes a hello that was sent within this time.
- * Older replies may have waited in a socket buffer during a pause.
+ * Maximum age in ms of the discovery message (hello) that a peer's reply echoes, for that reply to count as support for
+ * founding a cluster. An older reply may have waited in a socket buffer during a pause.
  */
 export const ECHO_MS = 3_000
 /** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
@@ -329,8 +329,8 @@ export class ClusterBootstrap {
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
     }
-    // Nothing to do if the other cluster is the one that must yield: its only node will wipe it and join this cluster
-    // on receiving the reply.
+    // Report no conflict if the other cluster must give way: it has one node and no user data, and that node will wipe
+    // it and join this cluster when it receives our reply.
     if (hello.fresh && (!this.#fresh() || !older)) return
     const reportedMs = this.#refusedMs.get(other.id)
     if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return

@@ -17,7 +17,7 @@ export class Suspicion {
     return this.#startMs + remainingSuspicionMs(this.#accusers.size - 1, 0, this.#range)
   }
 
-  /** True if further confirmations would not shorten the timeout. */
+  /** True if enough members have confirmed the suspicion that further confirmations would not shorten its timeout. */
   get confirmed(): boolean {
     return this.#accusers.size > this.#range.confirmations
   }
@@ -29,7 +29,10 @@ export class Suspicion {
     return true
   }
 
-  /** Extends the timeout after a local stall, during which a refutation could not be received. */
+  /**
+   * Extends the suspicion timeout by `ms` after this process was stalled, because it could not receive the suspect's
+   * refutation meanwhile.
+   */
   shift(ms: number): void {
     this.#startMs += ms
   }

@@ -1,12 +1,12 @@
 import type { Clock } from '../../../base/clock.ts'
 
 const PERIOD_MS = 200
-/** Lag below this is normal under load and is not reported. */
+/** Event loop lag below this many ms is normal under load and is not reported. */
 const LAG_MIN_MS = 100
 
 /**
- * Measures event loop lag with a periodic timer. The protocol only notices stalls that overlap one of its own
- * deadlines, so it would miss the others.
+ * Measures event loop lag with a periodic timer. The SWIM state machine alone would notice only the stalls that overlap
+ * one of its own deadlines.
  */
 export class LagMeter {
   readonly #clock: Clock

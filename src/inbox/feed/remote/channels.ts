@@ -1,13 +1,19 @@
 import { bytesCodec, CHANNEL, type Codec, type MessageChannel, type StreamChannel } from '../../../rpc/index.ts'
 
 export interface FeedRequest {
-  /** Identifies the update stream between two nodes. Watch requests carry the same number to name their stream. */
+  /**
+   * The id of this stream of session queue updates. The requesting node repeats it in each request to watch a queue, to
+   * select the stream that carries the updates.
+   */
   number: number
-  /** The newest update format that the requesting node can read. */
+  /** The newest wire format version of queue updates that the requesting node can read. */
   format: number
 }
 
-/** Layout: number u48 | format u8. Releases that know only format 1 neither write nor read the last byte. */
+/**
+ * Encodes the request that opens a stream of queue updates: number u48 | format u8. Releases that know only format 1
+ * neither write nor read the last byte.
+ */
 const REQUEST: Codec<FeedRequest> = {
   bytes: () => 7,
   write: (target, offset, { number, format }) => void target.writeUInt8(format, target.writeUIntBE(number, offset, 6)),

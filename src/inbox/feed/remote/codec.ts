@@ -41,19 +41,20 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * The shared group member that is to get the QoS 0 message (empty for a session), and the queue entry that must be
-   * delivered first. Sent only when the feature gate `qos0-order` is open, because earlier releases cannot read it.
+   * `inbox` is the shared group member that gets the QoS 0 message (empty for a session), and `after` is the queue
+   * entry that must be delivered before it. Sent only when the feature gate `qos0-order` is open, because earlier
+   * releases cannot read it.
    */
   position?: { inbox: string; after: number }
 }
 
 export type FeedUpdate =
   /**
-   * Confirms a watch: the leader sends every update of the inbox from now on. The receiver must query the queue state
-   * to learn of earlier updates.
+   * Confirms a request to watch an inbox: from now on the range leader sends every update of it. The watching node must
+   * query the queue state to learn of earlier updates.
    */
   | { type: 'watching'; name: string; connection: string }
-  /** No more updates follow, because the sending node does not lead the range. */
+  /** The sending node does not lead the inbox's range, so it will send no more updates of this inbox. */
   | { type: 'lost'; name: string; connection: string }
   | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
   | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
@@ -62,7 +63,10 @@ export type FeedUpdate =
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 
 const REQUESTS_FORMAT = 1
-/** The newest update format. A stream uses the newest format that both of its nodes support. */
+/**
+ * The newest wire format version of session queue updates. A stream uses the newest version that both of its nodes
+ * support.
+ */
 export const FEED_UPDATE_FORMAT = 3
 const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
 const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
@@ -78,8 +82,8 @@ export class WatchRequestWriter {
   }
 
   /**
-   * Appends a watch request to the batch.
-   * @param stream the number of the update stream that the request belongs to, or 0 for none
+   * Appends a request about a watched inbox to the batch for its range leader's node.
+   * @param stream the id of the stream of queue updates that the request belongs to, or 0 for none
    */
   write(stream: number, request: WatchRequest): void {
     const writer = this.#writer
@@ -225,7 +229,7 @@ export class FeedUpdateWriter {
   }
 }
 
-/** Decodes a chunk of updates. Throws STORAGE_FAILED if it is malformed. */
+/** Decodes a chunk of session queue updates from a range leader. Throws STORAGE_FAILED if it is malformed. */
 export function readFeedUpdates(bytes: Uint8Array): FeedUpdate[] {
   const { reading, format } = begin(bytes, FEED_UPDATE_FORMAT)
   const values: { last: Uint8Array | null } = { last: null }

@@ -50,7 +50,10 @@ export function prefixBytes(node: number): number {
   return node === ROOT ? 1 : 1 + NODE_BYTES
 }
 
-/** Returns the exclusive upper bound of the LMDB keys of one tree node. */
+/**
+ * Returns the exclusive upper bound of the LMDB keys that belong to one node of the key tree (see the top of this
+ * file).
+ */
 export function endOf(node: number): Buffer {
   return node === ROOT ? Buffer.from([2]) : lmdbKeyOf(node + 1, NOTHING)
 }

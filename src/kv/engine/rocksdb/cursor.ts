@@ -13,7 +13,7 @@ const READ_BYTES_MAX = 64 * 1024
 /** A key of 0xff bytes, which sorts after all shorter keys. Seeking to it finds the end of a column family. */
 const LATE_KEY = new Uint8Array(1024).fill(0xff)
 
-/** The parts of the engine that a cursor uses. */
+/** The parts of the RocksDB storage engine that a cursor uses. */
 export interface CursorSource {
   binding: typeof Binding
   database: Database

@@ -4,12 +4,12 @@ import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
- * Detects replicas that missed their own removal, by asking their peers whenever they have received no message for a
- * round. A voter would find out when it campaigns, but a learner or a quiesced or uninitialized replica would remain
- * indefinitely.
+ * Detects replicas that were removed from their range without learning of it. A replica that has received no message
+ * since the previous check asks its peers whether it is still a member. A voter would find out when it campaigns, but a
+ * learner or a quiesced or uninitialized replica would remain indefinitely.
  *
- * A quiesced leader also sends its descriptor to a peer, so that a lost replica is reported before the next request
- * arrives.
+ * A quiesced leader also sends its range descriptor to a peer. If that peer has lost its replica, it reports this
+ * before the next request arrives.
  */
 export class StaleReplicaCheck {
   readonly #storeId: string
@@ -23,7 +23,10 @@ export class StaleReplicaCheck {
     this.#outbox = outbox
   }
 
-  /** Runs the stale replica check once for all local replicas. Returns false if none of them has peers. */
+  /**
+   * Checks once, for every local replica, whether it was removed from its range without noticing. Returns false if no
+   * replica has peers.
+   */
   round(): boolean {
     let any = false
     this.#rounds++

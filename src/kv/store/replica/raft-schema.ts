@@ -160,8 +160,8 @@ export function tombstoneKey(range: string): Uint8Array {
 export const LOSS_KEY = tombstoneKey('')
 
 /**
- * Records that a range was merged into the range `into` at boundary version `version`. No replica of it may be created
- * again.
+ * Records that a range no longer exists because it was merged into the range `into`. `version` is the version of the
+ * key boundaries at the merge. No replica of the merged range may be created again.
  */
 export interface Absorption {
   into: string
@@ -196,7 +196,10 @@ export interface UninitializedRecord {
   replica: number
   /** The log position of the snapshot for which this replica's data was cleared; see {@link RaftOptions.emptiedFor}. */
   emptiedFor: { index: number; term: number } | null
-  /** The descriptor received from another store, or the one known when the replica was cleared. */
+  /**
+   * The range descriptor that this replica received from another store, or that it had when its data was cleared for a
+   * snapshot.
+   */
   descriptor: RangeDescriptor
 }
 
