@@ -139,7 +139,7 @@ function readBodies(server: FastifyInstance): void {
   const parse = server.getDefaultJsonParser('error', 'error')
   server.removeAllContentTypeParsers()
   server.addContentTypeParser('application/json', { parseAs: 'string' }, (request, body, done) => {
-    // Many clients set the content type even when they send no body.
+    // Accept an empty body, because many clients set the content type even when they send none.
     if (body === '') done(null, null)
     else void parse(request, body as string, done)
   })

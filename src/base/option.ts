@@ -53,7 +53,7 @@ export interface StringOption extends Scalar {
   readonly allowed?: string
   /** True for a file system path: a leading `~` is the home directory. */
   readonly path?: true
-  /** Values with a built-in meaning, which are recognized in any letter case. */
+  /** Special values of this string option that have a built-in meaning. They are recognized in any letter case. */
   readonly keywords?: readonly string[]
 }
 
@@ -101,7 +101,10 @@ export interface MapOption extends Described {
   readonly default: { readonly [name: string]: { readonly [option: string]: unknown } }
   /** The noun for one entry, such as `listener`. */
   readonly entryName: string
-  /** True if entries hold only the values that were configured. The reader must then apply the defaults itself. */
+  /**
+   * True if the map's entries hold only the options that the user configured. The code that uses the map must then
+   * apply the defaults itself.
+   */
   readonly sparse?: boolean
 }
 

@@ -47,8 +47,8 @@ export class TopKStrings {
   readonly #limit: number
   #kept: string[] = []
   /**
-   * Tests whether a string can be skipped because it sorts after the k-th smallest string, as of the last time that the
-   * buffer was trimmed.
+   * Tests whether a string cannot be among the k smallest. It compares with the k-th smallest string found when the
+   * buffer was last trimmed.
    */
   #isPastLimit: (text: string) => boolean = () => false
   #hasMore = false

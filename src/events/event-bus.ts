@@ -14,7 +14,7 @@ export interface EventBusOptions {
   drops?: DropCounters
 }
 
-/** The MQTT 5 reason code for each drop reason that has one. */
+/** The MQTT 5 reason code for each cause of a dropped message, where one exists. */
 const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
   'too-large': 0x95,
   'not-authorized': 0x87,

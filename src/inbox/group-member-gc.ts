@@ -27,7 +27,7 @@ const CHECK_MS = 5 * 60_000
  */
 const SLICE = 64
 
-/** A range that this node leads. */
+/** An inbox range that this node leads, and therefore scans for stale members of shared groups. */
 export interface LedRange {
   bounds: Bounds
   reader: Reader
@@ -75,7 +75,7 @@ export class GroupMemberGc {
     for (const { bounds, reader } of this.#options.led()) {
       for (let rest: Bounds | null = bounds; rest !== null && !this.#stopped; ) {
         const { groups, next } = groupsIn(reader, rest)
-        // A group that cannot be checked now is checked in the next scan.
+        // Ignore a failure to check a shared group, because the next scan checks it again.
         for (const start of groups) await this.#checkGroup(start, reader).catch(() => {})
         rest = next === null ? null : { ...bounds, start: next }
         await new Promise<void>((resolve) => this.#options.defer(resolve))
@@ -121,7 +121,8 @@ function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buf
     for (let left = SLICE; more; left--) {
       const own = startOf(cursor.key)
       if (own === null) {
-        more = cursor.seek(rangeMetadataEnd(undefined)) // Skip the metadata keys at the start of the first range.
+        // Skip to the first tenant key. The first range also holds metadata keys, which sort before it.
+        more = cursor.seek(rangeMetadataEnd(undefined))
         continue
       }
       const start = Buffer.from(own)

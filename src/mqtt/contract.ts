@@ -46,7 +46,7 @@ export interface MqttOptions {
   outputBytesPerConnectionMax: number
   /** Resident memory of this process and its TLS processes above which new connections are refused. */
   processBytesMax: number
-  /** Size of V8's old generation above which new connections are refused. Default: no limit. */
+  /** The size of V8's old-generation heap above which new connections are refused. Default: no limit. */
   heapBytesMax?: number
   /**
    * Maximum bytes buffered for all clients together. Above it, the clients with the largest buffers are disconnected.

@@ -100,12 +100,12 @@ function assertUsable(directory: string): void {
   if (existing !== path) return
   // For an existing data directory this call only reads: it rejects a directory with foreign content or a newer format.
   prepareDataDirectory(path)
-  // A node that once ran as root leaves files that its own user cannot open.
+  // Check each file's permissions too. If the node was once run as root, it left files that its usual user cannot open.
   for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
     try {
       accessSync(join(path, name), constants.R_OK | constants.W_OK)
     } catch (error) {
-      // A running node may have just renamed a temporary file.
+      // Ignore a file that has disappeared: a running node may have just renamed a temporary file.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw dataDirectoryError(join(path, name), error)
     }
   }
@@ -203,7 +203,7 @@ async function checkModules(plugins: Config['plugins']): Promise<string[]> {
   return problems
 }
 
-/** Constructing a webhook validates its headers, which may come from a file. */
+/** Checks the webhook event sinks by creating them, which validates their HTTP headers, which may come from a file. */
 async function checkSinks({ sinks }: Config['plugins']): Promise<string[]> {
   const problems: string[] = []
   for (const [name, sink] of Object.entries(sinks)) {
@@ -237,7 +237,7 @@ async function checkOutgoingHttp({ plugins, metrics }: Config): Promise<string[]
   return problems
 }
 
-/** A missing or invalid URL is reported by configuration validation instead. */
+/** True for a valid URL. The checks here skip any other value, because configuration validation reports it. */
 function isUrl(url: string | null): boolean {
   return url !== null && URL.canParse(url)
 }

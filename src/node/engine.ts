@@ -10,11 +10,14 @@ import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 
 type DiskEngine = 'rocksdb' | 'lmdb'
 
-/** A file that each engine creates when it is first opened, relative to the store directory. */
+/**
+ * The file whose presence shows which storage engine wrote a store directory. Each engine creates it when first opened.
+ * The path is relative to the store directory.
+ */
 const MARKER_FILES: Record<DiskEngine, string> = { rocksdb: 'rocksdb/CURRENT', lmdb: 'lmdb/data.mdb' }
 const NAMES: Record<DiskEngine, string> = { rocksdb: 'RocksDB', lmdb: 'LMDB' }
 
-/** Returns the directory of the storage engine's files. */
+/** Returns the directory that holds the storage engine's files. */
 export function storePath(dataPath: string): string {
   return join(dataPath, 'store')
 }

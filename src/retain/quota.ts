@@ -12,7 +12,7 @@ const TENANTS_MAX = 1_024
 const RANGES_MAX = 1_024
 
 interface RangeUsage extends Usage {
-  /** The version of the range's key boundaries when its usage was last queried. */
+  /** The range's boundary version (which changes on a split or merge) when its usage was last queried. */
   version: number
 }
 
@@ -39,7 +39,8 @@ export class RetainQuota {
   }
 
   /**
-   * Returns the limits for the range of `key`. The result is a promise only if the other ranges must be queried first.
+   * Returns how much of the tenant's retained message quota the range that holds `key` may use. The result is a promise
+   * only if the tenant's usage in its other ranges must be queried first.
    */
   limitsFor(tenant: TenantId, key: Uint8Array, limits: RetainLimits): RetainLimits | Promise<RetainLimits> {
     if (limits.topicsMax === Infinity && limits.bytesMax === Infinity) return limits
@@ -73,7 +74,7 @@ export class RetainQuota {
     return usages
   }
 
-  /** Records the usage that the range of `key` reported in a response. */
+  /** Caches the tenant's retained message usage in the range that holds `key`, as reported in that range's response. */
   note(tenant: TenantId, key: Uint8Array, usage: Usage): void {
     const known = this.#known.get(tenant)
     if (known === undefined) return
@@ -81,7 +82,10 @@ export class RetainQuota {
     known.usages.set(id, { topics: usage.topics, bytes: usage.bytes, version: known.usages.get(id)?.version ?? 0 })
   }
 
-  /** Forces a refresh if the range of `key` has split or merged, because usage has then moved between ranges. */
+  /**
+   * Forces a new query of the tenant's usage if the range that holds `key` has split or merged, because retained
+   * messages have then moved between ranges.
+   */
   #checkRange(key: Uint8Array, known: TenantUsage): void {
     const { id, epoch } = this.#ranges.locate(key)
     const { version, topics, bytes } = known.usages.get(id) ?? { version: 0, topics: 0, bytes: 0 }
@@ -116,8 +120,8 @@ export class RetainQuota {
     try {
       known.usages = await this.usages(tenant)
     } catch {
-      // The usage query failed because ranges are moving or unavailable. Each range still enforces the quota on its own
-      // messages.
+      // Keep the previous usage: the query fails while ranges are moving or unavailable. Meanwhile each range still
+      // enforces the quota on the messages that it stores.
     }
   }
 }

@@ -51,7 +51,7 @@ export class MetricReader {
   }
 }
 
-/** Yields to the event loop, then returns the deadline of the next time slice. */
+/** Pauses metric collection to let the event loop run, then returns the time at which collection must pause again. */
 async function nextSlice(): Promise<number> {
   const leftMs = performance.now()
   await new Promise((resolve) => setImmediate(resolve))

@@ -54,7 +54,10 @@ export class SettingsSource {
   /** The settings object shared by all tenants without overrides. */
   #base: TenantSettings
   #pluginFailures = 0
-  /** True while a plugin failure is being reported. Prevents recursion if an event listener reads settings. */
+  /**
+   * True while a failure of the settings plugin is being reported. It prevents recursion if an event listener reads the
+   * settings.
+   */
   #reporting = false
   #cursor: MapIterator<TenantId> | null = null
 
@@ -161,7 +164,7 @@ export class SettingsSource {
     }
   }
 
-  /** True if any source may have overrides for this specific tenant. */
+  /** True if the plugin, the API or the configuration may override settings for this specific tenant. */
   #hasOwn(tenant: TenantId): boolean {
     return this.#options.plugin !== null || this.#set.has(tenant) || Object.hasOwn(this.#configured, tenant)
   }

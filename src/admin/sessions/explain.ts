@@ -11,17 +11,22 @@ import type { SessionRpcResponses } from './rpc-handlers.ts'
 
 export interface ExplainOptions {
   control: AdminRpc
-  /** Broadcasts to the nodes with the `mqtt` role. */
+  /** Broadcasts a request to all nodes with the `mqtt` role. */
   broadcast: ClusterBroadcast
   names: NodeNames
-  /** Null if this node has no route table. Requests are then forwarded to a node that has one. */
+  /**
+   * The routing service, or null if this node has no route table. Explain requests are then forwarded to a node that
+   * has one.
+   */
   dist: Dist | null
   inbox: Inbox
   /** Returns the gossiped reports of the leaders of the ranges that store persistent sessions. */
   gossiped(): readonly ReportedRange[]
 }
 
-/** The data needed to describe each subscriber that matches the explained topic. */
+/**
+ * What `flockmq explain` needs to describe a topic's subscribers: their tenant, and the ranges that store their queues.
+ */
 interface Context {
   tenant: TenantId
   ranges: readonly ReportedRange[]
@@ -63,7 +68,7 @@ export interface Explanation {
    */
   complete: boolean
   receivers: Receiver[]
-  /** The number of receivers omitted from the list. */
+  /** The number of matching subscribers that were left out because the list reached its limit. */
   more: number
   silent: UnreachableNode[]
 }
@@ -73,8 +78,8 @@ const RECEIVERS_MAX = 100
 const CLIENTS_MAX = 20
 const HEAD_MS = 1_000
 /**
- * Timeout of a forwarded request. It leaves the other node time to wait for an unresponsive third node and still
- * respond.
+ * Timeout for an explain request that is forwarded to another node. It is long enough for that node to time out on an
+ * unresponsive third node and still respond.
  */
 const FORWARD_TIMEOUT_MS = 2_500
 const NO_QUEUE: Queue = { queuedMessages: null, queuedBytes: null, range: null, leader: null }

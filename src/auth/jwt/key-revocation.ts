@@ -19,12 +19,12 @@ export interface SigningKey {
 export const KEY_REVOCATION_MS = 60_000
 
 /**
- * Tracks the keys that signed the tokens of connected clients. Issuers remove a leaked key from their key set. Once a
- * key has been missing for {@link KEY_REVOCATION_MS}, it is revoked and its clients are disconnected. A failed fetch does not
- * count as missing.
+ * Revokes JWT signing keys that their issuer has withdrawn, as issuers do when a key leaks. It tracks the keys that
+ * signed the tokens of connected clients. Once a key has been missing from the key set for {@link KEY_REVOCATION_MS},
+ * its clients are disconnected. A failure to fetch the key set does not count as missing.
  */
 export class SigningKeys {
-  /** Incremented when a key is revoked. */
+  /** A counter that is incremented whenever a signing key is revoked. */
   generation = 0
   readonly #clock: Clock
   readonly #logger: Logger

@@ -57,7 +57,7 @@ async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise
   return printed
 }
 
-/** Subscribes over the HTTP API. Resolves with the number of messages printed. */
+/** Subscribes through the HTTP API and prints the messages. Resolves with their number. */
 async function throughApi(place: TenantEndpoint, flags: SubFlags): Promise<number> {
   const { topic: filters, retained, count = Number.POSITIVE_INFINITY, json } = flags
   const over = new AbortController()

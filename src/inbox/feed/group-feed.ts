@@ -13,8 +13,9 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Number of acknowledgements that are proposed immediately. Smaller batches wait for the timer, unless they make up a
- * large part of the client's in-flight limit.
+ * Acknowledged entries are deleted from the queue in batches. A batch of at least this size is proposed immediately,
+ * unless more entries than that are still unacknowledged. Other batches wait for the timer, or until they reach a
+ * quarter of the client's in-flight limit.
  */
 const TRIM_MIN = 64
 
@@ -31,13 +32,13 @@ export interface GroupMemberOptions {
   options: FeedOptions
   sink: FeedSink
   /**
-   * Delays packet id allocation until all shared group feeds of the connection are open. Those feeds share one
-   * instance.
+   * A barrier that all shared group feeds of one connection share. It delays the allocation of new packet ids until all
+   * those feeds are open and have reserved the ids already in use.
    */
   gate: PacketIdBarrier<GroupFeed>
 }
 
-/** A QoS 2 entry and the packet id chosen for it. */
+/** A QoS 2 queue entry, and the packet id chosen for delivering it to the client. */
 interface Binding {
   entry: FeedEntry
   packetId: number
@@ -67,10 +68,12 @@ export class GroupFeed implements Feed, WatchingFeed {
    * committed yet.
    */
   #batch: FeedEntry[] = []
-  /** QoS 2 entries of the batch whose packet id is not committed yet. */
+  /**
+   * QoS 2 entries that cannot be pushed to the client yet, because their packet id is not committed to the Raft log.
+   */
   readonly #unbound = new Set<FeedEntry>()
   readonly #held: HeldQos0
-  /** The highest sequence that was assigned to this feed. */
+  /** The highest sequence number among the queue entries that were assigned to this feed. */
   #takenUpTo = 0
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
@@ -99,8 +102,8 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #left = false
   /**
-   * Packet id assignments whose commit has an unknown outcome, followed by later ones. They are retried in order, and
-   * their packet ids stay reserved.
+   * QoS 2 packet id assignments that must be proposed again because their outcome is unknown, and any assignments made
+   * after them. They are committed in order, and their packet ids stay reserved until then.
    */
   #retrying: Binding[] = []
 
@@ -119,7 +122,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     return this.member.connection
   }
 
-  /** Whether the feed accepts a QoS 0 message, to deliver now or as soon as it is open. */
+  /**
+   * Whether this feed can take a QoS 0 message: it is open, or it is still opening and has space to buffer the message.
+   */
   get acceptsQos0(): boolean {
     return this.#state === 'open' || (this.#state === 'opening' && this.#held.length < EARLY_MAX)
   }
@@ -139,8 +144,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Registers the member and fetches its assigned entries. Called at the start, and whenever updates may have been
-   * missed.
+   * Registers the member as online with its shared group, and fetches the queue entries assigned to it. Called when the
+   * feed opens, and whenever assignments may have been missed.
    */
   resync(): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
@@ -204,8 +209,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // When a clean-session member leaves, the queue removes its entries too, so the PUBREC does not have to be
-      // recorded.
+      // A clean-session member's entries are deleted from the queue when it leaves the group, so it is no error if its
+      // PUBREC could not be recorded.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -244,8 +249,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Marks the member as offline. Retries until that is committed or the connection opens a new feed, because entries
-   * assigned to a closed feed would never be delivered.
+   * Marks the member as offline in the shared group. Otherwise the group would keep assigning entries to this closed
+   * feed, which never delivers them. Retries until the change is committed or the connection opens a new feed.
    */
   #leave(): void {
     this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
@@ -259,7 +264,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    // A clean-session member's connection stays open when it loses its group, and completes the deliveries in flight.
+    // A clean-session client stays connected when its group membership is lost, so close its feed gracefully to let the
+    // deliveries in flight complete.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
     this.#sink.lost(reason)
@@ -296,7 +302,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // Restart the timer if the client has acknowledged something, or if any entry is still unsent or awaits deletion.
+      // The client is not considered unresponsive if it has acknowledged something, or if any entry is still unsent or
+      // awaits deletion. In those cases, only restart the timer.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -337,7 +344,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Releases for delivery the QoS 0 messages that were waiting for queue entries up to the sequence number `takenUpTo`.
+   * Releases the QoS 0 messages that were held back so that they would not overtake the queue entries up to the
+   * sequence number `takenUpTo`.
    */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return
@@ -389,7 +397,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: false } as const
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response !== 'done') this.#options.packetIds?.free(packetId)
-      // If the feed has closed, the next feed of this member receives the entry together with its packet id.
+      // Nothing more to do if the feed has closed meanwhile. The member's next feed receives the entry together with
+      // its packet id.
       if (this.#state !== 'open') return
       if (error !== null) return this.#retryBinding(binding, error)
       if (response === 'done') {
@@ -410,7 +419,10 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (this.#retrying[0] === binding) this.#scheduler.retry(this, () => this.#commitNext(), error)
   }
 
-  /** Commits the waiting packet id assignments one at a time, to keep their order. */
+  /**
+   * Commits the oldest QoS 2 packet id assignment that awaits a retry. Assignments are retried one at a time, to keep
+   * their order.
+   */
   #commitNext(): void {
     const [next] = this.#retrying
     if (next !== undefined) this.#commit(next)
@@ -426,8 +438,9 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Adds an acknowledged entry to the next batch of deletions. The member gets new entries only after that batch
-   * commits, so the batch is sent early when the client's credit or the queue's space runs low.
+   * Adds an entry that the client has acknowledged to the next batch of deletions from the group's queue. The member
+   * gets replacement entries only after that batch commits, so the batch is proposed early once it is a large part of
+   * the entries in flight or of the client's in-flight limit.
    */
   #queueForTrim(sequence: number): void {
     this.#acknowledged.push(sequence)
@@ -475,7 +488,10 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 }
 
-/** True if the command ended the group's queue, because it is empty and has only transient members. */
+/**
+ * True if the response reports that the shared group's queue was deleted. That happens when the queue is empty and all
+ * its members have clean sessions.
+ */
 function hasEnded(response: Response | null): boolean {
   return typeof response === 'object' && response?.type === 'left'
 }

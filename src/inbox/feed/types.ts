@@ -5,7 +5,7 @@ export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult
 
 /** A component that delays writes in order to batch them. */
 export interface DelayedWriter {
-  /** Proposes the delayed writes. */
+  /** Called by the scheduler's timer: proposes the writes that were delayed for batching. */
   tick(): void
 }
 

@@ -26,8 +26,8 @@ export const inboxCoprocessor: InboxCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  // Only messages are rejected when the disk is almost full. A reader must be able to attach, subscribe and acknowledge,
-  // because that is what drains the queues.
+  // When the disk is almost full, only the insertion of messages is rejected. Clients must still be able to connect,
+  // subscribe and acknowledge, because that drains the queues.
   grows: ({ type }) => type === 'insert',
   cutNear,
   mutate,

@@ -83,7 +83,7 @@ function assignedStart({ inbox, queue }: GroupContext, member: GroupMember): Buf
   return assignedPrefix(inbox.key, queue.incarnation, member.inbox)
 }
 
-/** Common prefix of the keys that record which entries a member has. */
+/** Returns the common prefix of the keys that list the queue entries assigned to one member of a shared group. */
 export function assignedPrefix(start: Uint8Array, incarnation: number, member: string): Buffer {
   return textKey(partStart(start, incarnation, PART_ASSIGNED), `${member}\0`)
 }

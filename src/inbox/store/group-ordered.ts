@@ -1,7 +1,9 @@
 /**
- * Ordered groups assign each publisher to one member. Entries for which that member has no credit wait in its own
- * backlog, so a slow member does not delay the others and each publisher's order is kept. Entries are placed in queue
- * order: returned entries first, then those above the window.
+ * Delivery for ordered shared subscriptions (`$oshare`), in which all messages of one publisher go to one member.
+ *
+ * If that member is at its in-flight limit, the queue entries wait in the member's own backlog. A slow member therefore
+ * does not delay the others, and each publisher's order is kept. Entries are distributed in queue order: first those
+ * that members gave back, then those that were never distributed.
  */
 
 import {
@@ -25,8 +27,8 @@ import type { InboxTxn } from './transaction.ts'
  * backlog. Called after an insert or a membership change.
  */
 export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  // Stop assigning once every member has an entry in flight, because its acknowledgement triggers the next round. An
-  // idle member would never trigger one.
+  // Stop once every member has an entry in flight: their acknowledgements trigger the distribution of the remaining
+  // entries. Continue while a member is idle, because it would send no such acknowledgement.
   while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
 }
 
@@ -70,7 +72,10 @@ function placeOne(
   opened.group.returned++
 }
 
-/** Assigns entries from each member's backlog, up to its credit. */
+/**
+ * Assigns the entries that wait in each connected member's backlog to that member, as far as its in-flight limit
+ * allows.
+ */
 export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   for (const member of online) {
     if (member.waiting === 0) continue
@@ -86,7 +91,8 @@ export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: read
 }
 
 /**
- * After `member` connects, takes the entries of the publishers that now hash to it out of the other members' backlogs.
+ * Redistributes the backlogs of an ordered group after `member` connects. Some publishers now hash to the new member,
+ * so their entries are taken out of the other members' backlogs.
  */
 export function rebalanceBacklogs(
   txn: InboxTxn,
@@ -103,7 +109,10 @@ export function rebalanceBacklogs(
   }
 }
 
-/** After `member` disconnects, returns its backlog to the group. */
+/**
+ * Returns the entries in a disconnected member's backlog to the shared group, so that they can be assigned to other
+ * members.
+ */
 export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   if (member.waiting === 0) return
   for (const { key, value } of waitingFor(txn, opened, member)) {
@@ -123,9 +132,9 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * For the drop policy `newest`: drops the last entry of the longest backlog, to make space for a new entry from
- * `publisher`. Returns false if the new entry's own backlog would be just as long, in which case the new entry must be
- * dropped.
+ * Makes space in a full ordered group queue under the drop policy `newest`, by dropping the last entry of the longest
+ * member backlog. Returns false if the incoming entry from `publisher` should be dropped instead, because it would make
+ * its own backlog at least as long.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)
@@ -141,7 +150,7 @@ export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publi
   return txn.removeEntry(opened.inbox, opened.queue, longest.waitsBefore)
 }
 
-/** Returns the member with the longest backlog, which may be empty. */
+/** Returns the member of an ordered group that has the most entries waiting in its backlog, even if that is none. */
 function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))
 }

@@ -20,7 +20,7 @@ export interface Session {
   /** The current owner's connection id, or the last one if the session is offline. */
   connection: string
   attached: boolean
-  /** Counts the attaches of the session. */
+  /** The number of times that a connection has attached to this session. */
   attachment: number
   /**
    * The Session Present flag for the current connection's CONNACK, stored so that a retried attach command gets the
@@ -28,7 +28,7 @@ export interface Session {
    */
   resumed: boolean
   node: string
-  /** The node's incarnation at the time of the attach, or 0 if unknown. */
+  /** The incarnation of the client's node when the client connected to the session, or 0 if unknown. */
   nodeIncarnation: number
   user: string
   address: string
@@ -97,23 +97,32 @@ export interface QueueState {
   limits: QueueLimits
   /** No stored queue entry has a lower sequence number than this, so scans start here. */
   head: number
-  /** The highest sequence assigned so far, or 0 if none. */
+  /** The sequence number of the last entry added to the queue, or 0 if none was added yet. */
   tail: number
   /**
-   * The send window: the highest sequence number that the connection may push to its client. The connection extends it
-   * ahead of time. Entries up to here may be in flight and are never dropped, and entries above it have never been
-   * sent.
+   * The send window: the highest sequence number that the connection may push to its client. The connection raises it
+   * before it sends further entries. Entries up to it may be in flight and are therefore never dropped; entries above
+   * it have never been sent.
    */
   window: number
-  /** All entries above `window` and up to this sequence were dropped because the queue was full. */
+  /**
+   * Marks entries that were dropped because the queue was full: all those with a sequence number above `window` and up
+   * to this value.
+   */
   droppedTo: number
-  /** An earlier connection may have sent the entries up to this sequence, so they are resent with DUP. */
+  /**
+   * The highest sequence number that an earlier connection may have sent to the client. Entries up to it are resent
+   * with the DUP flag.
+   */
   sentUpTo: number
   messages: number
   bytes: number
-  /** Serial number of the connection's last trim command, so that a retried command is applied only once. */
+  /**
+   * The serial number of the connection's last command to delete acknowledged entries (a trim), so that a retried
+   * command is applied only once.
+   */
   trim: number
-  /** Number of publishers for which this inbox stores deduplication state. */
+  /** The number of publishers for which this inbox stores deduplication state. */
   publishers: number
 }
 
@@ -235,16 +244,16 @@ export interface ReceivedId {
 }
 
 /**
- * The publish numbers of a client id, for its QoS 2 publishes and wills. They increase across all its sessions, because
- * a new session starts numbering at its incarnation, which is a timestamp. Receivers can therefore detect duplicates by
- * number alone.
+ * The deduplication numbers that one client id assigns to its QoS 2 publishes and wills. Each session starts numbering
+ * at its incarnation, which is a timestamp, so numbers keep increasing across sessions. A receiving inbox can therefore
+ * detect duplicates by number alone.
  */
 export interface PublishNumbers {
-  /** The next publish number to assign. */
+  /** The deduplication number that the client's next QoS 2 publish or will gets. */
   next: number
   /** Packet ids that still await PUBREL, in ascending order of publish number. */
   received: ReceivedId[]
-  /** Publish numbers of the wills that are being published, in ascending order. */
+  /** The deduplication numbers of this client's wills that are still being published, in ascending order. */
   firing: number[]
 }
 
@@ -281,7 +290,10 @@ export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
 
 /** The publish numbers that an inbox has seen from one publisher, for deduplication. */
 export interface DedupMarks {
-  /** Publish numbers below this floor are treated as duplicates. */
+  /**
+   * The lowest publish number that is still tracked individually. A message with a lower number is treated as a
+   * duplicate.
+   */
   floor: number
   /** Unix time in ms of the publisher's last message. */
   lastMs: number

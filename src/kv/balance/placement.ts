@@ -21,7 +21,10 @@ export interface PlacementView {
 export interface VoterTarget {
   /** The ids of the stores that should hold the range's voters. Some of these stores may have no replica yet. */
   voters: readonly string[]
-  /** What the range is waiting for before it can satisfy the placement rules; null if this voter set satisfies them. */
+  /**
+   * Why the placement rules cannot be met yet, as text for operators, such as a lack of nodes. Null if nothing is
+   * lacking.
+   */
   waits: string | null
 }
 
@@ -42,7 +45,10 @@ export function crowding(view: PlacementView, voters: readonly string[]): number
   return sum
 }
 
-/** Returns the lowest possible sum of squared voter counts per zone, which an even spread over the zones achieves. */
+/**
+ * Returns the best possible score for a spread of voters over zones. The score is the sum of the squared voter counts
+ * per zone, and is lowest for an even spread.
+ */
 export function leastCrowding(voters: number, zones: number): number {
   const each = Math.floor(voters / Math.max(1, zones))
   const more = voters - each * zones
@@ -50,16 +56,17 @@ export function leastCrowding(voters: number, zones: number): number {
 }
 
 /**
- * Chooses a range's next voter set. It keeps the current voters that may stay, drops any surplus, and fills up first
- * with learners and then with new stores. A learner that no rule requires was added in order to be promoted, so it
- * replaces the most suitable voter.
+ * Chooses a range's next voter set. It keeps the current voters that the placement rules allow, drops any surplus, and
+ * fills vacancies first with learners and then with new stores. A learner that no rule requires is a pending replica
+ * move, so it is swapped in for a voter.
  */
 export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
   const wanted = view.voterCount(range)
   const size = nextCount(now.length, wanted)
   let chosen = fill(view, range, keepable(view, range, now, size), size)
-  // There are too few stores for an intermediate number of voters, so go straight to the target number.
+  // The voter count normally shrinks in steps. If there are too few stores for the next step, go straight to the final
+  // count.
   if (chosen.length < size && wanted < size) chosen = fill(view, range, keepable(view, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
     return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
@@ -75,8 +82,8 @@ function nextCount(now: number, wanted: number): number {
 }
 
 /**
- * Returns at most `size` current voters to keep. If too many voters would be replaced in one configuration change, some
- * that must leave are kept until a later change.
+ * Returns at most `size` current voters to keep. One configuration change may add only {@link ADDED_VOTERS_MAX} voters,
+ * so some voters that must be replaced may be kept until a later change.
  */
 function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => view.keeps(id, range))
@@ -154,8 +161,8 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
 }
 
 /**
- * True if `store` has more voters than `other`, for this service or else in total. The range being placed is not
- * counted.
+ * True if `store` hosts more voters of this service than `other`, with ties broken by their voters of all services. The
+ * range being placed is not counted.
  */
 function isFuller(view: PlacementView, service: string, store: string, other: string): boolean {
   const replicaCounts = view.voters

@@ -36,16 +36,16 @@ export interface AvailabilityView {
   /** The nodes that are registered in the meta range. */
   members: readonly string[]
   ranges: readonly RangeState[]
-  /** Services with keys that belong to no known range. */
+  /** The services whose key space has a gap: keys that belong to no range that this node knows of. */
   gaps: readonly ServiceName[]
 }
 
 export interface FailureTolerance {
   /** How many more nodes may fail, whichever they are, before a range loses its quorum. */
   nodeFailures: number
-  /** The ranges (at most 10) that can tolerate the fewest further node failures. */
+  /** The ranges that are closest to losing their quorum, at most 10. */
   limitedBy: string[]
-  /** How many ranges have no quorum now. A service with unknown ranges counts as one. */
+  /** How many ranges have no quorum now. A service with a gap in its known ranges adds one to the count. */
   rangesWithoutQuorum: number
 }
 
@@ -53,20 +53,24 @@ export interface FailureTolerance {
 const LISTED_MAX = 10
 
 /**
- * Scores for how well a node can use a range: not at all, only for writes that need no disk space, or fully. Nodes are
- * ranked by the sum over all data ranges.
+ * How well a node can use a range, as a score: not at all, partly (a full disk rejects writes that need space), or
+ * fully. Nodes are ranked by the sum of their scores over all data ranges.
  */
 const ACCESS = { none: 0, rejectsGrowth: 1, full: 2 } as const
 
 interface RatedRange extends RangeState {
   voters: string[]
-  /** The range's leader, if it can reach a quorum. Otherwise, the voters that could win an election. */
+  /**
+   * The nodes that can lead the range: its current leader if that can reach a quorum, and otherwise the voters that
+   * could win an election.
+   */
   leaders: NodeView[]
 }
 
 /**
- * Computes which ranges each node can use, for the readiness probe. All nodes that gossip with each other compute the
- * same ranking of nodes, so at least one of them finds no better node and stays ready.
+ * Computes which ranges each node can use, for the readiness probe. A node reports not ready if another node can use
+ * more ranges. Nodes that gossip with each other compute the same ranking, so the best-ranked one does not defer to any
+ * other.
  */
 export class Availability {
   readonly #view: AvailabilityView
@@ -82,7 +86,10 @@ export class Availability {
     this.#dataRanges = this.#ranges.filter(({ descriptor }) => descriptor.service !== 'cluster')
   }
 
-  /** Returns the reason why another node would serve clients better, or null if none would. */
+  /**
+   * For the readiness probe: returns the reason why clients should connect to another node, or null if this node is as
+   * good as any.
+   */
   betterElsewhere(): string | null {
     const own = this.#score(this.#self)
     if (own === ACCESS.full * this.#dataRanges.length && this.#view.gaps.length === 0) return null
@@ -172,7 +179,8 @@ export class Availability {
   }
 
   #access(node: NodeView, { descriptor, leaders }: RatedRange): number {
-    // Publishes are matched against the local replica of the routes. Every other range is used through its leader.
+    // A node needs a working local replica of each route (`dist`) range, because publishes are matched locally. For
+    // other ranges, it only needs to reach the leader.
     if (descriptor.service === 'dist' && node.halted.has(descriptor.id)) return ACCESS.none
     const reached = leaders.filter((leader) => isConnected(node, leader))
     if (reached.length === 0) return ACCESS.none
@@ -188,9 +196,9 @@ export class Availability {
   }
 
   /**
-   * True if this node is on the minority side of a possible partition. Nodes that gossip does not reach may have
-   * crashed, or may be serving clients on the other side. A node cannot tell which, so the majority side stays ready,
-   * and any other side that lacks a range reports not ready.
+   * True if some range is unavailable and this node may be on the minority side of a network partition. A node cannot
+   * tell whether unreachable nodes have crashed or are serving clients. To be safe, only the side with a majority stays
+   * ready while a range is unavailable.
    */
   #isMinority(): boolean {
     const { nodes, members, gaps } = this.#view

@@ -104,7 +104,7 @@ export class BalanceController {
     return this.#transferable().length
   }
 
-  /** Ends the drain, so that this store can lead ranges again. */
+  /** Ends the drain that moved this store's leaderships away, so that it can lead ranges again. */
   endDrain(): void {
     this.#draining = false
     this.#publishReports()
@@ -199,7 +199,8 @@ export class BalanceController {
       draining:
         record.id === underlay.self.id ? this.#draining : hasClockSkew(record.id) || (report?.draining ?? false),
       roles: rolesOf(record),
-      // A store that has not reported yet counts as having no free space, so it gets no replicas.
+      // Assume that a store has no free disk space until it has reported its capacity, so that no replicas are placed
+      // on it.
       freeBytes: report?.freeBytes ?? 0,
       diskBytes: report?.diskBytes ?? 0,
       full: report?.full ?? false,
@@ -367,7 +368,7 @@ function perform(store: Store, { range, service, action }: Proposal): Promise<vo
   }
 }
 
-/** Returns the nodes that an action affects. */
+/** Returns the nodes that a balancing action affects: the new leader, or those whose replicas change. */
 function hostsOf(action: Action): NodeId[] {
   if (action.type === 'transfer') return [action.to as NodeId]
   return action.type === 'change' ? action.changes.map(({ store }) => store as NodeId) : []

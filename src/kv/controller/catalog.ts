@@ -46,7 +46,7 @@ export class RangeCatalog {
   readonly #services = new Map<ServiceName, Coverage>()
   /** When each range was first seen without a leader, in monotonic ms. */
   #sinceMs = new Map<string, number>()
-  /** The epoch that this node has advertised for each leaderless range. */
+  /** The leaderless ranges that this node has advertised by gossip, with the epoch of each advertisement. */
   readonly #published = new Map<string, string>()
 
   constructor(options: CatalogOptions) {
@@ -134,7 +134,10 @@ interface Coverage {
   advertised: readonly RangeDescriptor[]
   /** The keys that no advertised range covers. */
   holes: Bounds[]
-  /** Every range advertised since the key space was last covered completely. */
+  /**
+   * The descriptors seen in gossip since the advertised ranges last covered the whole key space. They identify the
+   * range behind a gap when its leader disappears.
+   */
   lastSeen: Map<string, RangeDescriptor>
 }
 

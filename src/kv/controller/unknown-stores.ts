@@ -4,7 +4,7 @@
  * in order to replace them.
  */
 export class UnknownStores {
-  /** When each store was first found missing. */
+  /** The monotonic time at which each store was first found to be unknown to gossip, by store id. */
   readonly #sinceMs = new Map<string, number>()
 
   /**

@@ -68,8 +68,8 @@ export class MatchLeases implements MetricSource {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
-    // Incarnation numbers start at a random base, so that a lease granted to an earlier process or replica is never
-    // mistaken for a current one.
+    // Start the lease holders' incarnation numbers at a random value, so that a lease granted to an earlier process or
+    // replica is never mistaken for a current one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#context = {
       name,

@@ -12,15 +12,15 @@ export type MatchMessage =
   | { type: 'applied'; report: AppliedReport }
 
 export interface MatchReplicaOptions {
-  /** The name by which other replicas address this one. */
+  /** This replica's name, which other replicas use to address lease messages to it. */
   name: string
   /** The incarnation of this process, which changes with every start. */
   incarnation: number
   /** The last Raft log index that has been applied to the local route table. */
   applied: number
   /**
-   * Maximum number of route changes whose acknowledgement the leader withholds. Further changes are returned in
-   * `abandoned`, and their clients must retry.
+   * Maximum number of route changes whose acknowledgement the leader withholds at a time. Further changes are reported
+   * in {@link MatchReady.abandoned}, and their clients must retry.
    */
   heldMax: number
   lease?: LeaseOptions
@@ -32,8 +32,8 @@ export interface MatchReady<Held> {
   /** Route changes that may now be acknowledged, because every node that may match publishes has applied them. */
   released: Held[]
   /**
-   * Committed mutations that this replica cannot acknowledge, because it lost leadership or withholds too many. The
-   * client must retry them, and the leader at that time acknowledges them once it is safe.
+   * Committed route changes that this replica will not acknowledge, because it lost leadership or already withholds too
+   * many acknowledgements. Their clients must retry them with the current leader.
    */
   abandoned: Held[]
 }
@@ -88,8 +88,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * True while leases granted by this replica are outstanding. The Raft group must not quiesce then (its `lease`
-   * input).
+   * True while a lease that this replica granted as leader may still be valid. The result feeds Raft's `lease` input,
+   * which keeps the group from quiescing.
    */
   leasesOut(nowMs: number): boolean {
     return this.#leader?.held(nowMs) ?? false
@@ -131,9 +131,10 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Call this when the range has absorbed its right neighbour. Leases on the neighbour from before its freeze may still
-   * be valid, so acknowledgements wait as they do for a new leader. After the freeze, a replica matches the neighbour's
-   * keys only while it also has a valid lease on this range.
+   * Call this when the range's right neighbour has been merged into it. Leases granted on the neighbour before it was
+   * frozen for the merge may still be valid, so the leader delays acknowledging route changes, as a new leader does.
+   * Once the neighbour is frozen, a replica matches against its routes only while it also has a valid lease on this
+   * range.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)
@@ -159,7 +160,10 @@ export class MatchReplica<Held> {
     this.#release(nowMs)
   }
 
-  /** Withholds the acknowledgement of a mutation that committed at `index` in this term, until it is safe to send. */
+  /**
+   * Withholds the acknowledgement of a route change that committed at `index` in this term, until every node that may
+   * match publishes has applied it.
+   */
   hold(index: number, held: Held, nowMs: number): void {
     if (this.#leader === null || this.#held.length >= this.#options.heldMax) {
       this.#ready.abandoned.push(held)
@@ -185,7 +189,7 @@ export class MatchReplica<Held> {
     this.#release(nowMs)
   }
 
-  /** Returns when {@link tick} must next be called. */
+  /** Returns the time at which {@link tick} must next be called. */
   nextMs(nowMs: number): number {
     const renewal = this.#leaderName === null ? Number.POSITIVE_INFINITY : this.#holder.nextMs()
     const release = this.#held.length === 0 ? null : (this.#leader?.nextMs(nowMs) ?? null)

@@ -111,7 +111,7 @@ export interface MetaTotals {
   /** The revision of the cluster metadata: the number of Raft entries that have changed it. */
   revision: number
   settings: number
-  /** The total size of the settings' keys and values. */
+  /** The total size in bytes of the keys and values of all settings in the cluster metadata. */
   bytes: number
 }
 

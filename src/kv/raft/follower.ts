@@ -72,8 +72,8 @@ function accept(replica: RaftState, to: number, index: number): void {
 }
 
 /**
- * Notifies the leader that this follower's log was cleared for a snapshot. The leader's heartbeat shows that it still
- * assumes the follower has the old entries.
+ * Rejects a heartbeat if this follower's log is empty because it was cleared for a snapshot. The leader still assumes
+ * that the follower has the old entries, and the rejection corrects that.
  */
 function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatMessage): void {
   const { id: from, term, log } = replica

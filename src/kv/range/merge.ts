@@ -5,12 +5,15 @@ import type { MergeEntry } from './entry.ts'
 import { createEntryReader, createEntryWriter } from './wire.ts'
 
 /**
- * A range's state in the merge protocol. It is part of the replicated state.
+ * A range's state in the protocol that merges a range (right) into its neighbour (left). It is part of the replicated
+ * state.
  *
- *     left    none -> taking -> none, with the right range's keys        by `merge-commit`
- *                        '----> taking, cancelled -> none                 by `merge-cancel`, `merge-end`
- *     right   none -> frozen -> removed                                  by `freeze`, then the left range's commit
- *                        '----> none, with the next boundary version      by `thaw`
+ *   left:  none -> taking        the merge begins
+ *          taking -> none        `merge-commit`: the left range now owns the right range's keys
+ *          taking -> cancelled   `merge-cancel`; `merge-end` then returns it to none
+ *   right: none -> frozen        `freeze`: the right range stops serving
+ *          frozen -> removed     the left range's `merge-commit`
+ *          frozen -> none        `thaw`, which also increments the range's boundary version
  *
  * Only the left range's log decides the outcome: a commit takes effect only if the attempt has not been cancelled or
  * ended there. The right range is thawed only after the left range has logged the cancellation. The left range forgets

@@ -58,7 +58,9 @@ export interface OpenOptions extends Partial<InitialRanges> {
 export interface ServeOptions<Command> {
   /** Split keys for a new service's key space: n keys give n + 1 ranges. */
   initialSplits?: readonly Uint8Array[]
-  /** Estimates the size of a command for the queue limits. Default 64 bytes. */
+  /**
+   * Estimates a command's size in bytes, which counts against the size limit of the proposal queue. Default 64 bytes.
+   */
   commandBytes?: (command: Command) => number
   clientLimits?: Partial<ClientLimits>
   /** Called for each local replica when it opens, to attach a watcher of its Raft events. Default: none. */

@@ -7,7 +7,7 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaWatcher } from './replica/watcher.ts'
 import type { RunQueue } from './run-queue.ts'
 
-/** The view of a replica that the code which grants and holds leases gets; see `kv/lease`. */
+/** The restricted interface to a replica that is given to its watcher, such as the lease code in `kv/lease`. */
 export interface WatchedReplica {
   readonly id: string
   readonly group: RaftGroup
@@ -41,7 +41,7 @@ interface ServedReplica extends ReplicaHandle {
   enqueue(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): BrokerError | null
 }
 
-/** Returns the restricted view of a replica that its watcher gets. */
+/** Wraps a replica in the restricted interface that is given to its watcher, such as the lease code. */
 export function watched(replica: ServedReplica, runQueue: RunQueue): WatchedReplica {
   const { id, group, range } = replica
   const confirm: WatchedReplica['confirm'] = (done) => {

@@ -146,7 +146,7 @@ export class FrameReader {
     return failure
   }
 
-  /** Continues the incomplete frame from an earlier chunk. */
+  /** Continues reading a frame that began in an earlier input chunk. */
   #complete(): FrameStatus {
     let body = lengthEnd(this.#carry, 0, this.#carried)
     while (body === 0 && this.pending()) {
@@ -187,7 +187,10 @@ export class FrameReader {
     this.#at += count
   }
 
-  /** Releases the chunk, so that an idle connection pins no memory. */
+  /**
+   * Reports that more input is needed, and drops the reference to the consumed input chunk so that an idle connection
+   * pins no memory.
+   */
   #more(): FrameStatus {
     this.buffer = NOTHING
     this.#chunk = NOTHING
@@ -202,7 +205,10 @@ export class FrameReader {
   }
 }
 
-/** Offset after the remaining length of the frame at `start`; 0 when more bytes are needed, -1 when malformed. */
+/**
+ * Returns the offset just past the Remaining Length field of the frame at `start`: 0 if more bytes are needed, and -1
+ * if the field is malformed.
+ */
 function lengthEnd(bytes: Uint8Array, start: number, limit: number): number {
   const last = start + HEADER_BYTES_MAX
   for (let i = start + 1; i < last; i++) {
@@ -212,7 +218,7 @@ function lengthEnd(bytes: Uint8Array, start: number, limit: number): number {
   return -1
 }
 
-/** Decodes the remaining length in [start, end). */
+/** Decodes the MQTT Remaining Length field, a variable-length integer, from the bytes in [start, end). */
 function lengthValue(bytes: Uint8Array, start: number, end: number): number {
   let value = 0
   for (let i = end - 1; i >= start; i--) value = (value << 7) | (bytes[i]! & 0x7f)

@@ -15,9 +15,12 @@ const VERSIONS: readonly number[] = [3, 4, 5]
 
 export class BatchReader {
   batch: Buffer = NOTHING
-  /** The sender's incarnation. */
+  /** The incarnation of the node that sent the batch. */
   incarnation = 0
-  /** Byte range of the current record's topic block, payload or packets. */
+  /**
+   * The start and end offsets in `batch` of the current record's content: a topic description, a message payload or raw
+   * packets.
+   */
   start = 0
   end = 0
   /** Index of the record's topic within this batch. */

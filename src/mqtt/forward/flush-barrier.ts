@@ -2,17 +2,20 @@ import type { Clock } from '../../base/clock.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 import type { PeerSender } from './peer-sender.ts'
 
-/** Maximum wait for a node that does not respond and has not been declared dead. */
+/**
+ * Maximum time to wait for another node to confirm that forwarded messages have arrived, unless it is declared dead
+ * first.
+ */
 const ARRIVE_MS_MAX = 5_000
-/** Interval for polling a full link until its backlog is sent. */
+/** How often to check whether a congested RPC link has sent its queued messages. */
 const POLL_MS = 20
 
 export interface FlushBarrierPorts {
-  /** Returns the senders of the nodes that have messages in flight. */
+  /** Returns the sender of each peer node to which forwarded messages are still in flight. */
   activeSenders(): PeerSender[]
   /**
-   * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
-   * arrived.
+   * Sends an RPC request to a node, on the same ordered link as the batches of forwarded messages. The response
+   * therefore proves that all earlier batches have arrived.
    */
   request(node: string, batch: Uint8Array, deadlineMs: number, onResponse: () => void): void
   /** Schedules {@link FlushBarrier.flush} for the end of this event loop turn. */
@@ -31,7 +34,7 @@ export class FlushBarrier {
   #awaited: (() => void)[] = []
   #inFlight = false
 
-  /** @param incarnation this node's incarnation */
+  /** @param incarnation this node's incarnation, which is written into the header of each confirmation request */
   constructor(incarnation: number, ports: FlushBarrierPorts) {
     this.#ports = ports
     this.#emptyBatch = Uint8Array.from(new BatchWriter(incarnation, HEADER_BYTES).take())
@@ -43,7 +46,10 @@ export class FlushBarrier {
     this.#ports.pending()
   }
 
-  /** Sends the confirmation requests. Call it after this event loop turn's message batches were handed to the links. */
+  /**
+   * Asks the other nodes to confirm that the messages forwarded to them have arrived. Call it after this event loop
+   * turn's message batches were written to the RPC links.
+   */
   flush(): void {
     if (this.#inFlight || this.#awaited.length === 0) return
     const awaited = this.#awaited
@@ -66,7 +72,7 @@ export class FlushBarrier {
     const { clock, request } = this.#ports
     const leftMs = untilMs - clock.monotonic()
     if (leftMs <= 0 || sender.state !== 'joined') return arrived()
-    // Messages queued behind a full link must be sent before the request.
+    // Wait while messages are queued for a congested link, because the confirmation request must not overtake them.
     if (sender.busy) clock.after(POLL_MS, () => this.#confirm(sender, untilMs, arrived))
     else request(sender.node, this.#emptyBatch, leftMs, arrived)
   }

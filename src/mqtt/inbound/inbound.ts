@@ -48,8 +48,8 @@ import { RefusedPublishes } from './refused-publishes.ts'
 const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 /**
- * When the unacknowledged publishes of all clients on this node exceed this multiple of the per-client byte limit, the
- * per-client limit is reduced.
+ * The node counts as backlogged when the unacknowledged publishes of all its clients exceed this multiple of the
+ * per-client byte limit. Each client's limit is then reduced.
  */
 const NODE_BACKLOG_FACTOR = 4
 
@@ -98,8 +98,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /**
-   * The last failure to confirm that this node's routing table is current (the match lease), and until when new
-   * publishes fail with the same error.
+   * Set after a wait for the match lease (the proof that this node's routing table is current) has failed. Until
+   * `untilMs`, new publishes fail immediately with the same error.
    */
   #noLease: { error: Error; untilMs: number } | null = null
   /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
@@ -193,8 +193,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (failure !== 0) return this.#client.fail(failure, 'Malformed PUBLISH packet')
     const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
     if (slot === null) return
-    // A topic without cached recipients was just matched against all subscriptions, which is slow if thousands of
-    // filters match, so other clients may need a turn.
+    // Yield to other clients if this turn's time budget is spent. The topic had no cached recipients, so it was just
+    // matched against the subscriptions, which is slow if thousands of filters match.
     if (slot.entry.derived === null) this.#link.yieldIfExhausted()
     if (!this.#isAcceptable(slot)) return
     if (view.qos > 0) {
@@ -363,8 +363,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Returns a callback that emits the events for a publish that needs no pending acknowledgement. It is a no-op unless
-   * per-message events are enabled.
+   * Returns a completion callback that only reports a publish's outcome to event listeners, without sending an
+   * acknowledgement. The callback does nothing unless per-message events are enabled.
    */
   #publishEventCallback(topic: string, bytes: number, qos = 0): Published {
     if (!this.#services.events.messages) return ignore
@@ -567,7 +567,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     return fresh
   }
 
-  /** Checks the publish against the tenant's settings. Refuses it and returns false if it violates one. */
+  /**
+   * Checks a PUBLISH against the tenant's settings, such as the maximum QoS. Refuses it and returns false if it
+   * violates one.
+   */
   #isAcceptable(slot: TopicSlot): boolean {
     const settings = this.#client.session.settings!
     if (view.qos > settings.maximumQos) {
@@ -635,12 +638,16 @@ export class Inbound implements PublishHandler, PublishOrder {
     })
   }
 
-  /** Takes over the packet ids of publishes that earlier connections of a resumed session refused. */
+  /**
+   * When a session is resumed, loads the packet ids of the publishes that were refused on its earlier connections and
+   * may be retransmitted.
+   */
   inheritRefusals(packetIds: readonly number[]): void {
     const client = this.#client
     if (packetIds.length === 0 || client.session.state !== 'open') return
     if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
-    // The client has switched to MQTT 3.x, which has no negative acknowledgement, so the stored refusals are removed.
+    // The session was resumed over MQTT 3.x, which has no negative acknowledgements, so delete the stored records of
+    // the publishes that were refused over MQTT 5.
     const store = refusalStore(this.#services.inbox, client.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
   }

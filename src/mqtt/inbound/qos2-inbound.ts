@@ -9,7 +9,10 @@ import type { Services } from '../services.ts'
 
 /** Keeps the publishes of one connection, and their acknowledgements, in order. */
 export interface PublishOrder {
-  /** The position among the connection's publishes that {@link expectAck} assigns next. */
+  /**
+   * The position that the connection's next publish gets in the order of acknowledgements. {@link expectAck} advances
+   * it.
+   */
   readonly nextPosition: number
   /**
    * Reserves a place for a PUBACK or PUBREC in the order of acknowledgements. Returns a callback that must be called once
@@ -18,11 +21,14 @@ export interface PublishOrder {
   expectAck(type: number, packetId: number, topic: string, bytes: number): Published
   /** Returns the error with which a publish must fail so that it cannot overtake a refused one, or null if there is none. */
   refusalFor(packetId: number, topic: string, position: number): Error | null
-  /** Records that a publish may go to other nodes, so that the client's next connection waits for it to arrive. */
+  /**
+   * Records that a publish may be forwarded to other nodes. If the client reconnects, its new connection waits until
+   * the publish has arrived, which preserves message order.
+   */
   markForwarded(): void
 }
 
-/** A QoS 2 publish in progress. */
+/** An incoming QoS 2 publish that is being processed. */
 interface PendingPublish {
   /** The position of this publish in the order of the connection's publishes. */
   at: number
@@ -33,8 +39,8 @@ interface PendingPublish {
 interface Failure extends PendingPublish {
   error: Error
   /**
-   * True if the deduplication number of this failed publish stays bound to its packet id, so that a retransmission
-   * reuses the number.
+   * True if the publish's deduplication number stays stored under its packet id. A retransmission then gets the same
+   * number, so that inboxes can recognize it as a duplicate.
    */
   keepsNumber: boolean
 }
@@ -95,15 +101,16 @@ export class Qos2Inbound {
           )
         })
       },
-      // Despite the error, a deduplication number may have been stored for this publish, now or for an earlier
-      // transmission, so it is kept.
+      // Keep the publish's deduplication number. It may be stored despite the error, by this attempt or by an earlier
+      // transmission.
       (error: Error) => fail(error, true),
     )
   }
 
   /**
-   * Records that a negative PUBREC is being sent. The client may never receive it and retransmit, so the publish's
-   * deduplication number stays stored, together with a hash that identifies the message.
+   * Records that a negative PUBREC is being sent. If the PUBREC is lost, the client retransmits the publish. The
+   * publish's deduplication number therefore stays stored, with a hash of the message by which the retransmission is
+   * recognized.
    */
   refusalSent(owner: SessionHandle, packetId: number): void {
     const failure = this.#failed.get(packetId)
@@ -123,7 +130,8 @@ export class Qos2Inbound {
 
   #fail(failure: Failure): void {
     this.#failed.set(failure.packetId, failure)
-    // A client that gets a negative PUBREC does not retransmit, so later publishes may continue.
+    // Remember the earliest failure, so that later publishes cannot overtake its retransmission. This is unnecessary if
+    // the client gets a negative PUBREC, because it then does not retransmit.
     if (!this.#canSendRefusal && failure.at < (this.#firstAbandoned?.at ?? Number.POSITIVE_INFINITY))
       this.#firstAbandoned = failure
   }

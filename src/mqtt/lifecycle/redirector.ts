@@ -8,7 +8,7 @@ import type { Refusal } from '../session/effects.ts'
 export interface RedirectRequest {
   /** Maximum number of connections to close. */
   count: number
-  /** Redirecting stops early when only this many connections are left on the node. */
+  /** The number of connections to keep on this node. Redirecting stops when only this many are left. */
   keep: number
   perSecond: number
   /** Target servers and how many clients each should get. Clients beyond the total get no server reference. */
@@ -50,7 +50,7 @@ export class Redirector {
   /** The redirect rate and target servers while the node is draining, and null otherwise. */
   #draining: Pick<RedirectRequest, 'perSecond' | 'to'> | null = null
   #refused = 0
-  /** Connections redirected since the process started. */
+  /** The number of clients redirected to other nodes since the process started. */
   #movedTotal = 0
 
   /**
@@ -110,7 +110,7 @@ export class Redirector {
     this.#beganMs = this.#clock.monotonic()
     this.#candidates = this.#candidatesInOrder()
     this.#moved = 0
-    // The first connection is closed immediately, however low the rate.
+    // Start with one token, so that the first client is redirected immediately, however low the rate limit is.
     this.#tokens = 1
     this.#tick()
   }

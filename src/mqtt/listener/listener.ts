@@ -43,9 +43,14 @@ const FAILURE_MESSAGES: Record<HandshakeFailure, string> = {
 }
 
 export interface ListenerContext extends StageContext {
-  /** Gets a warning for every refusal and failed handshake, so it must be rate limited. */
+  /**
+   * The logger for refused connections and failed handshakes. Each one logs a warning, so the logger must be rate
+   * limited.
+   */
   logger: Logger
-  /** Shared by all listeners of the process. */
+  /**
+   * Admission control for new connections, which enforces the node-wide limits. All listeners of the process share it.
+   */
   admission: Admission
   /**
    * Maximum new connections per second on each listener, with one second of burst. Further ones are closed immediately.
@@ -75,7 +80,7 @@ export class OpenListener implements Listener {
   readonly #server: Server
   readonly #bucket: TokenBucket
   #stages: Stages | null = null
-  /** Null if the listener does not use TLS. */
+  /** The listener's TLS state, or null if it does not use TLS. */
   #tls: Port | null = null
   #certificates: CertificateReloader | null = null
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
@@ -203,7 +208,7 @@ export class OpenListener implements Listener {
     else this.#begin(origin, transport.toSocket(), transport)
   }
 
-  /** Hands the socket to a TLS process during a burst. Returns true if it did. */
+  /** During a connection burst, hands the socket to a child process that terminates TLS. Returns true if it did. */
   #offloads(handle: Handle): boolean {
     const port = this.#tls
     const { offload } = this.#context
@@ -271,7 +276,7 @@ export class OpenListener implements Listener {
 
   #opened(transport: Transport, origin: Origin): void {
     this.counters.handshaking--
-    // A handshake in a TLS process can finish after this listener has closed.
+    // Discard the connection if this listener has closed while a TLS child process was performing the handshake.
     if (this.#closed) transport.destroy()
     else this.#handOver(origin, transport)
   }

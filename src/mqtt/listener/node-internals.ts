@@ -14,7 +14,7 @@ const WAITING_MAX = 256
 export interface Handle {
   /** The socket's file descriptor. It is negative on Windows. */
   readonly fd: number
-  /** Called for each read: see {@link lastRead}. */
+  /** The callback for each read from the socket. It gets the read's result from {@link lastRead}. */
   onread: (this: Handle) => undefined
   /** Makes all reads use this buffer instead of allocating one each. */
   useUserBuffer(buffer: Buffer): void
@@ -39,7 +39,10 @@ interface Streams {
 }
 
 export interface AcceptHooks {
-  /** Schedules the handling of one connection, because the kernel may deliver hundreds in one turn. */
+  /**
+   * Schedules the handling of one new connection. The kernel may deliver hundreds in one event loop turn, and handling
+   * them all at once would delay other work.
+   */
   pace(accept: () => void): void
   /**
    * Decides whether to accept a new connection, before any other work is done for it. Returning false closes the
@@ -70,8 +73,8 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
       if (hooks.admit(client)) hooks.accepted(client)
       else client.close()
     }
-    // If too many accepted sockets are already waiting, handle this one immediately, so that further connections wait
-    // in the kernel's backlog.
+    // If too many accepted sockets already wait to be handled, handle this one synchronously. That slows down
+    // accepting, so further connections queue in the kernel's backlog instead of in this process.
     if (waiting++ < WAITING_MAX) hooks.pace(accept)
     else accept()
   }

@@ -63,7 +63,8 @@ export class WsTransport implements Transport {
   write(buffer: Buffer): boolean {
     if (this.#ended || this.#wsClosed) return false
     this.#ws.send(buffer, BINARY)
-    // Corked bytes count as buffered until the next turn, even if the kernel accepted them synchronously.
+    // Also check `writableNeedDrain`, because `bufferedAmount` includes corked bytes until the next event loop turn,
+    // even if the kernel has already accepted them.
     return !this.#socket.writableNeedDrain || this.#ws.bufferedAmount === 0
   }
 

@@ -44,7 +44,10 @@ export class TrafficCounters {
   retainReads = 0
   retainMatched = 0
   retainMatchedBytes = 0
-  /** Filters subscribed, and the time taken to add their routes. Index 0 is clean sessions and 1 is persistent ones. */
+  /**
+   * The number of topic filters subscribed to, and the total seconds taken to add their routes. Array index 0 counts
+   * clean sessions, and index 1 persistent ones.
+   */
   readonly subscribes = [0, 0]
   readonly subscribeSeconds = [0, 0]
   readonly unsubscribes = [0, 0]
@@ -66,7 +69,10 @@ export class TrafficCounters {
    */
   readonly acknowledgements = new Histogram(ACK_LATENCY_BOUNDS)
 
-  /** Adds all counters of `other` to these. Used when an idle tenant is evicted. */
+  /**
+   * Adds all counters of `other` to these, so that an idle tenant's totals are not lost when its own counters are
+   * evicted.
+   */
   add(other: TrafficCounters): void {
     const [own, counts] = [this, other] as unknown as Record<string, number | number[] | Histogram>[]
     for (const [name, count] of Object.entries(counts!)) {

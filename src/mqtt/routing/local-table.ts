@@ -13,7 +13,10 @@ export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
 }
 
-/** Number of routes that are added concurrently when this node registers all of its routes again after being fenced. */
+/**
+ * Number of routes that are added concurrently when this node registers all of its routes again, after the cluster has
+ * fenced it as dead.
+ */
 const RENEW_SLICE = 1_000
 /**
  * Maximum concurrent route removals. Thousands of clients may disconnect together, and new subscriptions must not wait
@@ -49,7 +52,7 @@ export interface LocalGroup {
   /** Index of the group member at which the next round-robin search starts. */
   next: number
   readonly route: RouteState
-  /** The tenant's fan-out byte rate, to which deliveries to members are charged. */
+  /** The tenant's quota on bytes delivered per second. Deliveries to this group's members count against it. */
   readonly rate: RateQuota
 }
 
@@ -92,8 +95,8 @@ export class LocalTable {
   readonly quotas: QuotaIndex
 
   /**
-   * @param firstIncarnation the first route version to use, greater than any that this node has used before: see {@link
-   * firstRouteOf}
+   * @param firstIncarnation the version of this node's first route change. It must exceed every version that the node
+   * has used before: see {@link firstRouteOf}.
    */
   constructor(
     dist: Dist,
@@ -233,7 +236,10 @@ export class LocalTable {
     this.oldestRoute = Math.max(this.oldestRoute, first)
   }
 
-  /** Starts one deferred route update. If it succeeds, its callback starts the next. */
+  /**
+   * Retries one route removal or member count update that was deferred or has failed. Each success starts the next
+   * retry.
+   */
   retryDeferred(): void {
     while (this.#deferred.size > 0) {
       const next = this.#nextDeferred.next()
@@ -308,8 +314,8 @@ export class LocalTable {
 }
 
 /**
- * Returns the number of a shared group's local members that are not suspended. If it is 0, other nodes send the group's
- * messages here only if no node has an active member.
+ * Returns how many of a shared subscription's members on this node are active, that is, not suspended for failing to
+ * acknowledge. Other nodes forward the group's messages to a node with 0 only if no node has an active member.
  */
 export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size
@@ -334,7 +340,7 @@ class RouteState {
   #waiting: { generation: number; done: RouteDone }[] = []
   #started = 0
 
-  /** Marks the route as not yet registered, so that the next subscriber to wait for it adds it again. */
+  /** Marks the route as not registered. The next call of {@link wait} then sends a new request to add it. */
   begin(): void {
     this.#generation++
   }

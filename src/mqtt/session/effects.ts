@@ -14,7 +14,7 @@ export type Input =
    * client.
    */
   | ({ type: 'refused' } & Refusal)
-  /** `allowed` holds the authorization decision for each filter of the packet. */
+  /** The authorizer has decided on a SUBSCRIBE. `allowed` holds its decision for each topic filter of the packet. */
   | { type: 'subscribe'; packet: Subscribe; allowed: readonly SubscribeDecision[] }
   /**
    * The filters of a SUBSCRIBE have been added or refused. `packetId` is 0 if an operator subscribed on the client's

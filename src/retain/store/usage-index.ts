@@ -24,9 +24,11 @@ export interface Usage {
 export interface UsageUpdate {
   /** The retained message count and size, summed over all tenants. */
   total: Usage
-  /** The new usage of each tenant that changed, identified by its key prefix. */
+  /**
+   * The new retained message count and size of each tenant whose usage changed. `tenant` is the tenant's key prefix.
+   */
   tenants: readonly (Usage & { tenant: Uint8Array })[]
-  /** True if the index was reset, so tenants that are not listed have no usage. */
+  /** True if the usage index was cleared. Tenants that are missing from `tenants` then have a usage of zero. */
   wasReset: boolean
 }
 
@@ -40,7 +42,7 @@ interface Head {
 }
 
 interface TenantUsage extends Usage {
-  /** The tenant's key prefix. */
+  /** The key prefix that identifies the tenant. */
   tenant: Uint8Array
   changed: boolean
 }
@@ -51,14 +53,18 @@ const REBUILD_SLOTS_MAX = 1_000
 const REBUILD_BYTES_MAX = 1024 * 1024
 
 /**
- * A range's usage counters and expiry time index, as read and updated by one log entry.
+ * The usage index of a range of retained messages: the message count and size per tenant, and the messages ordered by
+ * expiry time. One instance reads and updates it while one log entry is applied.
  *
- * The index is valid for one pair of range boundaries. After a split, both halves rebuild theirs step by step while
- * they keep serving. A slot that the rebuild has not reached yet is not counted and not subject to quotas. Expired
- * messages stay invisible regardless.
+ * The index is valid only for the range boundaries that it was built for. After a split, both halves rebuild theirs
+ * step by step while they keep serving. A topic that the rebuild has not reached yet is not counted and not subject to
+ * quotas. Expired messages are never returned, even during a rebuild.
  */
 export class UsageIndex {
-  /** The key prefix of the index, or null if the range is too narrow to contain one. */
+  /**
+   * The prefix under which the usage index's keys are stored, or null if the range's key span is too narrow to hold
+   * them.
+   */
   readonly start: Buffer | null
   readonly #reader: Reader
   readonly #boundary: Bounds
@@ -163,7 +169,10 @@ export class UsageIndex {
     }
   }
 
-  /** Appends the changed counters to `writes`. Returns the new counts, or null if nothing changed. */
+  /**
+   * Appends the usage counters that this log entry changed to `writes`. Returns their new values, or null if nothing
+   * changed.
+   */
   finish(writes: Write[]): UsageUpdate | null {
     if (this.start === null) return null
     const tenants = [...this.#usages.values()].filter(({ changed }) => changed)
@@ -188,7 +197,10 @@ export class UsageIndex {
     this.#head = { end: rangeEnd, position: rangeStart, total: { topics: 0, bytes: 0 } }
   }
 
-  /** Deletes an index left behind by a merge, or by a split that fell inside it. */
+  /**
+   * Deletes the keys of an obsolete usage index. One is left behind by a range merge, or by a split whose split key
+   * lies among the index's keys.
+   */
   #removeIndex(key: Uint8Array, behind: Buffer): Write {
     return { type: 'deleteRange', start: key.slice(), end: earlierEnd(behind, this.#boundary.end)! }
   }
@@ -237,7 +249,9 @@ export function readHead(reader: Reader, boundary: Bounds): Head | null {
   return head.end !== null && compareBytes(head.end, end) === 0 ? head : null
 }
 
-/** Whether the range contains data that its usage index does not cover. */
+/**
+ * Whether the usage index must be rebuilt, because the range holds retained messages that the index has not counted.
+ */
 export function needsRebuild(reader: Reader, boundary: Bounds): boolean {
   if (usageIndexStart(boundary) === null) return false
   const head = readHead(reader, boundary)

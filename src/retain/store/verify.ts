@@ -20,7 +20,7 @@ import {
 import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
 
 /**
- * Reads every retained message of a range and checks the counters and the time index against them. An index that is
+ * Verifies a range's usage counters and expiry index against the retained messages that it stores. An index that is
  * being rebuilt is incomplete, so it is not checked.
  */
 export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyReport): void {

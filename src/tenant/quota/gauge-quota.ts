@@ -5,28 +5,31 @@
 export class GaugeQuota {
   /** The tenant's cluster-wide limit. */
   limit = Number.POSITIVE_INFINITY
-  /** True if this quota refused a request since the last periodic scan. */
+  /** True if this quota has refused a request since the periodic check for exceeded quotas last ran. */
   exceeded = false
   /** The total amount of the resource that this quota has refused. */
   refused = 0
   #own = 0
-  /** Usage in the ranges that this node leads, as opposed to usage by its own clients. */
+  /**
+   * How much of the resource the tenant has stored in the ranges that this node leads. What its connected clients hold
+   * is counted separately.
+   */
   #stored = 0
   #others = 0
   /**
-   * Amounts of the resource that this node admitted, in the current and the previous second, but that the storing
-   * range's leader has not counted yet.
+   * Quota reserved in the current and the previous second, for data that this node has accepted but that the leader of
+   * the storing range has not counted yet.
    */
   #claimed = 0
   #claimedBefore = 0
-  /** The value of {@link own} that was last reported to the other nodes. */
+  /** This node's usage of the resource, as last reported to the other nodes. */
   #reported = 0
   /** If this node's usage changes by this much since its last report, it is reported to the other nodes immediately. */
   #stepMax = Number.POSITIVE_INFINITY
   readonly #reportNow: () => void
   readonly #allows: () => boolean
 
-  /** @param allows returns the throttle plugin's decision */
+  /** @param allows asks the throttle plugin whether the tenant may use this resource */
   constructor(reportNow: () => void, allows: () => boolean) {
     this.#reportNow = reportNow
     this.#allows = allows
@@ -45,7 +48,10 @@ export class GaugeQuota {
     return has + amount <= this.limit && this.#allows()
   }
 
-  /** Like {@link hasCapacity}, but records a refusal. */
+  /**
+   * Returns whether the tenant may use `amount` more of the resource. Unlike {@link hasCapacity}, it counts a false
+   * result as a refusal.
+   */
   fits(amount = 1): boolean {
     if (this.hasCapacity(amount)) return true
     this.refused += amount
@@ -53,7 +59,10 @@ export class GaugeQuota {
     return false
   }
 
-  /** Sets the usage by this node's clients. The component that owns the resource keeps it up to date. */
+  /**
+   * Sets how much of the resource the tenant's clients on this node hold. The component that manages the resource calls
+   * this to keep the quota current.
+   */
   setOwn(own: number): void {
     this.#own = own
     if (Math.abs(this.own - this.#reported) >= this.#stepMax) this.#reportNow()
@@ -71,8 +80,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Reserves an amount of the resource until the leader of the range that stores it has counted it, for at most two
-   * seconds. A negative amount cancels a reservation.
+   * Reserves quota for data that this node has accepted but that the leader of the storing range has not counted yet. A
+   * reservation lasts at most two seconds. A negative amount cancels one.
    */
   claim(amount: number): void {
     this.#claimed = Math.max(0, this.#claimed + amount)
@@ -94,7 +103,10 @@ export class GaugeQuota {
     this.#claimed = 0
   }
 
-  /** Releases reservations, oldest first, as the reported usage grows to include them. */
+  /**
+   * Cancels quota reservations, oldest first, by the amount that the reported usage has grown, so that nothing is
+   * counted twice.
+   */
   #settle(grown: number): void {
     if (grown <= 0) return
     const before = Math.min(grown, this.#claimedBefore)

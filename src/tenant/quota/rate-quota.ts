@@ -24,29 +24,38 @@ interface Waiter {
  * read the clock, because the ticks of {@link QuotaAllocator} refill the bucket.
  */
 export class RateQuota {
-  /** The total amount used since this node first saw the tenant. */
+  /**
+   * The total amount of the resource (such as messages or bytes) that the tenant has used on this node since the node
+   * first saw it.
+   */
   used = 0
-  /** The total amount refused. */
+  /** The total amount of the resource that this rate quota has refused. */
   refused = 0
   /** The tokens in the bucket. Negative after an overdraft, and Infinity if there is no limit. */
   tokens = Number.POSITIVE_INFINITY
   /** The tenant's cluster-wide limit per second. */
   limit = Number.POSITIVE_INFINITY
-  /** This node's share of the limit. */
+  /** The part of the tenant's cluster-wide limit that this node may use, per second. */
   share = Number.POSITIVE_INFINITY
   /** True while the throttle plugin denies this resource. */
   denied = false
   /** True if this rate quota refused or delayed a request since the last refill tick. */
   starved = false
-  /** True if this rate quota refused or delayed a request since the last periodic scan. */
+  /** True if this rate quota has refused or delayed a request since the periodic check for exceeded quotas last ran. */
   exceeded = false
-  /** The usage measured over the last second. */
+  /** The amount of the resource that the tenant used on this node in the last second. */
   perSecond = 0
-  /** This node's estimated demand per second, as of the last time that the nodes' shares were recomputed. */
+  /**
+   * The rate per second that the tenant's clients on this node are estimated to need. It is updated when the tenant's
+   * limit is redistributed among the nodes.
+   */
   wanted = 0
   readonly #allows: () => boolean
   readonly #waiters = new Fifo<Waiter>()
-  /** Requests whose deadline has passed and that may still get leftover tokens, oldest first. */
+  /**
+   * Requests that did not get tokens by their deadline, oldest first. They keep waiting for a while, but get only
+   * tokens that newer requests do not need.
+   */
   readonly #standby: Waiter[] = []
   /**
    * The number of refill ticks since the nodes' shares were last recomputed, and in how many of them a request was
@@ -58,7 +67,7 @@ export class RateQuota {
   #usedAtScan = 0
   #usedAtCheck = 0
 
-  /** @param allows returns the throttle plugin's decision */
+  /** @param allows asks the throttle plugin whether the tenant may use this resource */
   constructor(allows: () => boolean) {
     this.#allows = allows
   }
@@ -114,7 +123,10 @@ export class RateQuota {
     this.#deny(!this.#allows())
   }
 
-  /** Records whether any request was refused or delayed since the last tick. */
+  /**
+   * Counts one token refill interval, and whether a request was refused or delayed in it. The counts are used to
+   * estimate this node's demand.
+   */
   tick(): void {
     this.#ticks++
     if (this.starved || this.waiting > 0) {

@@ -13,7 +13,10 @@ export class OverlayCounters {
   entriesApplied = 0
   hintsSent = 0
   hintsApplied = 0
-  /** Full resynchronizations of a node's entries, needed after missing a tombstone that has been purged. */
+  /**
+   * How often this node had to fetch all of a peer's overlay entries again, because it missed a deletion whose
+   * tombstone was already purged.
+   */
   resets = 0
 
   /** Payloads dropped because they could not be decoded. */
@@ -21,15 +24,18 @@ export class OverlayCounters {
   /** Payloads dropped because their sender is not a cluster member. */
   fromNonMembers = 0
   unknownMessages = 0
-  /** Anti-entropy deltas ignored because they belong to an unknown node or to another run of a node. */
+  /** Anti-entropy deltas ignored because they belong to an unknown node or to another incarnation of a node. */
   foreignDeltas = 0
   /** Anti-entropy deltas ignored because they had already been applied. */
   staleDeltas = 0
   /** Anti-entropy deltas ignored because applying them would skip versions. */
   gaps = 0
-  /** Deltas refused because they exceed a size limit or jump too far in version. */
+  /** Anti-entropy deltas refused because they exceed a size limit or their version is too far ahead. */
   refusedDeltas = 0
-  /** Times that a peer claimed a version of our entries that we never wrote, which forces a full resynchronization. */
+  /**
+   * How often a peer reported a version of this node's overlay entries that this node never wrote. Each time forces a
+   * full resynchronization.
+   */
   refutations = 0
   membersRefused = 0
   /** Writes to the shared last-writer-wins map that were ignored because their timestamp is too far in the future. */

@@ -18,21 +18,21 @@ export interface Member {
   record: MemberRecord
   state: MemberState
   /**
-   * The incarnation at which the member's current state was reported. Never lower than the incarnation in the member's
-   * own record.
+   * The incarnation to which the member's SWIM state (alive, suspect, dead or left) refers. It is at least the
+   * incarnation of the member's last `alive` record.
    */
   incarnation: number
   /** True if the node itself announced the state `dead` at this incarnation, which means a clean stop. */
   stopped: boolean
-  /** When the member entered its current state. */
+  /** The time at which the member entered its current SWIM state. */
   sinceMs: number
   /** The suspicion timer. Null unless the state is `suspect`. */
   suspicion: Suspicion | null
-  /** When to ping a dead member again. */
+  /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * When the member was last told directly what this node believes about it (a suspicion, a death or its record). Used
-   * to limit such messages to one a second.
+   * When this node last sent the member a message about the member itself: a suspicion, a death notice or its stored
+   * record. Such messages are limited to one per second.
    */
   notifiedAtMs: number
 }

@@ -52,7 +52,7 @@ export class Swim {
   readonly #context: Context
   readonly #table: MemberTable
   readonly #prober: Prober
-  /** Push/pulls in flight, by exchange id. */
+  /** The push/pulls (full membership exchanges over TCP) that await a response, by exchange id. */
   readonly #pushPulls = new Map<number, { address: Address; sinceMs: number }>()
   /** Time of the last on-demand push/pull per address, oldest first. Bounded in size. */
   readonly #pushPulledAtMs = new Map<Address, number>()
@@ -115,7 +115,7 @@ export class Swim {
     return this.#silent
   }
 
-  /** Returns when the next tick is due, or Infinity if none is needed. */
+  /** Returns the time at which the SWIM state machine needs its next tick, or Infinity if it needs none. */
   deadlineMs(): number {
     if (this.#silent) return Number.POSITIVE_INFINITY
     let deadline = Math.min(this.#pushPullAtMs, this.#contactAtMs, this.#forgetAtMs, this.#departAtMs)
@@ -172,8 +172,8 @@ export class Swim {
   }
 
   /**
-   * Detects a local stall from a step that runs later than its deadline. Replies may be waiting in the socket buffer,
-   * so all probe and suspicion deadlines are extended by the delay plus up to one probe timeout.
+   * Detects that this process was stalled, which shows as a step that runs late. Replies may still be unread in the
+   * socket buffer, so all probe and suspicion deadlines are extended by the delay plus up to one probe timeout.
    */
   #compensateStall(now: number): void {
     const { options, counters, health } = this.#context
@@ -340,9 +340,9 @@ export class Swim {
   }
 
   /**
-   * Sends a member the record that this node has for it, after a packet showed that it runs as a different process. A
-   * node that restarted replies with its newer record. If two nodes share an id, the sender learns the address of the
-   * other.
+   * Sends a member this node's stored record of it, after a packet with the member's id came from a different process.
+   * If the member has restarted, it replies with its newer record. If two nodes use the same id, the packet's sender
+   * learns the other one's address.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -403,8 +403,7 @@ export class Swim {
       return null
     }
     const own = this.own.record
-    // Ignore a gossiped record about this node that this process issued itself, whether it is the current one or an
-    // older one.
+    // Ignore a record about this node that this process announced itself and that gossip has merely echoed back.
     if (record.generation === own.generation && record.incarnation <= own.incarnation) return null
     if (record.generation !== own.generation) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)
@@ -435,7 +434,7 @@ export class Swim {
     return { type: 'alive', record: this.own.record }
   }
 
-  /** Merges one entry of a push/pull. */
+  /** Merges a peer's view of one member, received in a push/pull, into the member table. */
   #merge(message: StateMessage, sender: NodeId, now: number): Message | null {
     const { record, state, incarnation } = message
     const { id } = record
@@ -449,7 +448,8 @@ export class Swim {
       return null
     }
     if (member !== undefined && state === 'dead' && !isAliveOrSuspect(member)) {
-      // This node and the sender both consider the member dead, so only its record and incarnation are updated.
+      // This node and the sender agree that the member is dead. Store the newer record and incarnation without marking
+      // the member alive.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
       return null
@@ -461,9 +461,9 @@ export class Swim {
   }
 
   /**
-   * Handles a push/pull entry that reports a member we consider live as suspect or dead. The report is not adopted: the
-   * member is notified and probed instead. When a partition heals, the two sides therefore do not suspect each other's
-   * healthy members.
+   * Handles a push/pull entry that calls a member suspect or dead while this node considers it live. Instead of
+   * adopting the report, this node notifies and probes the member. This keeps the two sides of a healed partition from
+   * suspecting each other's healthy members.
    */
   #verifyAccusation(id: NodeId, accusation: Accusation, now: number): void {
     const member = this.#table.get(id)

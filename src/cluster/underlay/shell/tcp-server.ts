@@ -17,12 +17,12 @@ export const CONNECTIONS_MAX = 64
 export const CONNECTIONS_PER_ADDRESS_MAX = 16
 /** Limit on the bytes buffered for incomplete frames, across all connections. */
 const HELD_BYTES_MAX = 16 * 1_048_576
-/** Maximum lifetime of a connection. */
+/** Maximum lifetime of an incoming gossip TCP connection. */
 const CONNECTION_MS = 10_000
 
 interface Connection {
   address: string
-  /** Bytes buffered for the incomplete frame. */
+  /** Bytes buffered for this connection's partly received request frame. */
   heldBytes: number
   cancel: () => void
 }

@@ -61,7 +61,7 @@ export class Transport {
     const failed = () => {
       this.#counters.sendFailures++
     }
-    // Addresses from packets are only checked loosely, so this one may not be a valid IP address.
+    // Count an invalid IP address as a failed send. Addresses received in gossip packets are only checked loosely.
     if (isIP(endpoint.host) === 0) failed()
     else sendDatagram(this.#sockets, endpoint, this.keyring.seal(bytes, 'datagram'), failed)
   }
@@ -78,7 +78,8 @@ export class Transport {
     const outgoing = { to: endpoint, bytes: sealed, answered, timeoutMs }
     if (isIP(endpoint.host) !== 0 && this.#client.begin(outgoing, ended)) return
     this.#counters.exchangesRefused++
-    // Report the failure asynchronously, because the caller is still performing the effects of a step.
+    // Report the failed exchange asynchronously. The caller is still performing the SWIM state machine's effects and
+    // must not be re-entered.
     queueMicrotask(() => ended(null))
   }
 

@@ -30,7 +30,7 @@ export interface BatchWriter {
   putInternal(key: Uint8Array, value: Uint8Array): void
   /** Completes a database write that a crash interrupted. */
   resume(): void
-  /** Writes a group of batches. `first` is the sequence number of the group's first batch. */
+  /** Writes a group of write batches to the database. `first` is the sequence number of the group's first batch. */
   writeGroup(group: Uint8Array, first: number, sync: boolean): void
   /** Makes all earlier writes durable. */
   sync(): void

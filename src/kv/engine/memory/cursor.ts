@@ -11,7 +11,10 @@ export class TreeCursor implements Cursor {
   readonly #start: Uint8Array | undefined
   readonly #end: Uint8Array | undefined
   #release: (() => void) | null
-  /** The B+tree's inner nodes from the root down to the current leaf, and the index of the child taken in each. */
+  /**
+   * The cursor's path through the B+tree: the inner nodes from the root down to the current leaf, and the index of the
+   * child taken in each.
+   */
   readonly #path: Inner[] = []
   readonly #childIndexes: number[] = []
   #leaf: Leaf | null = null

@@ -3,7 +3,7 @@
  * block.
  */
 declare module 'rocksdb/binding.js' {
-  /** Opaque native pointers. */
+  /** The following types are opaque handles to native RocksDB objects. */
   export interface Database {
     readonly database: unique symbol
   }

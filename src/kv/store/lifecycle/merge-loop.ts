@@ -24,8 +24,8 @@ export interface MergeLoopOptions {
 /** Retry interval for range merge requests. It is short because the right-hand range is unavailable during a merge. */
 const RETRY_MS = 50
 /**
- * Interval for asking all stores to unfreeze the right-hand range of a cancelled merge. That range may have moved to
- * other stores or been merged elsewhere.
+ * How often to ask all stores to unfreeze the right-hand range of a cancelled range merge. All stores are asked because
+ * that range may have moved or been merged into another range.
  */
 const BROADCAST_MS = 1_000
 
@@ -58,7 +58,8 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // The right-hand range has since been merged into a different range, so it must have been unfrozen first.
+      // Report the right-hand range as unfrozen. It has since been merged into a different range, which is possible
+      // only after it was unfrozen.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

@@ -16,14 +16,18 @@ export class ScheduledCommands {
   dueMs = Number.POSITIVE_INFINITY
   readonly #range: ErasedRange
   readonly #group: RaftGroup
-  /** Set if the service reported a deadline in the past but returned no commands to run. */
+  /**
+   * True if the service reported a deadline in the past but had no commands to run for it. Used to avoid a busy loop.
+   */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
-  /** Set if `dueMs` is only the time of the next poll for deadlines, not a real deadline. */
+  /**
+   * True if `dueMs` is not a command's deadline, but only the time at which to ask the service for its next deadline.
+   */
   #pollPending = false
   /**
-   * Set after time-triggered commands were proposed. The next deadline is then polled as soon as an entry is applied,
-   * because more commands may be due.
+   * True after due commands (such as expiries) were proposed. More may be due, so the service is asked for its next
+   * deadline as soon as a log entry is applied.
    */
   #inFlight = false
   #takenMs = 0
@@ -53,8 +57,8 @@ export class ScheduledCommands {
   }
 
   /**
-   * Schedules a rate-limited poll for the next deadline after a log entry was applied, because the entry may have added
-   * an earlier one.
+   * Called after a log entry was applied, which may have created an earlier deadline. Schedules a rate-limited poll of
+   * the service for its next deadline.
    */
   scheduleSoon(nowMs: number): void {
     const pollsNow = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS
@@ -66,7 +70,7 @@ export class ScheduledCommands {
     this.#pollPending = true
   }
 
-  /** Clears the deadline when this replica stops leading. */
+  /** Stops scheduling time-triggered commands. Called when this replica loses leadership. */
   stop(): void {
     this.dueMs = Number.POSITIVE_INFINITY
   }
@@ -79,7 +83,10 @@ export class ScheduledCommands {
     if (error !== null && this.#group.leads) this.dueMs = Math.min(this.dueMs, this.#takenMs + RETRY_MS)
   }
 
-  /** Returns the commands that are due now, or null if there are none. */
+  /**
+   * Returns a batch of the time-triggered commands (such as expiries and wills) that are due now, or null if there are
+   * none.
+   */
   take(nowMs: number, commandsMax: number): CommandBatch<unknown> | null {
     if (!this.isDue(nowMs)) return null
     if (this.#pollPending) {
@@ -96,8 +103,8 @@ export class ScheduledCommands {
     this.#inFlight = true
     this.#takenMs = nowMs
     const run = { stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }
-    // Use the latest applied range descriptor: the due commands were read under that descriptor and will be checked
-    // against it.
+    // Propose the commands with the range's most recently applied epoch. They were computed from that state, and the
+    // proposal is checked against it.
     const { id, epoch } = this.#range.latest
     return { range: id, epochVersion: epoch.version, run, keys: [], commands, bytes: 0, early: false }
   }

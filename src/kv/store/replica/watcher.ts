@@ -8,7 +8,10 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
  */
 export interface HeldResponse {
   release(): void
-  /** Fails the client's request. The client will retry the request, so its commands must be idempotent. */
+  /**
+   * Fails the client's request although its commands were applied. The client retries the request, so the commands must
+   * be idempotent.
+   */
   reject(error: BrokerError): void
 }
 
@@ -31,7 +34,7 @@ export interface ReplicaWatcher {
    * is already closed.
    */
   merged?(right: RangeDescriptor): void
-  /** Called once the service's observer has been notified of all log entries up to `index`. */
+  /** Called after all log entries up to `index` have been applied and reported to the service's observer. */
   applied(index: number): void
   /**
    * Lets the watcher delay the client responses for the log entry at `index`. If this method is omitted, responses are

@@ -7,14 +7,17 @@ import { createEntryReader, createEntryWriter } from '../../range/wire.ts'
 // Hot path: every replica encodes the responses of every entry. For six numbers this codec takes 1 us. V8's serializer
 // takes 4.5 us and leaves an off-heap object for the garbage collector to visit.
 
-/** Distinguishes this format from V8's, whose first byte is 0xff. */
+/**
+ * The first byte of the compact format. It distinguishes it from the output of V8's serializer, whose first byte is
+ * 0xff.
+ */
 const FORMAT = 1
 const TAG = {
   undefined: 0,
   null: 1,
   false: 2,
   true: 3,
-  /** A non-negative integer, as a varint. */
+  /** The type tag of a non-negative integer, which is encoded as a varint. */
   integer: 4,
   number: 5,
   text: 6,
@@ -23,7 +26,7 @@ const TAG = {
   object: 9,
 } as const
 
-/** Matches a lone surrogate, which UTF-8 cannot encode. */
+/** Matches a lone UTF-16 surrogate, which UTF-8 cannot encode. */
 const LONE_SURROGATE = /\p{Surrogate}/u
 
 /**
@@ -48,7 +51,7 @@ export const RESPONSE_CODEC: ResponseCodec = {
   },
 }
 
-/** Returns false if the custom format cannot represent the value. */
+/** Encodes a value in the compact custom format. Returns false if that format cannot represent it. */
 function write(writer: BinaryWriter, value: unknown): boolean {
   switch (typeof value) {
     case 'number':
@@ -154,6 +157,6 @@ function read(reader: BinaryReader): unknown {
 function readFields(reader: BinaryReader): Record<string, unknown> {
   const fields: [string, unknown][] = []
   for (let left = reader.varint(); left > 0; left--) fields.push([reader.strictText(), read(reader)])
-  // Unlike assignment, `fromEntries` creates an own property even for `__proto__`.
+  // Build the object with `fromEntries`: unlike an assignment, it treats a `__proto__` key as an ordinary property.
   return Object.fromEntries(fields)
 }
