@@ -20,7 +20,7 @@ export interface RequestCredentials {
   origin: string | undefined
 }
 
-/** The caller of every request when no tokens are configured. */
+/** The identity that every API request gets when no tokens are configured. */
 const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
 
 /** Authenticates API requests by their bearer token. */

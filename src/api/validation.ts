@@ -53,7 +53,7 @@ export class Validation {
   }
 }
 
-/** The maximum length of an MQTT client id or topic. */
+/** The maximum length of an MQTT client id or topic, in bytes. */
 const NAME_BYTES_MAX = 65_535
 
 /**

@@ -34,7 +34,7 @@ export function lastTimestamp(ms: number): number {
   return ms * 1024 + 1023
 }
 
-/** Milliseconds since 1970 of a hybrid timestamp. */
+/** Returns the wall clock part of a hybrid logical timestamp, in ms since 1970. */
 export function hlcToMs(timestamp: number): number {
   return Math.floor(timestamp / 1024)
 }

@@ -3,7 +3,7 @@ import { hlcToMs } from './hlc.ts'
 
 export type QoS = 0 | 1 | 2
 
-/** Message expiry of a message that never expires. */
+/** The value of the message expiry field that means that the message never expires. */
 export const NO_EXPIRY = -1
 export const NO_BYTES: Uint8Array = new Uint8Array(0)
 

@@ -5,7 +5,9 @@ import type { Config, ListenerConfig } from './schema.ts'
 /** Secrets shorter than this cause a warning. A random hex string of this length has 64 bits. */
 const SECRET_LENGTH_MIN = 16
 
-/** Keys, or groups of keys, that are not read under the current configuration, and why. */
+/**
+ * A list of configuration keys, or groups of keys, that have no effect in the current configuration, with the reason.
+ */
 type Unused = [keys: readonly string[], reason: string]
 
 /**

@@ -24,7 +24,10 @@ export interface MatchBarrierOptions {
  * timeout.
  */
 const WAIT_MS = 4_500
-/** Polling interval while publishes wait. Leases report their own changes, but route loading has to be polled. */
+/**
+ * Interval in ms at which waiting publishes are checked again. A lease change triggers a check by itself, but the end
+ * of loading a range's routes does not and must be polled.
+ */
 const POLL_MS = 50
 const WAITING_MAX = 10_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
@@ -39,8 +42,9 @@ interface Waiting {
 }
 
 /**
- * Holds back QoS 1 and 2 publishes until the local route table is known to be up to date. That is the case while match
- * leases cover all of the tenant's keys, their routes are loaded, and matching is not suspended by {@link suspend}.
+ * Holds back QoS 1 and 2 publishes until this node's route table (its copy of the subscriptions) is known to be up to
+ * date. That requires match leases on all ranges that store the tenant's routes, those routes being loaded, and no
+ * active {@link suspend}.
  *
  * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
  */
@@ -62,7 +66,10 @@ export class MatchBarrier {
   #waitingBytes = 0
   /** Number of active suspensions. While it is above zero, QoS 1 and 2 publishes wait even if the leases are valid. */
   #suspensions = 0
-  /** True until this node first holds leases on all route ranges, or a wait for those leases first times out. */
+  /**
+   * True during start-up: until this node first holds match leases on all ranges that store routes, or a publish first
+   * times out waiting for them.
+   */
   #starting = true
   #scheduled = false
   #stopPoll: (() => void) | null = null
@@ -119,7 +126,8 @@ export class MatchBarrier {
   #holds(tenant: TenantId, nowMs: number): boolean {
     if (this.#suspensions > 0) return false
     if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#checkLeases(tenant, nowMs)) return true
-    // Request a lease renewal and check again, because a range with a single voter grants its own lease synchronously.
+    // No valid match lease was found. Request one and check again immediately, because a range with a single voter
+    // grants its own lease synchronously.
     this.#options.leases.want()
     return this.#checkLeases(tenant, nowMs)
   }

@@ -60,7 +60,10 @@ function weightOf(member: GroupMember): number {
   return member.kind === 'node' ? member.count : INBOX_WEIGHT
 }
 
-/** FNV-1a (Fowler, Noll, Vo) over UTF-16 code units, with one extra unit that marks the end of the string. */
+/**
+ * Hashes a string with FNV-1a (Fowler, Noll, Vo) over its UTF-16 code units, plus one extra unit that marks the end of
+ * the string.
+ */
 function hashName(name: string, seed: number): number {
   return fnvStep(hashText(name, seed), 0x1_0000)
 }

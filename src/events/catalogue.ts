@@ -18,7 +18,7 @@ interface EventSpec {
    * event.
    */
   readonly perMessage?: true
-  /** The other fields that `detail` may have. */
+  /** The names and types of the fields that the event's `detail` object may have, besides `reason`. */
   readonly detail?: { readonly [field: string]: 'string' | 'number' | 'boolean' }
 }
 
@@ -247,7 +247,7 @@ export const EVENTS = {
 
 export type EventType = keyof typeof EVENTS
 
-/** The `reason` in the event of a failed operation. */
+/** The values that an event about a failed operation can have as its `reason`. */
 export type EventFailureReason = 'unavailable' | 'timeout' | 'quota' | 'overload' | 'internal'
 
 export function eventFailureReason(error: unknown): EventFailureReason {

@@ -38,8 +38,8 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Once one event type and reason has produced this many times `linesMax` log lines in a period, each tenant gets only
- * one line for it.
+ * Caps the log lines for one event type and reason across all tenants. Once `linesMax` times this factor lines have
+ * been written in a rate limit period, each tenant gets only one line.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */

@@ -68,16 +68,22 @@ export interface InboxClientOptions {
   clock: Clock
   defer: (callback: () => void) => void
   log: Logger
-  /** Host id of this node. */
+  /** The id of this node. */
   node: string
   others?: OtherInboxes | undefined
-  /** Absent on a standalone node, whose sessions no other node can hold. */
+  /**
+   * This node's leases, which give it the right to serve sessions. Absent on a standalone node, whose sessions no other
+   * node can hold.
+   */
   leases?: NodeLeases
-  /** Whether a feature gate is open. Default: none is. */
+  /**
+   * Returns whether a feature gate is open, which means that all nodes support the feature. By default every gate is
+   * closed.
+   */
   isOpen?: ((gate: string) => boolean) | undefined
 }
 
-/** Access to the other nodes, for remote feeds and QoS 0 forwarding. */
+/** Access to the other nodes, for delivering messages from queues that they lead and for forwarding QoS 0 messages. */
 export interface OtherInboxes {
   peers: Peers
   /** Returns the `inbox` ranges that this node leads. */
@@ -94,8 +100,8 @@ const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, check: () => 
 const LIST_QUERIES_MAX = 20
 
 /**
- * The client of the `inbox` service. It turns calls from the MQTT layer into range commands and queries, and owns this
- * node's feeds.
+ * The client of the `inbox` service (persistent sessions). It turns calls from the MQTT layer into range commands and
+ * queries, and owns the feeds that deliver queued messages to this node's clients.
  */
 export class InboxClient implements Inbox {
   readonly lease: LeaseWatch
@@ -442,8 +448,8 @@ export class InboxClient implements Inbox {
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // Fencing this node's previous incarnation removes its clean-session clients from their shared groups, although
-    // their connections are still open.
+    // When this node's previous incarnation was fenced, its clean-session clients were removed from their shared
+    // groups. Their connections are still open, so notify them of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }

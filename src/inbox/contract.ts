@@ -112,9 +112,9 @@ export interface Inbox {
    */
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
   /**
-   * As {@link openGroup}, for a client with a clean session, which is a member only while the feed is open. The sink's `lost` is
-   * called if the queue refuses or removes the member.
-   * @param id unique for each call, across nodes and restarts
+   * Like {@link openGroup}, but for a client with a clean session, which belongs to the shared group only while the
+   * returned feed is open. `sink.lost` is called if the group's queue refuses or removes the member.
+   * @param id identifies the member; it must be unique for each call, across nodes and restarts
    */
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
   /**
@@ -132,12 +132,15 @@ export interface Inbox {
   queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null>
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
-  /** The node lease state, which a connection that owns a session must check before it processes input. */
+  /**
+   * The state of this node's leases, which give it the right to serve sessions. A connection that owns a session must
+   * check it before processing input.
+   */
   readonly lease: LeaseWatch
   /**
-   * Releases this node's leases at shutdown, after all sessions have been detached, so that it need not be fenced.
-   * Resolves when the wills in flight are published, or after `msMax`; unfinished wills are retried later. Call it
-   * before {@link close}.
+   * Releases this node's leases on the `inbox` ranges at shutdown, so that their leaders need not fence the node. Call
+   * it after all sessions have been detached, and before {@link close}. Resolves when the wills in flight are
+   * published, or after `msMax`; unfinished wills are retried later.
    */
   leave(msMax: number): Promise<void>
   /**
@@ -192,21 +195,24 @@ export interface AttachRequest extends InboxKey {
   cleanStart: boolean
   /** Session expiry interval in seconds. 0 ends the session with the connection, and 0xFFFFFFFF means never. */
   expirySeconds: number
-  /** Replaces the previous connection's will. Null if there is no will. */
+  /** The will message of the new connection, or null if it has none. It replaces the previous connection's will. */
   will: Will | null
-  /** Client details for listings and events. */
+  /** The client's user name, address and protocol version, which session listings and events show. */
   client: { user: string; address: string; protocol: 3 | 4 | 5 }
   limits: InboxLimits
-  /** Called when the node has lost its right to the session. The connection must be closed immediately. */
+  /**
+   * Called when this node has lost its lease on the session, so that another node may take the session over. The
+   * connection must be closed immediately.
+   */
   lost?: () => void
   /**
-   * Called with true when the renewal of the node's lease is overdue. The connection must not read or write its socket
-   * until it is called with false.
+   * Pauses (true) or resumes (false) the client's connection. It is paused while this node is late in renewing its
+   * lease on the session, and must not read or write its socket during that time.
    */
   suspend?: (isSuspended: boolean) => void
   /**
-   * Aborted when the client disconnects. The attach then fails with CANCELLED, so that another connection can get the
-   * session.
+   * A signal that is aborted when the client disconnects during the attach. The attach then fails with CANCELLED, so
+   * that another connection can get the session.
    */
   left?: AbortSignal
   /**
@@ -285,7 +291,9 @@ export interface InboxSubscription {
 export type SubscribeOutcome = 'new' | 'replaced' | 'quota'
 
 export interface Insert {
-  /** The inbox keeps a reference, so neither the message nor its bytes may change after the call. */
+  /**
+   * The message to queue. The inbox keeps a reference, so neither the message nor its bytes may change after the call.
+   */
   message: Message
   targets: readonly InsertTarget[]
   /** Set for wills and for QoS 2 publishes of a persistent session, so that duplicates are dropped. */
@@ -325,13 +333,13 @@ export interface InsertTarget {
 }
 
 /**
- * `absent`: the session is gone or has a newer incarnation, so the route is stale. `dropped`: the queue is full and the
- * drop policy chose this message.
+ * The result of inserting a message into one session's queue. `absent`: the session is gone or has a newer incarnation,
+ * so the route is stale. `dropped`: the queue is full and the drop policy chose this message.
  */
 export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated'
 
 export interface FeedOptions {
-  /** Maximum entries in flight, up to 32,767. */
+  /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */
   credit: number
   /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
@@ -345,14 +353,20 @@ export interface FeedOptions {
    */
   packetIds?: { take(): number; free(packetId: number): void }
   /**
-   * For groups: how long in ms the client may go without acknowledging any message in flight. After that, its messages
-   * go to other members until it acknowledges one. 0 or absent means no limit. The value may change while the feed is
-   * open.
+   * Only for a shared group's feed: how long in ms the client may go without acknowledging any message in flight. After
+   * that, its messages go to other members until it acknowledges one. 0 or absent means no limit. The value may change
+   * while the feed is open.
    */
   readonly silenceMs?: number
-  /** For groups: called if the session is not a member, or the group's queue has ended. No more entries follow. */
+  /**
+   * Only for a shared group's feed: called if the session is not a member of the group, or the group's queue has ended.
+   * No more entries follow.
+   */
   absent?: () => void
-  /** For a clean-session member of a shared group: returns the subscription options to apply to each message. */
+  /**
+   * Returns the subscription options to apply to each delivered message. Used only for a shared group member with a
+   * clean session.
+   */
   subscription?: () => SubscriptionOptions
 }
 
@@ -399,23 +413,23 @@ export interface Feed {
    * id the MQTT layer chose.
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
-  /**
-   * For shared groups: calls back when the group's queue has registered the member as connected, or the feed has
-   * closed.
-   */
+  /** Calls back when a shared group's queue has registered this member as connected, or when the feed has closed. */
   whenOpen?(done: () => void): void
-  /** Stops the feed. Group entries whose delivery is incomplete go to other members. */
+  /**
+   * Stops delivering queued messages to the client. In a shared group, messages whose delivery is incomplete go to
+   * other members.
+   */
   close(): void
 }
 
 export interface PublishNumber {
-  /** Increases with each new QoS 2 publish of the session. */
+  /** The deduplication number of a QoS 2 publish. It increases with each new QoS 2 publish of the session. */
   number: number
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
   /**
-   * The lowest publish number that the client may still resend. Receivers may forget lower numbers: see {@link
-   * Dedup.floor}.
+   * The lowest deduplication number of a QoS 2 publish that the client may still resend. Receiving inboxes may forget
+   * lower numbers: see {@link Dedup.floor}.
    */
   floor: number
 }
@@ -446,7 +460,7 @@ export interface GroupLeft {
 
 export interface InboxHead extends InboxKey {
   incarnation: number
-  /** Null while the session is offline. */
+  /** The id of the connection that owns the session. Null while the session is offline. */
   connection: string | null
   node: string | null
   /** User, address and protocol version of the most recent connection. */
@@ -454,7 +468,7 @@ export interface InboxHead extends InboxKey {
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
-  /** Unix time in ms, or null while attached. */
+  /** When the session went offline, as Unix time in ms. Null while a client is connected. */
   detachedAtMs: number | null
   subscriptions: number
   queuedMessages: number
@@ -473,8 +487,9 @@ export interface WillOwner extends InboxKey {
 /** Callbacks from the inbox service to the rest of the node: publishing wills, removing routes and reporting drops. */
 export interface WillPublisher {
   /**
-   * Routes a will like any publish. Resolves when it is in every inbox, and retained if requested. After a crash it is
-   * called again with the same message and `dedup`, so inboxes drop the duplicate.
+   * Publishes a will message like any other message. Resolves when it is in every matching session's queue, and
+   * retained if requested. After a crash it is called again with the same message and `dedup`, so that the queues drop
+   * the duplicate.
    */
   publishWill(owner: WillOwner, message: Message, dedup: Dedup): Promise<void>
   /**
@@ -488,20 +503,20 @@ export interface WillPublisher {
     reason: 'expired' | 'removed',
   ): void
   /**
-   * Removes an ended session from a group that still lists it. If it was the last member, the group's route is removed
-   * too.
+   * Removes an ended session from a shared subscription group that still lists it as a member. If it was the last
+   * member, the group's route is removed too.
    */
   memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void>
   /** Removes the routes of a fenced node, for all of its incarnations up to this one. */
   nodeGone(node: string, incarnation: number): Promise<void>
   /**
-   * Called when this node was fenced and continues under a new incarnation. Resolves when the routes of its subscribers
-   * have been added again.
+   * Called when this node lost its lease on its sessions (was fenced) and continues under a new incarnation. Fencing
+   * removes the node's routes; this resolves when its subscribers' routes have been added again.
    */
   renewed(incarnation: number): Promise<void>
   /**
-   * Reports dropped messages as an event and a metric. The reason `full-newest` means that a full queue rejected new
-   * messages, which the publisher's node also learns. `offline` means that QoS 0 messages could not be forwarded to a
+   * Reports a session's dropped messages as an event and a metric. With the reason `full-newest`, a full queue rejected
+   * new messages, and the publisher's node is told as well. With `offline`, QoS 0 messages could not be forwarded to a
    * session on another node.
    */
   dropped(key: InboxKey, reason: DropCause, count: number): void
@@ -513,7 +528,10 @@ type DropCause = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | '
 export interface InboxUsageByTenant {
   /** Returns the tenants whose usage in these ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
-  /** Returns a tenant's usage in the ranges last passed to {@link changes}. */
+  /**
+   * Returns a tenant's sessions, queued messages and subscriptions, counted over the ranges that were last passed to
+   * {@link changes}.
+   */
   of(tenant: TenantId): InboxUsage
   /**
    * Returns usage for metrics: up to `tenantsMax` tenants by name, and the rest summed as `(other)`.
@@ -522,7 +540,7 @@ export interface InboxUsageByTenant {
   named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, InboxUsage>
 }
 
-/** One tenant's usage of the `inbox` ranges. */
+/** What one tenant stores in the `inbox` ranges: its sessions, queued messages and subscriptions. */
 export interface InboxUsage {
   sessions: number
   attached: number
@@ -542,8 +560,8 @@ export interface InboxStats {
   drops: number
   willsFired: number
   /**
-   * `watching` counts this node's feeds that get their queue updates from another node. `watched` counts the inboxes
-   * whose updates this node sends to other nodes.
+   * A feed delivers a queue's messages to a client. `watching` is the number of this node's feeds that get their queue
+   * updates from another node. `watched` is the number of queues whose updates this node sends to other nodes.
    */
   watching: number
   watched: number
@@ -551,11 +569,14 @@ export interface InboxStats {
   pushed: number
   /** Feed messages from other nodes that could not be decoded. */
   malformed: number
-  /** Node leases that this node holds, one for each range. */
+  /** Number of `inbox` ranges in which this node holds a node lease, the right to serve the range's sessions. */
   leasesHeld: number
-  /** Connections closed because a lease expired or this node was fenced. */
+  /**
+   * Number of client connections that this node closed because its lease on their sessions expired or was revoked
+   * (fenced).
+   */
   leaseClosed: number
-  /** Number of times that this node found that it had been fenced. */
+  /** Number of times that this node learned that it had been fenced, that is, had lost its lease on its sessions. */
   selfFenced: number
   /** Nodes fenced in the ranges that this node led, and the sessions detached as a result. */
   fences: number

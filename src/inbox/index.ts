@@ -22,10 +22,7 @@ export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
 export interface InboxOptions {
-  /**
-   * Opens the `inbox` ranges in the node's store. The function must report every opened range to the observer before it
-   * returns.
-   */
+  /** Opens the `inbox` ranges in the node's store. Before returning, it must pass each opened range to `observer`. */
   serve: (
     coprocessor: InboxCoprocessor,
     observer: RangeObserver<Effect>,
@@ -35,17 +32,20 @@ export interface InboxOptions {
   /** Runs a callback in the next event loop turn. */
   defer: (callback: () => void) => void
   log: Logger
-  /** Host id of this node. */
+  /** The id of this node. */
   node: string
   /** Access to the `inbox` service on the other nodes. Absent on a standalone node. */
   others?: OtherInboxes | undefined
   incarnations: Incarnations
   /**
-   * The cluster services for node leases. Without them, the node is treated as the only one that its cluster has ever
-   * had.
+   * The cluster functions that this node needs to obtain node leases, its right to serve sessions. If absent, the node
+   * is treated as the only one that its cluster has ever had.
    */
   leases?: LeasePorts | undefined
-  /** Whether a feature gate is open. Default: none is. */
+  /**
+   * Returns whether a feature gate is open, which means that all nodes support the feature. By default every gate is
+   * closed.
+   */
   isOpen?: ((gate: string) => boolean) | undefined
 }
 

@@ -20,8 +20,9 @@ import type { Refusal } from './session/effects.ts'
 import type { SessionRoutes } from './subscriptions/session-routes.ts'
 
 /**
- * The named services of the node. Each part of the MQTT server lists the ones that it uses, and can reach no others. At
- * run time all parts share one object, so a connection holds a single reference.
+ * The subset of {@link MqttServices} that one component of the MQTT server uses, selected by name. The type keeps the
+ * component from reaching any other service. At run time all components share one object, so a connection holds a
+ * single reference.
  */
 export type Services<Name extends keyof MqttServices> = Readonly<Pick<MqttServices, Name>>
 

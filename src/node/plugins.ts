@@ -41,7 +41,10 @@ import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-sour
 export interface PluginHostOptions extends AuthChoice {
   /** The modules to load as event plugins. */
   events?: readonly string[]
-  /** This and the following options each name the module of one plugin. Null selects the built-in behaviour. */
+  /**
+   * The module to load as the settings plugin. Likewise, `throttle`, `balancer` and `userProperties` each name the
+   * module of one plugin. Null selects the built-in behaviour.
+   */
   settings?: string | null
   throttle?: string | null
   balancer?: string | null
@@ -52,7 +55,7 @@ export interface PluginHostOptions extends AuthChoice {
   sinks?: { readonly [name: string]: SinkOptions }
   /** The `tenants` section of the configuration. */
   tenants: ConfiguredSettings
-  /** Timeout of a plugin call. */
+  /** Timeout of a plugin call, in ms. */
   deadlineMs?: number
   /** Minimum level of the events that are logged. */
   logLevel?: EventLevel
@@ -209,8 +212,8 @@ async function startAuth(auth: GuardedAuth): Promise<void> {
 }
 
 /**
- * Refreshes the settings of a fiftieth of the tenants per step, so that even 100,000 tenants do not block the event
- * loop.
+ * Keeps reloading all tenants' settings from the settings plugin. Each timer step reloads a fiftieth of the tenants, so
+ * that even 100,000 tenants do not block the event loop.
  */
 function refreshSteadily(settings: SettingsSource, clock: Clock): () => void {
   let cancel = () => {}

@@ -46,7 +46,7 @@ export interface RangeNodeOptions {
   clusterName: string
   replication: Replication
   engine: Engine
-  /** True if the disk has lost acknowledged writes. */
+  /** True if this node's disk has lost writes that the node had already acknowledged. */
   lossy: boolean
   /** While a disk write has been in flight for longer than this many ms, writes that need space are rejected. */
   hangMs: number
@@ -74,7 +74,10 @@ export class RangeNode implements MetricSource {
   readonly metaRanges: MetaRanges
   readonly balanceController: BalanceController
   readonly readiness: Readiness
-  /** The transport shared by node leases and match leases. */
+  /**
+   * The node-to-node transport for both kinds of lease: node leases (the right to serve sessions) and match leases (the
+   * right to match publishes against local subscriptions).
+   */
   readonly leaseLinks: LeaseLinks
   readonly matchLeases: MatchLeases
   readonly #options: RangeNodeOptions
@@ -402,7 +405,10 @@ export class RangeNode implements MetricSource {
     })
   }
 
-  /** Moves each `preSplit` key of the rules to the nearest valid split key of its service. */
+  /**
+   * Returns the balancer rules with each `preSplit` key (a configured range boundary) moved to the nearest key at which
+   * its service allows a split.
+   */
   #withValidSplitKeys(rules: Rules): Rules {
     const services = Object.entries(rules.services).map(([service, own]) => {
       const preSplit = own.preSplit?.flatMap((key) => this.splitKeyNear(service as ServiceName, key) ?? [])

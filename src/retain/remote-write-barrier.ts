@@ -20,19 +20,25 @@ const NOTHING = new Uint8Array(0)
 
 export interface OtherNodes {
   peers: Peers
-  /** Reports the live MQTT nodes, immediately and on every change. */
+  /**
+   * Calls `listener` with the ids of the live nodes that have the `mqtt` role, immediately and after every change.
+   * Returns a function that stops the calls.
+   */
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
 }
 
 /**
- * Waits for the retained message writes in flight on other nodes. A client that subscribed just after such a message
- * was routed can only receive it as a retained message, so its first page must be read after those writes have
- * finished.
+ * Lets a new subscription wait until other nodes have finished storing retained messages. A client that subscribes just
+ * after such a message was routed has missed the live copy. It gets the retained copy only if the retained messages are
+ * read after that write has finished.
  */
 export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
-  /** Requests sent in this event loop turn. All subscribers of a tenant in the same turn share one request per node. */
+  /**
+   * The requests to wait for retained message writes that were sent in this event loop turn, by tenant. All of a
+   * tenant's new subscriptions in one turn share one request per node.
+   */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
   constructor({ peers, watchAlive }: OtherNodes, here: PendingWrites) {
@@ -48,8 +54,8 @@ export class RemoteWriteBarrier {
   }
 
   /**
-   * Resolves when the other nodes have finished their pending writes, or after one second. Returns null if there are no
-   * other nodes.
+   * Resolves when the other nodes have finished storing the tenant's pending retained messages, or after one second.
+   * Returns null if there are no other nodes.
    */
   ended(tenant: TenantId): Promise<unknown> | null {
     if (this.#nodes.length === 0) return null
@@ -63,7 +69,8 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // Do not wait for an unreachable node, because it cannot have delivered its pending retained messages to this node.
+    // Do not wait for an unreachable node. The wait only protects messages whose live copy this node already received,
+    // and an unreachable node cannot have delivered any.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

@@ -31,11 +31,14 @@ export const CHANNEL = {
   routeFeed: 10,
   /** Streams a persistent session's queued messages to the node that its client is connected to. */
   inboxFeed: 11,
-  /** Carries requests that wait until the receiving node's pending writes of retained messages are stored. */
+  /**
+   * Carries requests to which the receiving node responds once it has stored its pending retained messages. A new
+   * subscription waits for the responses, so that it misses no retained message.
+   */
   retained: 12,
   /**
-   * Carries requests to watch a persistent session's queue, from the client's node to the queue's Raft leader, and QoS
-   * 0 messages for that session.
+   * Carries two things for a persistent session: requests from the client's node to be notified of new messages by the
+   * Raft leader of the session's queue, and the session's QoS 0 messages.
    */
   inboxWatch: 14,
   /** Carries an administrative request to one node. */

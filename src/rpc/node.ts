@@ -37,7 +37,7 @@ export interface RpcOptions {
 export interface Rpc {
   readonly peers: Peers
   readonly port: number
-  /** Sets the status that the gRPC health service reports. Initially false. */
+  /** Sets whether the gRPC health service reports this node as serving. Initially it does not. */
   setServing(serving: boolean): void
   /** Replaces the certificates for new connections in both directions. Open links stay open. */
   useTls(tls: TlsOptions): void

@@ -3,7 +3,7 @@ import type { Inbox } from '../inbox/index.ts'
 import type { TenantTraffic } from '../mqtt/index.ts'
 import type { Retain } from '../retain/index.ts'
 
-/** Totals of the ranges that this node leads. */
+/** The totals of stored sessions and retained messages, counted over the ranges that this node leads. */
 export interface StoredTotals {
   inbox: ReturnType<Inbox['stats']>
   retain: ReturnType<Retain['stats']>

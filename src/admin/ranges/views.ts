@@ -18,7 +18,7 @@ export interface RangeQuery {
 export interface ReplicaReport {
   id: string
   service: string
-  /** The boundary keys in hexadecimal. Null means unbounded. */
+  /** The range's start and end keys in hexadecimal. Null means unbounded. */
   start: string | null
   end: string | null
   epoch: Epoch
@@ -43,7 +43,7 @@ export interface ReplicaReportPage {
   more: boolean
 }
 
-/** A node that was queried, with the outcome. */
+/** A node that was asked to report its replicas, and whether it responded. */
 export interface QueriedNode {
   name: string
   id: NodeId
@@ -54,7 +54,7 @@ export interface QueriedNode {
 
 export interface ReplicaInfo {
   node: string
-  /** Host id of the node. */
+  /** The id of the node that holds the replica. */
   id: string
   /** The replica's id in its Raft group. */
   replica: number
@@ -106,9 +106,10 @@ export function pageOf(stats: readonly RangeStats[], query: RangeQuery): Replica
 }
 
 /**
- * Merges the pages of replica reports from all nodes. The result ends at the earliest end of any page that has a
- * successor, so that no range is shown without a replica that is merely on its node's next page. `gossiped` holds the
- * leaders' gossiped reports, which also cover ranges whose nodes do not respond.
+ * Merges one page of replica reports from each node into one page of ranges. If some nodes have further pages, the
+ * result stops where the first of their current pages ends. Otherwise a range could appear to lack a replica that is
+ * merely on its node's next page. `gossiped` holds the leaders' gossiped reports, which also cover ranges whose nodes
+ * do not respond.
  */
 export function mergePages(
   pages: ReadonlyMap<string, ReplicaReportPage>,
@@ -130,7 +131,8 @@ export function mergePages(
   for (const report of gossiped) {
     if (matches(report.descriptor, query)) groupOf(report.descriptor.id).gossiped = report
   }
-  // A gossiped report is stale if all of the range's nodes responded and none has it: the range has been merged away.
+  // Omit a range that is known only from gossip if all of its nodes responded and none has a replica of it. Such a
+  // range has been merged into another.
   const exists = ({ reports, gossiped: hint }: CollectedRange) =>
     reports.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
   const all = [...groups.values()].filter(exists).sort((a, b) => compareUtf16(a.id, b.id))
@@ -139,7 +141,7 @@ export function mergePages(
   return { groups: page, next: page.length < all.length ? page.at(-1)!.id : null }
 }
 
-/** All reports about one range. */
+/** Everything that the nodes reported about one range, directly or by gossip. */
 export interface CollectedRange {
   id: string
   /** The replicas' own reports, by store id. */
@@ -150,7 +152,8 @@ export interface CollectedRange {
 type Shape = Pick<ReplicaReport, 'service' | 'start' | 'end' | 'epoch' | 'replicas' | 'term'>
 
 /**
- * Combines the reports about a range. `answered` says whether a store's node responded, and `nameOf` gives its name.
+ * Combines all nodes' reports about one range into the description that operators see. `answered` returns whether a
+ * store's node responded, and `nameOf` returns that node's name.
  */
 export function rangeOf(
   group: CollectedRange,

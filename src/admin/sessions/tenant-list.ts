@@ -13,7 +13,7 @@ const STORED_TENANTS_REQUEST = 'tenants-stored'
 
 export interface TenantListerOptions {
   control: Pick<AdminRpc, 'handle'>
-  /** Broadcasts to all nodes, since any of them may lead ranges. */
+  /** Sends the request for the tenant list to all nodes, because any node may lead ranges that hold tenant data. */
   broadcast: ClusterBroadcast
   sessions: Pick<SessionAdmin, 'requestAll'>
   services: {

@@ -26,7 +26,10 @@ export const CLIENTS_MAX = 1_000
 /** Estimated memory per event, excluding its strings. */
 const EVENT_BYTES = 200
 
-/** One node's part of a trace: a bounded buffer of the most recent matching events. */
+/**
+ * Records a diagnostic trace on one node: it keeps the most recent events that match the trace's filter in a bounded
+ * buffer.
+ */
 export class Trace implements EventPlugin {
   readonly name = 'trace'
   readonly types = null
@@ -38,7 +41,10 @@ export class Trace implements EventPlugin {
   readonly #beganMs: number
   #sequence: number
 
-  /** @param clients the clients already connected from the traced address */
+  /**
+   * Starts this node's part of a trace.
+   * @param clients the clients already connected from the traced address
+   */
   constructor(tenant: TenantId, filter: TraceFilter, { beganMs = 0, clients = [] as readonly string[] } = {}) {
     this.#beganMs = beganMs
     this.#sequence = beganMs

@@ -4,7 +4,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 import type { LiveMessages } from './subscribe-sse.ts'
 
-/** Maximum messages in one batch. */
+/** Maximum number of messages in one batch publish request to the HTTP API. */
 const BATCH_MAX = 1_000
 
 export const tenantOf = ({ params }: ApiRequest) => params.tenant as TenantId

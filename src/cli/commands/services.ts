@@ -6,7 +6,7 @@ import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
 
 interface ServiceList {
-  /** Instances by service name. */
+  /** The nodes on which each service runs, by service name. */
   services: Record<string, ServiceInstance[]>
 }
 

@@ -74,7 +74,10 @@ export async function endSession(
   return show(flags, end, () => formatLine(`${client}: ${done.join(', ')}`))
 }
 
-/** Deletes idle sessions. Each API request handles a few thousand. */
+/**
+ * Deletes a tenant's idle sessions. It repeats the API request until all are done, because each request handles only a
+ * few thousand sessions.
+ */
 export async function expireSessions(flags: TenantFlags & { idle: number }): Promise<number> {
   let expired = 0
   for (let after: string | null = ''; after !== null; ) {

@@ -74,7 +74,7 @@ export interface UnderlayDriverOptions {
    * addresses.
    */
   seeds: readonly string[]
-  /** `cluster.expect`, or 0 if unset. */
+  /** `cluster.expect`: how many nodes must find each other before they form a new cluster, or 0 if unset. */
   expect: number
   /** `cluster.secret`: up to 8 secrets. The first encrypts, and all decrypt. Without any, packets are not encrypted. */
   secrets: readonly string[]
@@ -87,7 +87,10 @@ export interface UnderlayDriverOptions {
   /** Path of the file in the data directory that holds the persistent membership state. */
   statePath: string
   metadata: Metadata
-  /** True if the node holds user data at start. See {@link UnderlayDriverOptions.dissolve} and setUserData(). */
+  /**
+   * True if the node holds user data when it starts. Such a node never dissolves its own cluster to join another: see
+   * {@link UnderlayDriverOptions.dissolve} and setUserData().
+   */
   userData: boolean
   /**
    * Wipes the single-node cluster that this node founded, so that it can join an older one. Resolves with false if
@@ -99,7 +102,7 @@ export interface UnderlayDriverOptions {
   log: Logger
   clock: Clock
   random: Random
-  /** Overrides of the `LAN` defaults, for tests. */
+  /** Overrides of the default SWIM parameters (`LAN`), for tests. */
   swim?: Partial<SwimOptions>
   /** Resolves a name to all its addresses, and throws if there are none. Defaults to the system resolver. */
   resolve?: (name: string) => Promise<string[]>

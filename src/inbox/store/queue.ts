@@ -14,7 +14,10 @@ import { packetIdOf } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** Maximum entries dropped for one insert, unless it needs their bytes. This bounds the work per log entry. */
+/**
+ * Maximum number of queue entries that one insert drops from a full queue, which bounds the work per Raft log entry.
+ * More are dropped only if that is needed to free as many bytes as the new message takes.
+ */
 const DROPS_MAX = 1_024
 
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
@@ -53,7 +56,8 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // After a limit was lowered, the queue shrinks to it gradually, over several inserts.
+    // Stop dropping once this insert has reached its drop limit and freed as many bytes as it adds. A queue that is far
+    // above a newly lowered limit thus shrinks gradually, over several inserts.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false

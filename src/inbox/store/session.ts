@@ -16,12 +16,16 @@ import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
-/** The in-flight limit that is assumed for a newly attached connection, until it requests a send window of its own. */
+/**
+ * The number of unacknowledged messages that a newly attached connection is assumed to allow, until it requests a send
+ * window of its own.
+ */
 const FIRST_CREDIT = 32
 
 /**
- * Returns how many entries beyond the last one sent a connection reserves for sending, given its in-flight limit
- * `credit`. Reserved entries cannot be dropped, so the result is at most a quarter of the queue limit.
+ * Returns how many queue entries a connection reserves for sending, beyond the last one that it sent. `credit` is its
+ * limit of unacknowledged messages. A full queue cannot drop reserved entries, so the result is at most a quarter of
+ * the queue limit.
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
@@ -84,8 +88,8 @@ function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   disarmExpiry(txn, inbox, session)
   const queue = inbox.queue.get()!
-  // The previous connection did not detach, so assume that it sent every entry that it was allowed to. Those are resent
-  // with DUP.
+  // The previous connection never detached, so it is unknown what it sent. Assume that it sent every queue entry in its
+  // send window, so that those are resent with the DUP flag.
   if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
   inbox.queue.set(queue)
 }
@@ -216,8 +220,8 @@ function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: n
   txn.count.attached--
   const queue = inbox.queue.get()!
   queue.attached = false
-  // Never lower the sequence number up to which entries count as sent: an earlier connection may have sent more than
-  // this one has resent.
+  // Never lower `sentUpTo`, the sequence number of the last queue entry that counts as sent. An earlier connection may
+  // have sent more entries than this one has resent.
   queue.sentUpTo = Math.max(queue.sentUpTo, Math.min(sentUpTo, queue.window))
   queue.window = Math.max(queue.sentUpTo, queue.droppedTo)
   inbox.queue.set(queue)
@@ -246,7 +250,10 @@ export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire'
   return 'done'
 }
 
-/** Applies a timer that came due on the leader. */
+/**
+ * Applies the command that the range's leader proposes when a session's timer is due: for a session expiry, a will
+ * delay or the retry of a will.
+ */
 export function due(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { start: command.key, ...command })
   if (!isHere(txn, command.key)) return 'none'

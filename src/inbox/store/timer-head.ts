@@ -9,9 +9,15 @@ const NO_KEY = Buffer.alloc(0)
 export interface IndexHead {
   /** The highest session incarnation assigned in this range. */
   incarnation: number
-  /** Rebuild progress: the inboxes below this key are indexed. Null if the index is complete. */
+  /**
+   * The progress of rebuilding the timer index: the sessions whose keys sort below this key are indexed. Null if the
+   * index is complete.
+   */
   covered: Uint8Array | null
-  /** True while the sessions of a fenced node are being detached: see `fencing.ts`. */
+  /**
+   * True while this range is marking the sessions of a fenced node (one that lost its lease) as offline: see
+   * `fencing.ts`.
+   */
   sweeping: boolean
 }
 

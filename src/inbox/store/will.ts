@@ -5,30 +5,32 @@ import { firingKey } from './schema.ts'
 import { arm, disarm } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** What happened to the connection or the session that the will belongs to. */
+/** The event that forces a decision about a will message: something happened to its connection or its session. */
 export type WillMoment =
-  /** DISCONNECT with reason 0x00. */
+  /** The client disconnected normally, with DISCONNECT reason code 0x00. */
   | 'disconnected'
-  /** The connection ended in any other way, a DISCONNECT with 0x04 included. */
+  /** The connection ended without a normal DISCONNECT (0x00). This includes DISCONNECT with Will Message (0x04). */
   | 'lost'
-  /** The connection's node was fenced or has died. */
+  /** The node that held the client's connection has died or was fenced (its lease on the session ended). */
   | 'abandoned'
-  /** Another connection attaches while this one is still attached. */
+  /** A new connection takes over the session while the will's own connection is still attached. */
   | 'taken-over'
-  /** A connection attaches after this one ended, while the will is waiting for its delay. */
+  /**
+   * A new connection attaches to the session while the will of the previous, closed connection is waiting for its
+   * delay.
+   */
   | 'returned'
-  /** The session expires, or is found to have expired. */
+  /** The session ends because its expiry interval has passed. */
   | 'ended'
   /** The will delay has elapsed. */
   | 'delay-over'
-  /** The session is removed by an operator. */
+  /** An operator deletes the session. */
   | 'removed'
 
 export type WillDecision = 'discard' | 'fire' | 'arm'
 
 export interface WillCase {
   moment: WillMoment
-  /** The Will Delay Interval. */
   delaySeconds: number
   /** The session's current Session Expiry Interval. */
   expirySeconds: number
@@ -69,7 +71,10 @@ export function willDueMs(nowMs: number, delaySeconds: number, expirySeconds: nu
   return nowMs + seconds * 1_000
 }
 
-/** Decides the fate of the inbox's will, if it has one, and applies the decision. */
+/**
+ * Publishes, delays or discards the session's will message, if it has one, according to what happened to the connection
+ * or session.
+ */
 export function settleWill(
   txn: InboxTxn,
   inbox: InboxState,
@@ -88,8 +93,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // If the connection was lost, its node has just authorized the will, so the user's permission need not be checked
-  // again.
+  // If the connection was lost, the node that held it has just checked the will against the ACL. A null user skips a
+  // second check.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -99,7 +104,10 @@ export function settleWill(
  */
 const FIRING_MS = 30_000
 
-/** Emits the will for publication. It stays stored until the `fired` command confirms it. */
+/**
+ * Emits an effect that tells the node to publish the will message. The will stays stored until a `fired` command
+ * confirms its publication.
+ */
 function fire(
   txn: InboxTxn,
   inbox: InboxState,
@@ -110,8 +118,8 @@ function fire(
   const number = numbers.next++
   numbers.firing.push(number)
   inbox.numbers.set(numbers)
-  // The message expiry interval starts at publication. The timestamp has the format of `hlc.ts` and is the same on
-  // every replica.
+  // Give the will a new timestamp, because its message expiry interval starts at publication. The value is a hybrid
+  // logical timestamp (`hlc.ts`) derived from the log entry's time, so every replica computes the same one.
   const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
   announce(txn, inbox, { number, message, user: will.user })
   txn.count.wills++
@@ -152,8 +160,8 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
 }
 
 /**
- * Returns the counters that number the client id's QoS 2 publishes and wills. A new session starts counting at its
- * incarnation, which is above all earlier numbers.
+ * Returns a client id's counter of deduplication numbers, which identify its QoS 2 publishes and wills. If none is
+ * stored, counting starts at the session's incarnation number, which is above all numbers used earlier.
  */
 export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
   return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }

@@ -36,8 +36,9 @@ const TICK_MS = 500
  */
 const LINK_DOWN_MS = 2_000
 /**
- * Another node must be better able to serve clients for this long before this node fails its readiness probe. A fault
- * that hits all nodes, such as a shared disk filling up, takes a moment to show in all reports.
+ * Grace period in ms before an impaired node fails its readiness probe. Throughout it, another node must be healthier
+ * than this one. The delay is needed because a fault that hits all nodes, such as a shared disk filling up, takes a
+ * moment to appear in every node's gossiped report.
  */
 const GOSSIP_DELAY_MS = 3_000
 /** The kinds of node-to-node link that clients depend on. The link for bulk transfers is not among them. */
@@ -54,8 +55,8 @@ export class Readiness implements MetricSource {
   #linkDownSinceMs = new Map<NodeId, number>()
   #worseSinceMs: number | null = null
   /**
-   * True until the node has been ready once. A starting node has no clients to keep, so a fault fails its readiness
-   * probe without a grace period.
+   * True until the node has been ready for the first time. A starting node has no connected clients to protect, so a
+   * fault fails its readiness probe without a grace period.
    */
   #starting = true
   #published = encodeReport(NO_FAULTS)
@@ -130,7 +131,10 @@ export class Readiness implements MetricSource {
     return [...this.#options.store.health().filter(isStoreFailure), ...this.#checks.flatMap((check) => check())]
   }
 
-  /** Returns `reason` only after the condition has persisted for the whole grace period. */
+  /**
+   * Applies the readiness grace period: returns `reason` once there has been a reason for {@link GOSSIP_DELAY_MS}
+   * without interruption, and null before that. A starting node gets no grace period.
+   */
   #lasting(reason: string | null): string | null {
     if (reason === null) {
       this.#worseSinceMs = null

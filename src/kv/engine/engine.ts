@@ -36,7 +36,7 @@ export interface Engine {
   close(): Promise<void>
 }
 
-/** The fixed set of column families. */
+/** The column families of the storage engine. The set is fixed. */
 export type Family = 'raft' | 'meta' | 'dist' | 'inbox' | 'retain' | 'cluster'
 export const FAMILIES: readonly Family[] = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster']
 
@@ -85,9 +85,9 @@ export interface Batch {
 }
 
 export interface EngineStats {
-  /** Free disk space; Infinity for the memory engine. */
+  /** Free disk space in bytes; Infinity for the memory engine. */
   freeBytes: number
-  /** The size of the disk; absent for the memory engine. */
+  /** The size of the disk in bytes; absent for the memory engine. */
   diskBytes?: number
   batches: number
   syncs: number
@@ -96,13 +96,13 @@ export interface EngineStats {
 }
 
 /**
- * Signs that writes arrive faster than the disk can take them. A store uses them to return OVERLOADED before the engine
- * stalls.
+ * The storage engine's indicators that writes arrive faster than the disk can take them. The store uses them to reject
+ * requests with OVERLOADED before the engine stalls.
  */
 export interface EnginePressure {
   /** The highest number of level 0 files in any family. RocksDB slows writes at 20 and stops them at 36. */
   level0Files: number
-  /** The size of the level 0 files of all families. */
+  /** The total size in bytes of RocksDB's level 0 files in all column families. */
   level0Bytes: number
   /** True if the engine is delaying writes or has stopped them. */
   stalled: boolean

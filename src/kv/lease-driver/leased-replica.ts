@@ -6,7 +6,7 @@ import type { RaftGroup } from '../store/replica/raft-group.ts'
 import type { HeldResponse, ReplicaWatcher } from '../store/replica/watcher.ts'
 import type { WatchedReplica } from '../store/replica-observer.ts'
 
-/** What {@link MatchLeases} provides to the leased replicas of one store. */
+/** The clock, transport and callbacks that {@link MatchLeases} provides to each {@link LeasedReplica} of a store. */
 export interface LeasedReplicaContext {
   /** The store id, which identifies its replicas in the lease protocol. */
   readonly name: string
@@ -28,8 +28,8 @@ interface Held {
 }
 
 /**
- * Maximum number of log entries per range whose client responses wait for lease holders. Each entry can carry many
- * commands.
+ * Maximum number of log entries per range whose client responses are delayed until the holders of match leases have
+ * caught up. Each entry can carry many commands.
  */
 const HELD_MAX = 10_000
 /**
@@ -38,14 +38,21 @@ const HELD_MAX = 10_000
  */
 const PENDING_REQUESTS_MAX = 1_024
 
-/** Drives the match lease state machine of one replica: feeds it Raft events and carries out its effects. */
+/**
+ * Drives the match lease state machine of one replica: feeds it Raft events and carries out its effects. A match lease
+ * guarantees for a limited time that the replica's subscriptions are current, so that publishes can be matched against
+ * them locally.
+ */
 export class LeasedReplica implements ReplicaWatcher {
   readonly #replica: WatchedReplica
   readonly #context: LeasedReplicaContext
   readonly #machine: MatchReplica<Held>
   /** The term in which this replica leads, or null if it is not the leader. */
   #ledTerm: number | null = null
-  /** The leadership is confirmed as of this monotonic time: a quorum has acknowledged a heartbeat sent after it. */
+  /**
+   * The monotonic time at which this replica is last known to have been the leader: a quorum acknowledged a heartbeat
+   * that was sent after that time.
+   */
   #confirmedMs = Number.NEGATIVE_INFINITY
   #confirming = false
   #invalidatedMs = Number.NEGATIVE_INFINITY
@@ -55,7 +62,10 @@ export class LeasedReplica implements ReplicaWatcher {
   #frozen: Frozen | null
   #closed = false
 
-  /** @param incarnation a number that no replica on this store has used before */
+  /**
+   * Creates the match lease driver for one replica.
+   * @param incarnation a number that no replica on this store has used before
+   */
   constructor(replica: WatchedReplica, context: LeasedReplicaContext, incarnation: number) {
     const { range } = replica
     this.#replica = replica
@@ -75,8 +85,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * While this range is frozen for a merge, returns the id of the left range, and otherwise null. The left range may
-   * already have absorbed this one, so its lease must be valid too.
+   * While this range is frozen for a merge, returns the id of its left neighbour, into which it is merging; otherwise
+   * null. That neighbour may already have absorbed this range, so matching needs a valid lease on the neighbour too.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
@@ -203,7 +213,8 @@ export class LeasedReplica implements ReplicaWatcher {
       const nowMs = this.#context.now()
       if (sentMs > this.#invalidatedMs) this.#confirmedMs = sentMs
       this.#machine.confirmed(sentMs)
-      // A leader that is granted a ReadIndex read knows every entry committed in earlier terms.
+      // The quorum has confirmed a ReadIndex read, which implies that this leader knows every entry committed in
+      // earlier terms.
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
       for (const request of this.#pendingRequests.splice(0)) request(nowMs)

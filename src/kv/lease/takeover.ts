@@ -6,17 +6,21 @@ import type { NodeIncarnation } from './contract.ts'
  */
 export const FAST_TAKEOVER = 'fast-takeover'
 
-/** A node that has sent no lease request for this long is fenced if a client waits for one of its sessions. */
+/**
+ * How long in ms a node may send no lease request before it is fenced, if a client on another node is waiting for one
+ * of its sessions.
+ */
 export const SILENT_MS = 3_000
 /**
- * A node serves its sessions only for this long after it sent a lease request that was granted. Then it suspends their
- * connections until the next grant. The margin to {@link SILENT_MS} covers 2 % of clock drift and 500 ms of undetected
- * machine sleep.
+ * How long in ms a node may serve its sessions after sending a lease request that was granted. After that, it suspends
+ * their connections until the next grant. The value is below {@link SILENT_MS} by a margin that covers 2 % of clock
+ * drift and 500 ms of undetected machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
- * Minimum time from a committed takeover request to the fence. The commit shows that the leader has a quorum, and a live
- * node sends a lease request within this time, so a leader that was itself cut off does not fence healthy nodes.
+ * Minimum time in ms between the commit of a session takeover request and the fencing of the node that holds the
+ * session. It keeps a leader that was itself cut off from fencing healthy nodes: the commit proves that the leader has
+ * a quorum, and a live node sends a lease request within this time.
  */
 const GRACE_MS = 750
 
@@ -28,8 +32,8 @@ const GRACE_MS = 750
  */
 export class Takeovers {
   /**
-   * The time from which this leader counts a node's silence. It may not know of lease requests that were granted
-   * earlier.
+   * The monotonic time from which this leader measures how long a node has sent no lease request. It may not know of
+   * requests that were granted before that time.
    */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()

@@ -15,8 +15,8 @@ export const META_LIMITS = {
 } as const
 
 /**
- * The size in bytes that each metadata command counts against queue limits. A constant suffices because these commands
- * are rare and mostly small.
+ * The size in bytes that is assumed for every cluster metadata command when queue limits are checked. A constant
+ * suffices because these commands are rare and mostly small.
  */
 export const META_RANGE_BYTES = 1_024
 

@@ -87,7 +87,10 @@ export class Leader {
     this.#quiesceTimer.leaseHeld = held
   }
 
-  /** Sends an immediate heartbeat to one replica that asked for it, or to all (null) when the group wakes up. */
+  /**
+   * Sends a heartbeat immediately: to the replica `to`, which requested one, or to all replicas if `to` is null because
+   * an idle group is resuming.
+   */
   sendHeartbeat(to: ReplicaId | null): void {
     if (to !== null) this.#replication.heartbeatTo(to, this.#reads.round)
     else this.#broadcastHeartbeat()
@@ -180,8 +183,8 @@ export class Leader {
   }
 
   /**
-   * Sends the messages for all inputs since the last Ready. `deferCommitBroadcast` skips appends that carry only the
-   * commit index.
+   * Sends the Raft messages that result from all inputs since the last Ready (batch of Raft output). If
+   * `deferCommitBroadcast` is set, append messages that would carry only a new commit index are held back.
    */
   flush(deferCommitBroadcast: boolean): void {
     const { log, membership } = this.#replica

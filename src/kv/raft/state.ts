@@ -19,12 +19,12 @@ export class RaftState {
   role: Role = 'follower'
   leader: ReplicaId | null = null
   membership: Membership
-  /** Whether the group is quiesced and needs no ticks. */
+  /** True while the Raft group is idle (quiesced): it sends no heartbeats and needs no ticks. */
   quiescent = false
   leaseHeld = false
   /**
-   * The log position of the snapshot for which this replica's log was cleared, if the install did not finish; see
-   * {@link RaftOptions.emptiedFor}.
+   * The log position of a snapshot whose installation cleared this replica's log and then did not finish. Index and
+   * term are 0 if there was none. See {@link RaftOptions.emptiedFor}.
    */
   readonly floor: { index: number; term: number }
 

@@ -15,7 +15,10 @@ export class Transfer {
   #ticks = 0
   #timeoutNowSent = false
 
-  /** @param refuse called for each waiting request when the transfer fails */
+  /**
+   * Creates the tracker for a leader's leadership transfers.
+   * @param refuse called for each waiting request when the transfer fails
+   */
   constructor(ticksMax: number, refuse: (context: number, why: string) => void) {
     this.#ticksMax = ticksMax
     this.#refuse = refuse

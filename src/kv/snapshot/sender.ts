@@ -19,8 +19,8 @@ import { checksumOfLast, checksumOfOffer } from './wire.ts'
 const ANY_TOKENS = Number.MIN_VALUE
 
 /**
- * Cursors over a range's data and metadata. They must be opened together between two batches, so that they read exactly
- * the state at the offer's log position.
+ * The cursors from which a snapshot reads a range's data and metadata. They must be opened together between two write
+ * batches, so that both see exactly the state at the log position that the snapshot announces.
  */
 export interface SnapshotSource {
   data: Cursor
@@ -144,8 +144,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Returns the snapshot's next key-value pair. Metadata comes first, except that the records that make the range valid
-   * are kept for the final message.
+   * Returns the snapshot's next key-value pair. The range's metadata comes before its data. The metadata records that
+   * mark the replica as complete are held back for the final message.
    */
   #nextPair(): Pair | null {
     const { data, records } = this.#source

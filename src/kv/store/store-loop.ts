@@ -76,7 +76,10 @@ export class StoreLoop implements BatchListener {
     this.#dueTimer = new DeadlineTimer(clock, () => this.#onDue(), 'wall')
   }
 
-  /** Makes the store reject new requests. Returns a promise for the end of the queued work, or null if there is none. */
+  /**
+   * Makes the store reject new requests. Returns a promise that resolves when the queued work is finished, or null if
+   * no work is queued.
+   */
   drain(): Promise<void> | null {
     if (this.#state.phase === 'open') this.#state.phase = 'closing'
     return this.#busy() ? new Promise((resolve) => this.#idle.push(resolve)) : null
@@ -120,7 +123,10 @@ export class StoreLoop implements BatchListener {
     this.#afterIteration()
   }
 
-  /** Advances every replica that has work. If `proposes` is set, queued commands are proposed too. */
+  /**
+   * Processes the Raft output of every replica that has work, and collects its writes. If `proposes` is set, the
+   * replicas' queued commands are proposed too.
+   */
   #advance(nowMs: number, proposes: boolean): void {
     for (const replica of this.#runQueue.takeReplicas()) {
       // A range with one replica waits only for the disk, so let its commands accumulate until the write batch in

@@ -12,7 +12,7 @@ export class ByteReader {
   readonly buffer: Buffer
   at: number
   end: number
-  /** 0, or the reason code of the first failure. */
+  /** The MQTT reason code of the first read that failed, or 0 if none has failed. */
   failure = 0
   message = ''
 

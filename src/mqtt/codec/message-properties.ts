@@ -10,7 +10,10 @@ import { PACKET } from './packet-type.ts'
 import { readPropertyList, writeProperties } from './properties.ts'
 import { readVarint, varintSize } from './varint.ts'
 
-/** Excludes the expiry interval, which is a separate field of the message because it counts down. */
+/**
+ * The MQTT 5 properties that are forwarded to subscribers unchanged. The message expiry interval is not one of them: it
+ * counts down, so it is a separate field of the message.
+ */
 export type ForwardedProperties = Omit<MessageProperties, 'messageExpiryInterval'>
 
 /**

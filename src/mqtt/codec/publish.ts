@@ -37,7 +37,7 @@ export class PublishView {
   topicAlias = 0
   /** The Message Expiry Interval in seconds, or NO_EXPIRY (-1) if the packet has none. */
   messageExpirySeconds = NO_EXPIRY
-  /** 1 when the payload claims to be UTF-8. */
+  /** The Payload Format Indicator: 1 if the publisher declares the payload to be UTF-8. */
   payloadFormat = 0
   /**
    * True if all of the packet's properties are forwarded to subscribers, so that their bytes can be passed on

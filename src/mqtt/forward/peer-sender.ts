@@ -23,13 +23,16 @@ export interface NodeLimits {
   /** When more bytes than this are buffered for the node, QoS 0 messages are dropped. */
   qos0BytesMax: number
   /**
-   * When more bytes than this are buffered, QoS 1 and 2 messages wait. It is below the link's own limit, because the
-   * link is shared.
+   * When more bytes than this are buffered for the target node, QoS 1 and 2 messages wait. The value is below the
+   * link's own buffer limit, because other traffic shares the link.
    */
   heldBytesMax: number
-  /** Maximum bytes of waiting QoS 1 and 2 messages. Further ones are refused. */
+  /**
+   * Maximum total bytes of the QoS 1 and 2 messages that wait for space in the link to one node. Further messages are
+   * refused.
+   */
   waitingBytesMax: number
-  /** Maximum time that a message waits before it is refused. */
+  /** Maximum time in ms that a QoS 1 or 2 message waits for space in the link before it is refused. */
   waitMsMax: number
 }
 
@@ -41,17 +44,20 @@ export const NODE_LIMITS: NodeLimits = {
   waitMsMax: 10_000,
 }
 
-/** The link and the callbacks that a sender depends on. */
+/** What a {@link PeerSender} needs from its environment: the link to the target node, a clock and callbacks. */
 export interface NodeLink {
   /** Sends a batch. The caller may reuse the buffer as soon as this returns. */
   send(batch: Buffer): SendResult
-  /** Bytes buffered in the link. */
+  /** Returns the number of bytes in the send buffer of the link to the target node. */
   bufferedBytes(): number
-  /** Monotonic time. */
+  /** Returns the monotonic time in ms. */
   nowMs(): number
   /** Schedules the sender's `flush` for the end of this event loop turn. */
   pending(sender: PeerSender): void
-  /** Schedules {@link PeerSender.tick}, because messages are waiting. */
+  /**
+   * Reports that messages are waiting for the link. The implementation must then call {@link PeerSender.tick}, which
+   * retries them.
+   */
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
   /** Redelivers a shared group's message to another member, because the target node cannot be reached. */
@@ -59,8 +65,9 @@ export interface NodeLink {
 }
 
 /**
- * `unknown`: the node's address is not known yet, and QoS 1 and 2 messages wait for it. `gone`: the node is dead or has
- * left, so it has no subscribers and publishers do not wait for it.
+ * What the sender knows about the node that it forwards messages to. `unknown`: the node's address is not known yet,
+ * and QoS 1 and 2 messages wait for it. `gone`: the node is dead or has left, so it has no subscribers and publishers
+ * do not wait for it.
  */
 export type NodeState = 'unknown' | 'joined' | 'gone'
 
@@ -107,7 +114,7 @@ export class PeerSender {
     return new NodeTopic(this, names)
   }
 
-  /** Bytes accepted here and not yet handed to the link. */
+  /** The size in bytes of the messages that this sender has accepted but not yet passed to the link. */
   get heldBytes(): number {
     return this.#batch.bytes + this.#unsentBytes
   }
@@ -165,7 +172,7 @@ export class PeerSender {
     this.#link.waiting()
   }
 
-  /** Hands the batch to the link. */
+  /** Passes the collected batch of messages to the link to the target node. */
   flush(): void {
     this.#flushScheduled = false
     if (!this.#batch.empty) this.#handOver()
@@ -188,12 +195,14 @@ export class PeerSender {
   }
 
   /**
-   * Called when the node is dead or has left. Drops or redelivers its pending messages and releases their publishers.
+   * Called when the target node is dead or has left. Drops the messages pending for it, or redelivers them to other
+   * shared group members, and stops their publishers from waiting.
    */
   gone(): void {
     this.state = 'gone'
     if (!this.#batch.empty) this.#discard(this.#batch.take())
-    // Free the buffer: in a cluster whose nodes are replaced often, most never return.
+    // Free the batch buffer instead of keeping it for the node's return: in a cluster whose nodes are replaced often,
+    // most never return.
     this.#batch.freeBuffer()
     for (const batch of this.#unsent) this.#discard(batch)
     this.#unsent = []
@@ -236,8 +245,8 @@ export class PeerSender {
     const result = this.#unsent.length > 0 ? 'buffer-full' : this.#link.send(batch)
     if (result === 'accepted') return
     if (result === 'buffer-full' || result === 'unknown-peer') {
-      // The messages were already accepted, so keep the batch. The link is full of other traffic, or the peer is about
-      // to rejoin.
+      // The link cannot take the batch now, because it is full of other traffic or the peer is about to rejoin. Keep
+      // the batch for a retry, because its messages were already accepted from their publishers.
       this.#unsent.push(Buffer.from(batch))
       this.#unsentBytes += batch.length
       this.#link.waiting()
@@ -256,7 +265,7 @@ export class PeerSender {
     if (taken > 0) this.#unsent = this.#unsent.slice(taken)
   }
 
-  /** Moves waiting messages into the batch, in order, while there is capacity. */
+  /** Moves the messages that waited for buffer space into the outgoing batch, oldest first, for as long as they fit. */
   #admit(): void {
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
       scratch.fromMessage(first.message)
@@ -298,7 +307,7 @@ export class PeerSender {
   }
 }
 
-/** The route for one topic to one other node. */
+/** Forwards the messages of one topic to the subscribers on one other node. */
 export class NodeTopic implements NodeRoute, BatchTopic {
   readonly names: TopicNames
   readonly block: Uint8Array

@@ -58,7 +58,9 @@ const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 
 type Close = Extract<Effect, { type: 'close' }>
 
-/** The services that the session driver uses itself, and those of the parts that it creates. */
+/**
+ * The node-wide services that the session driver needs, for itself and for the connection components that it creates.
+ */
 export type DriverServices = Services<'assignClientId' | 'auth' | 'counters' | 'settings' | 'table' | 'traffic'> &
   AttachServices &
   ConnectionServices &
@@ -91,8 +93,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   #persistent = false
   #willDelaySeconds: number | null = null
   /**
-   * The will's fields that the ACL is checked against again at disconnect. Null if there is no will or the ACL is not
-   * evaluated locally.
+   * The will's topic, QoS and retain flag, kept so that the ACL can be checked again at disconnect. Null if there is no
+   * will or the ACL is not evaluated locally.
    */
   #will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
   /**
@@ -488,7 +490,10 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     this.#released = this.#releaseSession(effect, unreadDisconnect)
   }
 
-  /** Flushes and closes the socket. For a client with a will, starts the search for a DISCONNECT that was not read. */
+  /**
+   * Flushes and closes the socket. If the client has a will, also starts scanning its unread input for a DISCONNECT,
+   * which could discard the will.
+   */
   #endSocket(effect: Close): Promise<boolean> | null {
     const connection = this.#connection
     connection.flushAll()
@@ -530,7 +535,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
       clients?.release(this) // This connection was never accepted, so the client's next CONNECT need not wait for it.
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
-    // The publishes that were already read must have their outcome before another connection may use the session.
+    // Wait for the publishes already read from this connection to succeed or fail, before another connection may use
+    // the session.
     const settled = this.#inbound?.settled(SETTLE_MS) ?? null
     if (settled !== null) await settled
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)

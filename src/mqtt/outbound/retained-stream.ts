@@ -113,7 +113,10 @@ export class RetainedStream {
     this.#target.setStreaming(true)
   }
 
-  /** Called when a SUBSCRIBE announced by {@link expect} is finished and its filters were added. */
+  /**
+   * Marks the end of a SUBSCRIBE whose start was reported with {@link expect}. Call it after adding the filters of that
+   * SUBSCRIBE.
+   */
   settled(): void {
     this.#expected--
     this.#idle()
@@ -133,7 +136,8 @@ export class RetainedStream {
     this.#jobs.set(filter, options)
     const { session } = this.#client
     if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
-      // The client keeps subscribing and unsubscribing without reading its retained messages.
+      // Too many filters are waiting for their retained messages. That happens only if the client keeps subscribing and
+      // unsubscribing without reading them, so disconnect it.
       const reason = 'Too many subscriptions are waiting for their retained messages'
       return void this.#client.disconnect(REASON.QUOTA_EXCEEDED, reason)
     }
@@ -147,9 +151,9 @@ export class RetainedStream {
   }
 
   /**
-   * Filters the messages that are read from a persistent session's queue. A retained message is removed without being
-   * sent if a newer live message has overtaken it, or if an earlier connection queued it and did not finish, because
-   * this connection reads all matching retained messages again.
+   * Removes stale retained messages from the entries read from a persistent session's queue, so that they are not sent.
+   * A retained message is stale if a newer live message has overtaken it. It is also stale if an earlier connection
+   * queued it and did not finish, because this connection reads all matching retained messages again.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#client.owner!
@@ -165,15 +169,16 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // The last awaited retained message may just have been read from the queue. If the queue's leader is on another
-    // node, that can happen after the write was confirmed, so check for completion here too.
+    // Check here too whether all retained messages have now been sent. The last one may just have been read from the
+    // session's queue: if another node leads that queue, the read can come after the confirmation of the write.
     this.#idle()
     return left
   }
 
   /**
-   * Returns true if this connection put the retained message into the session's queue. Messages are read back in order,
-   * so earlier ones that are still missing were dropped by a full queue.
+   * Records that a retained message was read back from the session's queue, and returns true if this connection had
+   * written it there. The queue keeps its order, so earlier writes that have not been read back were dropped by a full
+   * queue and are forgotten.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
@@ -287,7 +292,10 @@ export class RetainedStream {
     return !this.#stopped && this.#filters.has(filter)
   }
 
-  /** Waits until the tenant's rate limits for retained matches allow these messages. */
+  /**
+   * Waits until the tenant's rate limits on retained messages for new subscriptions (count and bytes per second) allow
+   * sending these messages.
+   */
   async #waitForRate(messages: readonly Message[]): Promise<void> {
     const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#client.quota.rates
     const bytes = messages.reduce((sum, { payload }) => sum + payload.length, 0)
@@ -327,7 +335,8 @@ export class RetainedStream {
       const at = results?.[0] === 'ok' ? -1 : this.#waiting.indexOf(queued)
       if (at >= 0) this.#waiting.splice(at, 1)
       if (error !== null) this.#enqueueFailed(write, error)
-      // The queue is full: the filter stays marked pending, and the session's next connection tries again.
+      // The session's queue is full. The subscription stays marked pending, so the session's next connection sends its
+      // retained messages again.
       else if (at >= 0) this.#pendingFilters.delete(job.filter)
       this.wake()
       this.#idle()

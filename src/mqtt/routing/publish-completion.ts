@@ -6,8 +6,8 @@ import type { TenantBackpressure } from './tenant-backpressure.ts'
 export type Published = (error: Error | null, matched: number) => void
 
 /**
- * The publishing connection, used to apply backpressure. The `size` of a write is its number of storage commands plus
- * its payload in KiB.
+ * The connection that a publish came from, as needed to apply backpressure to it. The `size` of a storage write
+ * measures its cost: the number of commands plus the payload in KiB.
  */
 export interface Source {
   requestBegan(size: number): void
@@ -22,7 +22,7 @@ export interface Source {
  */
 export class PublishCompletion {
   matched = 0
-  /** True if the acknowledgement waits for the operations to finish. */
+  /** True if the publish is acknowledged only after its deliveries and storage writes have finished. */
   readonly waits: boolean
   /** True if a write counts as finished once a quorum has received it, before it is on disk. */
   readonly early: boolean
@@ -59,8 +59,9 @@ export class PublishCompletion {
   }
 
   /**
-   * Applies backpressure for a storage write, because all tenants share a range's proposal queue. Reads slow down if
-   * the publisher does not wait for acknowledgements or its tenant has a large backlog.
+   * Accounts for a storage write that a publish causes, and applies backpressure, because all tenants share a range's
+   * proposal queue. Reading from the publisher's socket slows down if it does not wait for acknowledgements or its
+   * tenant has many pending writes.
    * @returns a function to call when the write has finished or failed
    */
   storing(backlog: TenantBackpressure, tenant: TenantId, commands: number, payloadBytes: number): () => void {

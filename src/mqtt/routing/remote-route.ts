@@ -10,7 +10,10 @@ import type { Publication } from './publication.ts'
  */
 export type Sent = 'accepted' | 'dropped' | 'full'
 
-/** Sends one topic's messages to one other node. Created once per cached match. */
+/**
+ * Sends one topic's messages to one other node. One is created whenever the subscribers matching a topic are cached,
+ * and is then reused for each message.
+ */
 export interface NodeRoute {
   /** Sends the message once, for all of the node's subscribers. Hot path: allocates no promise or closure. */
   send(publication: Publication): Sent
@@ -24,14 +27,17 @@ export interface NodeRoute {
   wait(message: Message, done: (error: Error | null) => void): void
 }
 
-/** A QoS 1 or 2 message for one member of an unordered shared group that has no inbox. */
+/**
+ * A QoS 1 or 2 message that one member of an unordered shared group (`$share`) must receive, for a group that has no
+ * persistent queue.
+ */
 export interface GroupMessage {
   tenant: TenantId
   group: MatchedGroup
   message: Message
   /**
-   * Fallback if no node has a member with capacity: tries a local member regardless of capacity, and returns true if
-   * there is one.
+   * Delivers the message to a group member on this node, even one that has no capacity. It is the fallback if no node
+   * has a member with capacity. Returns false if this node has no member.
    */
   takeHere(message: Message): boolean
 }
@@ -39,7 +45,10 @@ export interface GroupMessage {
 /** The interface through which routing reaches subscribers on other nodes. */
 export interface OtherNodes {
   route(node: string, tenant: TenantId, topic: string, filters: readonly string[]): NodeRoute
-  /** Returns the route to a group's members on a node. That node chooses the member. */
+  /**
+   * Returns the route for sending a topic's messages to a shared group's members on another node. That node chooses the
+   * member.
+   */
   groupRoute(node: string, tenant: TenantId, topic: string, group: MatchedGroup): NodeRoute
   /** True if the node is dead or has left the cluster, so it has no subscribers. */
   isGone(node: string): boolean
@@ -49,16 +58,16 @@ export interface OtherNodes {
    */
   groupCredit(node: string, group: MatchedGroup): number
   /**
-   * Offers the message to one node after another until a member accepts it. Returns false if too many offers are
-   * pending.
+   * Offers a shared subscription's message to one node after another, until a group member on one of them accepts it.
+   * Returns false if too many offers are already pending.
    */
   dispatchShared(message: GroupMessage): boolean
 }
 
 export interface DeliveryReceipts {
   /**
-   * Calls back when the node has handed everything sent to it so far to its subscribers. Calls back earlier if the node is
-   * unreachable or lagging.
+   * Calls back when the given node has passed to its subscribers all messages that this node has sent it so far. Calls
+   * back earlier if that node is unreachable or lagging.
    */
   wait(node: string, done: (error: null) => void): void
 }

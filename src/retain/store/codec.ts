@@ -20,7 +20,7 @@ export interface ClearCommand {
   timestamp: number
 }
 
-/** One step of clearing a tenant's messages, starting at the key `from`. */
+/** A command that deletes one batch of a tenant's retained messages, starting at the key `from`. */
 export interface PurgeCommand {
   type: 'purge'
   from: Uint8Array
@@ -34,10 +34,16 @@ export interface ExpireCommand {
   key: Uint8Array
 }
 
-/** `usage` is the tenant's current usage in this range. It may be incomplete while the usage index is being rebuilt. */
+/**
+ * The response to a command on retained messages. `usage` is what the tenant currently stores in this range, and may be
+ * incomplete while the usage index is being rebuilt.
+ */
 export type RetainResponse =
   | { type: 'set'; result: RetainResult | 'quota-topics' | 'quota-bytes'; usage: Usage }
-  /** `next` is the key to continue from, which may be in the next range. It is null after the tenant's last key. */
+  /**
+   * The response to a purge of retained messages. `next` is the key at which the next purge command must continue,
+   * which may be in the next range. It is null after the tenant's last key.
+   */
   | { type: 'purge'; cleared: number; next: Uint8Array | null }
   | { type: 'none' }
 

@@ -302,7 +302,8 @@ export class LinkedPeers implements Peers {
     this.#beforeFrames = []
     for (const callback of callbacks) callback()
     this.#flushPlanned = false
-    // A callback that ran before this flush may have registered another callback, so schedule one more flush for it.
+    // A callback that just ran may have registered another callback to run before frames are sent. Schedule one more
+    // flush, so that it runs too.
     if (this.#beforeFrames.length > 0) this.#planFlush()
     const senders = this.#flushing
     this.#flushing = []

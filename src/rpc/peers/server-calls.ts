@@ -20,7 +20,10 @@ export interface ServerCallsContext {
    */
   unknown: () => void
   unreadable: () => void
-  /** Counts a response dropped because the send buffer was full. Its caller waits until the deadline. */
+  /**
+   * Increments the counter of responses that were dropped because the send buffer was full. The remote caller of such a
+   * request waits until its deadline.
+   */
   unanswered: () => void
   /** Maximum concurrent streams. */
   streamsMax: number

@@ -6,7 +6,7 @@ import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VER
 import { type Source, sourceIdOf } from './peer-state.ts'
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
-/** The entries that this node owns. Only this node assigns versions to them. */
+/** The key-value entries that this node publishes to the others by gossip. Only this node assigns versions to them. */
 export class LocalState implements Source {
   readonly host: NodeId
   readonly generation: number
@@ -66,9 +66,9 @@ export class LocalState implements Source {
   }
 
   /**
-   * Handles a peer's claim of a version that we never wrote. Peers that accepted it would ignore our lower versions, so
-   * we jump above it and force a full resynchronization. Returns false if the claim is old, or so high that no peer
-   * accepts it.
+   * Handles a peer that claims to have a version of this node's gossiped state that this node never wrote. Peers that
+   * accepted that version would ignore lower ones, so this node raises its version above it and forces a full
+   * resynchronization. Returns false if the claim is old, or so high that no peer accepts it.
    */
   refute(claimed: number): boolean {
     const { entries } = this

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 
-/** Parameters of the overlay. All times are in milliseconds. */
+/** Parameters of the overlay, the layer that replicates node state by gossip. All times are in milliseconds. */
 export interface OverlayOptions {
   /** Interval at which a full digest is sent to one random node. */
   syncIntervalMs: number
@@ -15,7 +15,10 @@ export interface OverlayOptions {
   requestTimeoutMs: number
   /** Maximum requests for missing entries per gossip interval, including retries. */
   requestsMax: number
-  /** How long tombstones are kept. A peer that misses one must resynchronize all entries of its owner. */
+  /**
+   * How long the tombstones of deleted gossip entries are kept. A peer that misses a tombstone must fetch all entries
+   * of the node that wrote it again.
+   */
   tombstoneKeepMs: number
   /** Maximum size of a digest or gossip payload, so that it fits into a datagram with the underlay's header. */
   packetBytesMax: number
@@ -66,15 +69,22 @@ export const HINT_VALUE_BYTES_MAX = 1_024
  * longer.
  */
 export const HINT_TTL_MS_MAX = 3_600_000
-/** The highest version on the wire. An owner's version starts at 0 and grows by 1 per write. */
+/**
+ * The highest version of a node's gossiped state that a packet may carry. A node's version starts at 0 and grows by 1
+ * per write.
+ */
 export const VERSION_MAX = 2 ** 48
-/** A version that is further than this ahead of the known one is rejected as corrupt. */
+/**
+ * The maximum by which a received version of a node's gossiped state may exceed the known version. A larger jump is
+ * rejected as corrupt.
+ */
 export const VERSION_LEAP_MAX = 2 ** 40
 
 export function checkOverlayOptions(options: OverlayOptions): void {
   assert(options.gossipIntervalMs <= options.syncIntervalMs, 'gossipIntervalMs must not exceed syncIntervalMs')
   assert(options.gossipNodes >= 1, 'gossipNodes must be at least 1')
-  // A packet must hold the 256 bucket checksums of the shared map, which take 1,024 bytes.
+  // A gossip packet must be able to hold the checksums of all 256 buckets of the shared last-writer-wins map, which
+  // take 1,024 bytes.
   assert(options.packetBytesMax >= 1_100, 'packetBytesMax must be at least 1,100 to hold the hint checksums')
   const largest = KEY_BYTES_MAX + VALUE_BYTES_MAX + 256
   assert(

@@ -17,7 +17,10 @@ export type Metadata = ReadonlyMap<string, string>
  * memberlist's MetaMaxSize.
  */
 export const METADATA_BYTES_MAX = 512
-/** The highest incarnation on the wire. It is never reached, because each refutation or change adds only 1. */
+/**
+ * The highest SWIM incarnation number that a packet may carry. It is never reached in practice, because each refutation
+ * or metadata change adds only 1.
+ */
 export const INCARNATION_MAX = 2 ** 47
 
 export type MemberState = 'alive' | 'suspect' | 'dead' | 'left'
@@ -81,7 +84,7 @@ export function overrides(
   return RANK[a.state] > RANK[b.state]
 }
 
-/** Returns the encoded size of the metadata. */
+/** Returns the encoded size in bytes of a node's gossiped metadata. */
 export function metadataBytes(metadata: Metadata): number {
   let bytes = 0
   for (const [key, value] of metadata) bytes += 4 + Buffer.byteLength(key) + Buffer.byteLength(value)

@@ -55,7 +55,10 @@ export interface Accusation {
   type: 'suspect' | 'dead'
   id: NodeId
   incarnation: number
-  /** The accuser. A node that reports itself `dead` is stopping cleanly and is expected back. */
+  /**
+   * The node that reports the member as suspect or dead. A node that reports itself `dead` is stopping cleanly and is
+   * expected back.
+   */
   by: NodeId
 }
 
@@ -110,7 +113,10 @@ export interface Hello {
   fresh: boolean
   /** True if the sender wants a discovery message in reply. */
   wantsReply: boolean
-  /** Addresses of up to {@link KNOWN_MAX} other nodes without a cluster. */
+  /**
+   * The addresses of other nodes that the sender knows and that have not joined a cluster yet, at most {@link
+   * KNOWN_MAX}.
+   */
   known: readonly Address[]
 }
 
@@ -131,10 +137,10 @@ export const MESSAGE_BYTES_MAX = 65_535
  */
 export const PAYLOAD_DATAGRAM_BYTES = 1_150
 
-/** The header of every packet. */
+/** The header of every packet of the membership protocol. */
 export interface Header {
   clusterName: string
-  /** Empty while the sender has no cluster. */
+  /** The id of the sender's cluster. Empty while the sender has not joined or formed one. */
   clusterId: ClusterId | ''
   sender: NodeId
   generation: number

@@ -53,7 +53,7 @@ export interface SnapshotsOptions {
   limits?: Partial<SnapshotLimits>
 }
 
-/** Default total bandwidth for outgoing snapshots. */
+/** Default bandwidth limit for all outgoing snapshots together, in bytes per second. */
 const SNAPSHOT_BYTES_PER_SECOND = 64 * 1024 * 1024
 /** Maximum concurrent outgoing snapshots. Further snapshots are queued. */
 const SENDERS_MAX = 2
@@ -61,8 +61,9 @@ const SENDERS_MAX = 2
 const RECEIVERS_MAX = 4
 const BURST_BYTES = 1 << 20
 /**
- * Time budget for reading snapshot data, which blocks the event loop and so delays writes. After this time (or one
- * chunk), senders pause for as long as they have read (bench: `ranges move`).
+ * Time in ms that snapshot senders may spend reading data without a pause, because reading blocks the event loop and
+ * delays writes. They always read at least one chunk, and then pause for as long as they have read (bench: `ranges
+ * move`).
  */
 const READ_MS = 2
 const REST_MS_MAX = 100
@@ -204,8 +205,8 @@ export class Snapshots {
   #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
     const { engine, clock } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
-    // The state on disk may predate the recipient's joining the group. Report the snapshot as failed, so that Raft
-    // retries later.
+    // A snapshot cannot be sent if the state on disk is older than the recipient's addition to the Raft group. Report
+    // it as failed, so that Raft retries later.
     if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
       source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null

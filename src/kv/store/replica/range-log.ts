@@ -58,8 +58,8 @@ export class RangeLog implements LogStorage {
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
-   * If true (the range has other replicas), log entries stay cached until their results are written to disk. Otherwise
-   * each entry is evicted from the cache when it is first read.
+   * True if the range has other replicas. Log entries then stay cached until the results of applying them are on disk.
+   * If false, each entry is evicted from the cache when it is first read.
    */
   cached = false
 
@@ -154,8 +154,9 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Appends `entries` in memory only, and stores the log as fully compacted. Valid only if the results of all entries
-   * are in the same batch or an earlier one, and no other replica needs them.
+   * Appends `entries` in memory only, and returns writes that record the log on disk as compacted up to its end. This
+   * saves writing the entries. It is valid only if the results of applying them are in the same write batch or an
+   * earlier one, and no other replica needs the entries.
    */
   settle(entries: readonly Entry[], hardState: HardState): Write[] {
     const writes: Write[] = []
@@ -295,8 +296,8 @@ export class RangeLog implements LogStorage {
   #addToCache(entry: Entry): void {
     this.#cache.push(entry)
     this.#cacheBytes += entryBytes(entry)
-    // A single-replica range never evicts by size, because the cache may hold the only copy of an unapplied log entry
-    // (see `settle`).
+    // Evict the oldest entries while the cache is too large. A range with a single replica skips this, because its
+    // cache may hold the only copy of an unapplied log entry (see `settle`).
     while (this.cached && this.#cacheBytes > CACHE_BYTES_MAX && this.#cache.length > 1) {
       this.#cacheBytes -= entryBytes(this.#cache.shift()!)
     }

@@ -13,7 +13,10 @@ export interface ReplicaHandle {
   readonly halted: string | null
   /** Whether the replica has commands to propose or a commit index to broadcast with the next batch. */
   readonly waits: boolean
-  /** Whether enough commands are queued to build the next log entry while a write batch is still in flight. */
+  /**
+   * True if enough commands are queued to fill a log entry. The entry may then be proposed even while a write batch is
+   * still in flight.
+   */
   readonly batchFull: boolean
   /** When the range's time-triggered commands are next due, in ms since 1970; Infinity if none are known. */
   readonly dueMs: number

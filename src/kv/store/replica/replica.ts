@@ -189,8 +189,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * The range descriptor that clients see, and all newer applied ones. There can be several, because a merge followed
-   * by a split may be waiting to be written.
+   * The range descriptor that clients currently see, plus the newer ones that are applied but not yet on disk. There
+   * can be several newer ones, for example after a merge followed by a split.
    */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])
@@ -227,12 +227,16 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // The only voter may apply one full entry while the previous one is being written. Proposing two in the same loop
-    // iteration gains nothing, because they would share one write batch.
+    // If this replica is the only voter, allow a second log entry in flight when enough commands are queued to fill it,
+    // so that it is applied while the first is being written. Do not propose both in one loop iteration: they would
+    // share a write batch, which gains nothing.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
-  /** Returns the error for requests to this replica, or null if it is the leader or the only voter. */
+  /**
+   * Returns the error with which this replica must reject a request. Returns null if it can serve requests, because it
+   * is open and is the leader or the only voter.
+   */
   #refusal(): BrokerError | null {
     if (this.#closed !== null) return this.#closed
     if (this.group.leads || this.group.singleVoter) return null
@@ -301,7 +305,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // A single voter is re-elected immediately, so its pending requests stay valid.
+    // There is no error if this replica is the only voter. It is then re-elected immediately, so its pending requests
+    // stay valid.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)

@@ -19,8 +19,8 @@ export interface UninitializedReplicaOptions {
 }
 
 /**
- * A replica that has no state yet and is waiting for a snapshot. It can vote as far as its log allows. Its id is
- * persisted before it sends any vote or acknowledgement.
+ * A replica that has no data yet and is waiting for a snapshot. It can already vote in elections, under Raft's usual
+ * log comparison. Its replica id is persisted before it sends any vote or acknowledgement.
  */
 export class UninitializedReplica implements ReplicaHandle {
   readonly id: string
@@ -38,7 +38,10 @@ export class UninitializedReplica implements ReplicaHandle {
   #recorded: boolean
   #closed = false
 
-  /** @param recorded whether the replica's record is already on disk */
+  /**
+   * Creates a replica that waits for its first snapshot.
+   * @param recorded whether the record that marks this replica as existing is already on disk
+   */
   constructor(options: UninitializedReplicaOptions, recorded: boolean) {
     this.#options = options
     this.#recorded = recorded
@@ -52,8 +55,8 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // The end of this write batch may erase the range's previous replica. The new term and vote are then written after
-    // that deletion, so that they survive it.
+    // The last section of this write batch may delete an earlier replica of the same range. In that case, append the
+    // new term and vote to that section, so that the deletion does not erase them.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)

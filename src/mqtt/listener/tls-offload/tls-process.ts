@@ -17,15 +17,15 @@ import { KIND } from './stream.ts'
 
 const CHECK_MS = 5_000
 /**
- * Unanswered pings after which the process counts as stuck. They are counted instead of timed, because the node itself
- * may have stalled.
+ * The number of unanswered pings after which the TLS child process counts as stuck. Pings are counted instead of timed,
+ * because the node itself may have stalled.
  */
 const MISSED_PINGS_MAX = 4
 /** Number of consecutive periodic checks without any client after which a TLS child process is stopped. */
 const IDLE_CHECKS_MAX = 12
 const ID_MAX = 0xffff_ffff
 
-/** An accepted connection that has not been read yet. */
+/** A newly accepted client connection, not yet read from, that is to be passed to a TLS child process. */
 export interface Handover {
   port: Port
   handle: Handle
@@ -35,7 +35,9 @@ export interface Handover {
 }
 
 interface Pending extends Omit<Handover, 'handle'> {
-  /** Null once the handle has been sent to the process and closed here. */
+  /**
+   * The handle of the client's socket. Null once it has been sent to the TLS child process and closed in this process.
+   */
   handle: Handle | null
   acceptedAtMs: number
   /** The client's address, kept for the log in case the TLS child process never reports the result of the handshake. */

@@ -34,9 +34,11 @@ export interface AcceptorOptions {
   authenticator: Authenticator
   /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
   admits: (node: NodeId) => boolean
-  /** Maximum unauthenticated connections. Above it, the oldest is refused. */
+  /** Maximum number of connections that have not authenticated yet. Above it, the oldest of them is closed. */
   unauthenticatedMax: number
-  /** Maximum number of sessions. Only authenticated peers can create one. */
+  /**
+   * Maximum number of link sessions that other nodes may hold with this node. Only authenticated peers can create one.
+   */
   sessionsMax: number
 }
 
@@ -46,7 +48,7 @@ export interface AcceptedSession {
   readonly incarnation: number
   readonly kind: LinkKind
   readonly id: number
-  /** Body bytes that the peer has not acknowledged. */
+  /** The bytes of frame bodies that are buffered for the peer because it has not acknowledged them yet. */
   readonly bufferedBytes: number
 }
 
@@ -61,7 +63,10 @@ export type AcceptorInput =
   /** Drops all sessions of a node that was removed. */
   | { type: 'forget'; peer: NodeId }
 
-/** The effects that the driver must perform, in the order of these fields. */
+/**
+ * The output of the state machine for incoming links: I/O and notifications that its driver must perform, in the order
+ * of these fields.
+ */
 export interface AcceptorReady {
   writes: readonly { connection: number; bytes: Buffer }[]
   /** Connections that have just authenticated. */
@@ -116,7 +121,7 @@ export class Acceptor {
   readonly #options: AcceptorOptions
   readonly #handshakes = new Map<number, PendingHandshake>()
   readonly #connections = new Map<number, Session>()
-  /** Sessions by peer, then by link kind. */
+  /** The link sessions that other nodes have opened, by node id and then by link kind. */
   readonly #sessions = new Map<NodeId, Map<LinkKind, Session>>()
   #ready: MutableReady = emptyReady()
   #wakeAtMs = Number.POSITIVE_INFINITY
@@ -175,7 +180,7 @@ export class Acceptor {
     }
   }
 
-  /** Returns and clears the pending effects. */
+  /** Returns the actions that the driver must perform as a result of the inputs so far, and clears them. */
   ready(): AcceptorReady {
     const ready = this.#ready
     this.#ready = emptyReady()
@@ -183,8 +188,8 @@ export class Acceptor {
   }
 
   #accept(connection: number, nowMs: number): void {
-    // Evict the oldest rather than refuse the newest. A real node authenticates quickly, while idle connections would
-    // otherwise hold all slots.
+    // Close the oldest unauthenticated connection instead of refusing the new one. A real node authenticates quickly,
+    // while idle connections would otherwise hold all slots.
     const oldest = this.#handshakes.keys().next()
     if (this.#handshakes.size >= this.#options.unauthenticatedMax) this.#refuse(oldest.value!, 'busy')
     const deadlineMs = nowMs + this.#options.links.bulk.handshakeMsMax
@@ -277,8 +282,8 @@ export class Acceptor {
   }
 
   /**
-   * Finds or creates the session that the peer offers. Returns `unknown` if the peer must discard that session, and
-   * null if the connection was refused.
+   * Finds or creates the link session that the peer names in its handshake. Returns `unknown` if the peer must discard
+   * that session, and null if the connection was refused.
    */
   #sessionFor(connection: number, hello: HelloPacket, offer: Terms): Session | 'unknown' | null {
     const peer = hello.node as NodeId
@@ -321,8 +326,8 @@ export class Acceptor {
 
   #flush(session: Session, nowMs: number): void {
     const connection = session.connection
-    // Grant credit for requests only while there is buffer space for responses. The initiator must not do the same, or
-    // both sides could deadlock.
+    // Flow control: let the peer send more requests only while there is buffer space for the responses. The dialling
+    // side must not withhold credit in the same way, or the two sides could deadlock.
     session.flow.granting = session.flow.bufferedBytes * 2 <= this.#options.links[session.kind].bufferBytesMax
     if (connection === null) return
     const writes: Buffer[] = []

@@ -50,19 +50,25 @@ export type InitiatorInput =
   | { type: 'tick' }
   /** The peer may be reachable again or may have restarted, so reconnect or ping without waiting. */
   | { type: 'hint' }
-  /** The peer's process has ended and another has started. The old one used no incarnation above `lastIncarnation`. */
+  /**
+   * Reports that the peer's process has restarted. `lastIncarnation` is an upper bound on the incarnation numbers that
+   * the old process used.
+   */
   | { type: 'restarted'; lastIncarnation: number }
   /**
-   * A caller has abandoned a request. If the link is stalled, its connection is reset, so that the frames in flight are
-   * resent with the `late` flag and the peer can drop such requests.
+   * Reports that a caller has abandoned a request. If the link is stalled, its connection is reset. The frames in
+   * flight are then resent with the `late` flag, which lets the peer drop abandoned requests.
    */
   | { type: 'resetIfStalled' }
   /** Ends the link, because the peer was removed or this node is closing. */
   | { type: 'close'; reason: DiscardReason }
 
-/** The effects that the driver must perform, in the order of these fields. */
+/**
+ * The output of the state machine for an outgoing link: I/O and notifications that its driver must perform, in the
+ * order of these fields.
+ */
 export interface InitiatorReady {
-  /** A connection to close. Its later events are ignored. */
+  /** The number of a connection that the driver must close, or null. Later inputs for that connection are ignored. */
   hangUp: number | null
   /** If set, the driver opens a new connection and identifies it by this number. */
   dial: number | null
@@ -196,7 +202,7 @@ export class Initiator {
     if (this.#phase === 'open') this.#session.flow.take(this.#ready.writes, nowMs)
   }
 
-  /** Returns and clears the pending effects. */
+  /** Returns the actions that the driver must perform as a result of the inputs so far, and clears them. */
   ready(): InitiatorReady {
     const ready = this.#ready
     this.#ready = emptyReady()
@@ -257,8 +263,8 @@ export class Initiator {
   }
 
   /**
-   * Replies to the challenge with our proof. The challenge is not authenticated yet, so it may select the session to
-   * offer but must not discard any state.
+   * Replies to the peer's handshake challenge with this node's proof of identity. The challenge itself is not
+   * authenticated yet, so it may influence which link session is offered, but must never cause state to be discarded.
    */
   #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
@@ -375,8 +381,8 @@ export class Initiator {
   }
 
   /**
-   * Discards the session with a restarted peer's old process immediately. Waiting for the next handshake to discard it
-   * would also drop the frames queued in the meantime, which are meant for the new process.
+   * Discards the link session as soon as the peer is known to have restarted. If that waited for the next handshake, it
+   * would also drop the frames queued in the meantime, which are meant for the peer's new process.
    */
   #restarted(lastIncarnation: number, nowMs: number): void {
     if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return
