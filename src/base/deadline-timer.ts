@@ -20,7 +20,7 @@ export class DeadlineTimer {
     this.#timeBase = timeBase
   }
 
-  /** Makes the timer fire no later than the time `atMs`. */
+  /** Schedules the timer for the time `atMs`, unless it is already set to fire earlier. */
   at(atMs: number): void {
     if (atMs >= this.#atMs) return
     this.#cancel?.()

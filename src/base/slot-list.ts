@@ -28,8 +28,8 @@ export class SlotList<Item extends object> implements Iterable<Item> {
   }
 
   /**
-   * Iterates like the default iterator but without a generator's allocations. For callers that scan the whole list
-   * repeatedly.
+   * Iterates over the slots that hold the items. Unlike the default iterator, it avoids a generator's allocations,
+   * which matters to callers that scan the whole list repeatedly.
    */
   slots(): Iterator<Readonly<Slot<Item>>> {
     return this.#slots.values()
@@ -37,8 +37,8 @@ export class SlotList<Item extends object> implements Iterable<Item> {
 }
 
 /**
- * An indirection that a long-lived table holds in place of a short-lived item. Clear it when the entry is deleted. See
- * {@link SlotList}.
+ * A wrapper that a long-lived hash table holds in place of a short-lived item. Set `item` to null when the entry is
+ * deleted, so that the item can be garbage collected promptly. See {@link SlotList}.
  */
 export interface Slot<Item> {
   item: Item | null

@@ -9,7 +9,7 @@ const COMMON = `# Numbers may carry units: 100k, 10M (powers of 1000), 64Ki, 10M
 # The environment (FLOCKMQ_API_PORT=8091) overrides this file, and --set api.port=8091 overrides both.
 `
 
-/** The header comment of an example file, and the keys that it sets. */
+/** An example configuration file: its header comment, and the keys that it sets explicitly. */
 interface Example {
   header: string
   given: { readonly [key: string]: unknown }
@@ -65,8 +65,8 @@ function exampleTable({ table, path, defaults, given }: Section, indent: string)
 }
 
 /**
- * Renders an option with named entries, such as the listeners. Its first default entry lists every key, and the others
- * list only their own defaults.
+ * Renders a configuration option that is a map of named entries, such as the listeners. The first default entry shows
+ * every possible key. Each further entry shows only the keys for which it has its own default.
  */
 function exampleMap(spec: MapOption, path: Path, indent: string): string[] {
   const names = Object.keys(spec.default)

@@ -17,20 +17,26 @@ type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
 
 /** Deadline of an attach or detach, so that a CONNECT is answered within 5 s even if its range is unreachable. */
 const DEADLINE_MS = 4_000
-/** Minimum deadline of an attach, however long the CONNECT has already waited for other nodes. */
+/**
+ * Minimum time allowed for attaching a session, even if the CONNECT has used up its own deadline waiting for other
+ * nodes.
+ */
 const DEADLINE_MS_MIN = 1_000
 /** Maximum wait for another node to release the session, by closing its connection or by being fenced. */
 const FREE_MS = 15_000
 /**
- * Interval in ms at which an attach is retried while another node holds the session. Each attempt shows the range
- * leader that a client is waiting.
+ * Interval in ms between attempts to attach a session that another node holds. Each attempt also tells the range's
+ * leader that a client is waiting for the session.
  */
 const RETRY_MS = 500
 
 /** Attaches and detaches sessions for this node's connections, and waits for other nodes during a takeover. */
 export class SessionOwnership {
   readonly #options: SessionOwnershipOptions
-  /** Attaches that wait for another node to release a session, by session name. */
+  /**
+   * The pending attempts to attach a session that another node still holds, by session name. Each waits for that node
+   * to release the session.
+   */
   readonly #waiting = new Map<string, Set<Signal>>()
 
   constructor(options: SessionOwnershipOptions) {
@@ -65,7 +71,8 @@ export class SessionOwnership {
   }
 
   /**
-   * Wakes all attaches that wait for another node, because a node was fenced and any of their sessions may now be free.
+   * Call this when a node has been fenced. Any session that it held may now be free, so this wakes every attach that is
+   * waiting for another node.
    */
   fenced(): void {
     for (const name of this.#waiting.keys()) this.freed(name)
@@ -119,8 +126,8 @@ export class SessionOwnership {
     const { clock } = this.#options
     let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
-      // Register for the session's release before proposing the attach, so that a release just after the response is
-      // not missed.
+      // Start listening for another node's release of the session before proposing the attach. Otherwise a release that
+      // comes just after the attach's response would be missed.
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.fire)
       try {
@@ -164,8 +171,9 @@ export class SessionOwnership {
   }
 
   /**
-   * Ends a clean session whose node has died, without waiting for the fence. Returns whether it did. A refused connection is
-   * strong evidence but no proof, so a session with stored subscriptions or an expiry always waits for the fence.
+   * Ends a clean session held by a node that appears to be dead, without waiting until that node is fenced. Returns
+   * true if it ended the session. A refused TCP connection is no proof that the node is dead, so a session with stored
+   * subscriptions or an expiry interval is never ended this way.
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
     const { ranges, leases } = this.#options
@@ -223,7 +231,10 @@ class Signal {
   }
 }
 
-/** Builds the detach that undoes an attach whose CONNECT was rejected. It discards the will. */
+/**
+ * Builds the command that detaches a session again when its CONNECT is rejected after the session was attached. The
+ * command discards the will.
+ */
 function undoAttach({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
   return { type: 'detach', key, incarnation: 0, connection, expirySeconds: null, discardWill: true, sentUpTo: 0 }
 }

@@ -11,18 +11,21 @@ interface Options {
 interface Waiting {
   owner: SessionHandle
   filters: string[]
-  /** The serial number of the trim command that must be committed before the subscriptions are confirmed. */
+  /**
+   * The serial number of the command that trims acknowledged messages from the session's queue. The subscriptions may
+   * be confirmed only after that command has committed.
+   */
   trim: number
 }
 
 /**
- * Clears the pending mark of subscriptions whose routes are added and whose retained messages are sent. Nothing waits
- * for this, so the confirmations of many sessions are batched into one log entry. If a confirmation is lost, both steps
- * are repeated at the next attach.
+ * Confirms new subscriptions of persistent sessions. A subscription is stored as pending until its route is added and
+ * its retained messages are sent, and the confirmation clears that mark. Nothing waits for it, so the confirmations of
+ * many sessions are batched into one log entry. If one is lost, both steps are repeated when the client next connects.
  *
- * A confirmation is proposed only after the entries acknowledged before it are trimmed. Those may include retained
- * messages that were skipped because newer ones had arrived. If a crash brings them back, the newer ones must be sent
- * after them.
+ * A confirmation is proposed only after the messages that the client acknowledged before it are trimmed from the queue.
+ * Those may include retained messages that were skipped because newer ones had arrived. If a crash restored them to the
+ * queue, the subscription must still be pending, so that the newer ones are sent after them.
  */
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options

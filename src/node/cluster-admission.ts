@@ -23,7 +23,7 @@ export async function waitForAdmission(
   clock: Clock,
 ): Promise<void> {
   const startedMs = clock.monotonic()
-  // A node that is not in a cluster, or whose cluster never had another member, need not wait to be accepted.
+  // Wait to be accepted only if this node belongs to a cluster that has had other members.
   while (!ranges.registered && underlay.cluster?.lonely === false) {
     const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= msMax) return

@@ -98,7 +98,8 @@ export class ClusterNode {
       statePath: join(context.dataPath, CLUSTER_FILE),
       metadata: metadataOf({ ...identity, rpc: null }),
       userData: hasUserData(),
-      // User data may have arrived since start-up, so check again before joining the older cluster.
+      // This node may discard the cluster that it bootstrapped, to join an older one, only while it has no user data.
+      // Check now, because data may have arrived since start-up.
       dissolve: async () => {
         if (hasUserData()) return false
         await setup.dissolve()

@@ -7,7 +7,7 @@ export function routeEventReporter(events: EventBus): RouteChanged {
   return ({ op, tenant, filter, receiver }, error) => {
     const client = receiver.kind === 'inbox' ? receiver.inbox : ''
     const detail = { filter, receiver: receiver.kind }
-    // This node is shutting down, and other nodes will remove its routes.
+    // Do not report a route change that failed because this node is shutting down. Other nodes will remove its routes.
     if (error instanceof BrokerError && error.code === 'CLOSED') return
     if (error !== null) {
       const failure = { ...detail, reason: eventFailureReason(error), message: error.message }

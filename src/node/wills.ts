@@ -23,7 +23,7 @@ export class Wills implements WillPublisher {
   readonly #auth: WillAuthorizer | undefined
   readonly #hlc: HybridClock
   readonly #clock: Clock
-  /** Pending route removals of ended sessions. */
+  /** Tracks the in-flight removals of subscription routes that belonged to ended sessions. */
   readonly #removals = new TaskTracker()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
@@ -47,8 +47,8 @@ export class Wills implements WillPublisher {
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
-    // The message expiry starts now, not at CONNECT [MQTT 5.0 3.1.3.2.4]. The timestamp is capped so that a late retry
-    // does not overwrite a message that the client has retained since.
+    // The will's Message Expiry Interval counts from now, not from CONNECT [MQTT 5.0 3.1.3.2.4]. Cap its timestamp, so
+    // that a retained will that is published late does not overwrite a message that the client has retained since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {

@@ -6,7 +6,7 @@ import { readAllUsage, type Usage, type UsageUpdate } from './store/usage-index.
 
 interface RangeUsage {
   total: Usage
-  /** Tenants without retained messages are omitted. */
+  /** The retained message usage of each tenant in this range. Tenants without retained messages are omitted. */
   tenants: Map<TenantId, Usage>
 }
 
@@ -27,15 +27,18 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * After a split, the original range recounts its retained messages and reports the totals later. A range whose key
-   * span is too narrow to store usage counters is not counted.
+   * Starts tracking the range that a split created. The original range recounts its retained messages and reports the
+   * totals later. It is no longer tracked if its key span has become too narrow to store usage counters.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)
     this.opened(child, reader)
   }
 
-  /** After a merge, the surviving range recounts its retained messages and reports the totals later. */
+  /**
+   * Stops tracking the right range, which a merge has absorbed. The left range recounts its retained messages and
+   * reports the new totals later.
+   */
   merged(_left: RangeDescriptor, right: RangeDescriptor): void {
     this.closed(right)
   }

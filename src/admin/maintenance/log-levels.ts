@@ -13,7 +13,7 @@ export interface LogLevelList {
 /** A log level change. A null `level` restores the configured level. */
 export interface LogLevelChange {
   level: LogLevel | null
-  /** Node name or id, or null for all nodes. */
+  /** The name or id of the node whose log level changes, or null for all nodes. */
   node: string | null
 }
 

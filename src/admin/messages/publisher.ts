@@ -15,7 +15,7 @@ const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
 
-/** The tenant rate quotas that apply to every publish. {@link RETAIN_RATES} also apply to a retained one. */
+/** The tenant rate quotas that apply to every publish. A retained publish is also subject to {@link RETAIN_RATES}. */
 const PUBLISH_RATES: readonly RateName[] = [
   'inboundMessagesPerSecond',
   'inboundBytesPerSecond',

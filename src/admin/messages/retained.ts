@@ -11,7 +11,10 @@ import type { ApiPublisher } from './publisher.ts'
 /** Maximum bytes per page of retained messages. A larger message gets a page of its own. */
 const PAGE_BYTES = 1024 * 1024
 export const PAGE_MESSAGES_MAX = 500
-/** Deleting a retained message uses no storage, so no tenant quota applies. */
+/**
+ * The limits used when deleting a retained message. They are unlimited, because a delete needs no storage and no tenant
+ * quota should block it.
+ */
 const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
 
 export interface RetainedParts {
@@ -65,7 +68,7 @@ export class RetainedAdmin {
     return { cleared: message === null ? 0 : await this.#clear(tenant, [message]) }
   }
 
-  /** Deletes one page of the messages that match the filter. */
+  /** Deletes one page of the retained messages that match the filter. */
   async clearMatching(tenant: TenantId, query: RetainedQuery): Promise<{ cleared: number; next: string | null }> {
     const { messages, next } = await this.#page(tenant, query)
     return { cleared: await this.#clear(tenant, messages), next }

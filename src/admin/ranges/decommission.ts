@@ -80,7 +80,7 @@ const ANY_KEY = new Uint8Array(1)
  */
 export class Decommissioner {
   readonly #options: DecommissionerOptions
-  /** Per node, the number of consecutive checks that found no replicas on it. */
+  /** For each node being decommissioned, the number of consecutive checks that found no replicas on it. */
   readonly #emptyChecks = new Map<string, number>()
   readonly #forgotten = new UnknownStores()
   #stopTimer: (() => void) | null = null
@@ -131,8 +131,8 @@ export class Decommissioner {
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
-    // Two concurrent decommissions may each have passed the safety check without seeing the other. Check again after
-    // the commit, when the later one sees both.
+    // Two concurrent decommissions may each have passed the safety check without seeing the other. Repeat the check
+    // once this one is committed: whichever committed later now sees both.
     await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }

@@ -32,8 +32,8 @@ export interface SubscriptionsOptions {
 }
 
 /**
- * Attempts at a subscription change. During a connect or disconnect, the stored session may briefly be marked as
- * connected although no node reports the client.
+ * Maximum attempts to change a client's subscriptions. Retries are needed because, during a connect or disconnect, the
+ * stored session may briefly be marked as connected although no node reports the client.
  */
 const ATTEMPTS = 5
 const RETRY_MS = 100
@@ -114,7 +114,8 @@ export class SessionSubscriptions {
 
   /**
    * Runs an operation on the client's node if the client is connected, otherwise on its persistent session.
-   * @param online its `result` is null if no responding node has the client
+   * @param online runs the operation for a connected client; its `result` is null if no node that responded has the
+   * client
    */
   async #onlineOrOffline<Result>(
     tenant: TenantId,
@@ -131,7 +132,8 @@ export class SessionSubscriptions {
       try {
         if (head.connection === null) return await offline(head)
       } catch (error) {
-        // CONFLICT means that the client has reconnected, so retry on its node.
+        // A CONFLICT from the stored session means that the client has reconnected meanwhile. Retry the operation on
+        // the node that it is now connected to.
         if (!(error instanceof BrokerError && error.code === 'CONFLICT')) throw error
       }
       if (left === 0 || silent.length > 0) {

@@ -131,7 +131,10 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
   return { tenants: tenants.slice(0, limit), next: tenants[limit - 1]!.tenant }
 }
 
-/** Returns the smallest last key among the pages that have a successor, or null if none has one. */
+/**
+ * Returns the key at which a merged page must end: the smallest last key among the source pages that have more results
+ * after them. Returns null if no source has more.
+ */
 function earliest(ends: readonly (string | null)[]): string | null {
   return ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null
 }

@@ -9,7 +9,7 @@ import { type Key, KeySet, type KeySource } from './keys.ts'
 export interface RemoteKeysOptions {
   clock: Clock
   logger: Logger
-  /** Notified of every key set that is fetched. */
+  /** The tracker of valid signing keys. It is given every JWT key set that is fetched. */
   signers: SigningKeys
   /** Fetches the key set as text. */
   fetch: () => Promise<string>
@@ -61,7 +61,7 @@ export class RemoteKeys implements KeySource {
     this.#cancel()
   }
 
-  /** Delays the next fetch, for a `Retry-After` header. */
+  /** Delays the next fetch of the JWT key set, as requested by the endpoint's `Retry-After` header. */
   postpone(delayMs: number): void {
     this.#notBeforeMs = Math.max(this.#notBeforeMs, this.#options.clock.monotonic() + delayMs)
   }
@@ -78,8 +78,8 @@ export class RemoteKeys implements KeySource {
     if (known.length > 0) return known
     await this.#fetch()
     const fetched = await this.#keys.keysFor(header)
-    // The token may be signed by a new key that could not be fetched. This error does not open the circuit breaker for
-    // other clients.
+    // The token may be signed by a new key that could not be fetched. Throw an error type that the auth plugin's
+    // circuit breaker ignores, so that other clients can still log in.
     if (fetched.length === 0 && this.#lastFetchFailed) {
       throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
     }

@@ -19,7 +19,7 @@ export interface ClientFlags extends NodeFlags, TlsFlags {
   /** Broker URL. Default: the local node. */
   url?: string
   user?: string
-  /** True means that the user is prompted for it. */
+  /** The MQTT password, or `true` to prompt the user for it. */
   password?: string | true
   passwordFile?: string
   tenant?: string
@@ -32,7 +32,10 @@ export interface ClientFlags extends NodeFlags, TlsFlags {
   willRetain?: boolean
 }
 
-/** @param take receives the messages; by default they are acknowledged and discarded */
+/**
+ * Connects an MQTT client to the broker that the command line flags select.
+ * @param take receives incoming messages; by default they are acknowledged and discarded
+ */
 export async function connectClient(flags: ClientFlags, take: OnPublish = () => true): Promise<MqttClient> {
   if (flags.session !== undefined && flags.id === undefined) {
     throw new CommandError(EXIT.usage, '--session requires --id, because a session is identified by its client id')
@@ -60,7 +63,8 @@ async function localAddress(flags: ClientFlags): Promise<string> {
   const address = await apiRequestTo<{ listeners: ListenerInfo[] }>(target, request).then(
     ({ listeners }) => addressOf(listeners),
     (error) => {
-      // Listing the listeners may require an API token, which an MQTT client should not need.
+      // Fall back to the default MQTT URL if the listeners cannot be listed. Listing them may require an API token,
+      // which the user of an MQTT client command should not need.
       if (target.defaultMqttUrl === undefined) throw error
       return target.defaultMqttUrl
     },

@@ -145,14 +145,14 @@ function announce(node: RunningNode, config: Config, facts: StartFacts): void {
 }
 
 /**
- * Returns the reasons why the node has not joined a cluster yet. Other causes of unreadiness clear quickly on their
- * own.
+ * Returns the reasons why the node has not joined a cluster yet. It omits the other reasons for not being ready,
+ * because those clear quickly on their own.
  */
 function waitsFor(node: RunningNode): { message: string }[] {
   return node.health().reasons.filter(({ part }) => part === 'cluster')
 }
 
-/** Prints the `ready` line once the node has joined a cluster. */
+/** Prints the log line that announces the node as ready, once the node has joined a cluster. */
 function announceReady(node: RunningNode, config: Config, { log, startedMs }: StartFacts): void {
   const timer = setInterval(async () => {
     if (waitsFor(node).length > 0) return

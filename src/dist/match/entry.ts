@@ -13,7 +13,7 @@ const GROUP_BYTES = 150
 const MEMBER_BYTES = 80
 const PLUGIN_BYTES = 80
 
-/** Shared empty arrays. They save allocations, because most entries match nothing. */
+/** Empty arrays that all cached topics share. They save allocations, because most topics match no subscription. */
 const NO_IDS: number[] = []
 const NO_NODES: MatchedNode[] = []
 const NO_INBOXES: MatchedInbox[] = []
@@ -48,7 +48,10 @@ export class CachedTopic implements TopicEntry {
     this.bytes = ENTRY_BYTES + topic.length
   }
 
-  /** Drops the receivers, so that a connection that still holds this stale entry does not keep them in memory. */
+  /**
+   * Clears the receiver lists of a stale cache entry. A connection may still reference the entry, and would otherwise
+   * keep those lists in memory.
+   */
   empty(): void {
     this.nodes = NO_NODES
     this.inboxes = NO_INBOXES
@@ -95,7 +98,10 @@ class RouteMerger {
   readonly plugins: MatchedPlugin[] = []
   bytes = 0
   readonly #routes: RouteLists
-  /** Inboxes matched by earlier filters, or null until there are any. An inbox occurs at most once per filter. */
+  /**
+   * The inboxes that earlier filters matched, by name, used to merge an inbox's overlapping subscriptions. It stays
+   * null until a later filter needs it, because one filter never lists an inbox twice.
+   */
   #byInbox: Map<string, MergedInbox> | null = null
 
   constructor(routes: RouteLists) {

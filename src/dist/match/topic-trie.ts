@@ -17,8 +17,8 @@ const CHILDREN = 9
 const STRIDE = 10
 
 /**
- * Fields of a record that lists the "peers" in a trie: the nodes under one root that have the same topic level at the
- * same depth.
+ * Field offsets of a peer list record. A peer list links all nodes of one tenant's topic trie that have the same level
+ * text at the same depth.
  */
 const PEERS_ROOT = 0
 const PEERS_DEPTH = 1
@@ -50,14 +50,14 @@ const HASH = 0x23
 const PLUS = 0x2b
 
 /**
- * A set of topics that is searched by filter, the inverse of the route trie. It finds the cached topics that a route
+ * A trie of topics that is searched by filter, the inverse of the route trie. It finds the cached topics that a route
  * change affects.
  *
- * Each topic is a path of levels with a terminal node. At a `+`, the search walks either the children or the peers,
- * whichever are fewer. Peers are all nodes that have one of the filter's later literal levels at the right depth. So
- * `a/+/b` costs the smaller of "children of a" and "b at depth 2", and a filter with a literal that occurs nowhere
- * costs nothing. Clients control both topics and filters, so a search that visits many nodes and finds few topics is
- * aborted.
+ * Each topic is a path of levels that ends in a terminal node. At a `+`, the search has two options and takes the one
+ * with fewer nodes: visit the current node's children, or visit all nodes that equal a later literal level of the
+ * filter at that literal's depth (called peers). So `a/+/b` costs the smaller of "children of a" and "nodes named b at
+ * depth 2", and a filter with a literal that occurs in no topic costs nothing. Clients control both topics and
+ * filters, so a search that visits many nodes and finds few topics is aborted.
  */
 export class TopicTrie {
   readonly #levels: Interner
@@ -70,11 +70,11 @@ export class TopicTrie {
     peersHash(this.#peers.get(id, PEERS_ROOT), this.#peers.get(id, PEERS_DEPTH), this.#peers.get(id, PEERS_LEVEL)),
   )
   readonly #buffer = new LevelBuffer()
-  /** Pairs of (node, depth) that remain to be visited. */
+  /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * For each level of the filter being searched: the list of trie nodes for the rarest literal level from there on (0
-   * if only wildcards follow), and that literal's depth.
+   * Two numbers for each level of the filter being searched. They describe the literal, at or after that level, that
+   * has the fewest trie nodes: the id of the list of those nodes (0 if only wildcards follow), and the literal's depth.
    */
   readonly #rarest: number[] = []
   /** Number of nodes visited by the current search. */
@@ -170,8 +170,9 @@ export class TopicTrie {
   }
 
   /**
-   * Marks the wildcards and finds the rarest literal from each level on. Returns false if a literal of the filter
-   * occurs in no topic.
+   * Prepares a search: assigns the wildcard ids to the filter's `+` and `#` levels, and finds for each level the rarest
+   * literal at or after it. Returns false if a literal of the filter occurs in no topic, in which case nothing can
+   * match.
    */
   #prepare(root: number, filter: string, count: number): boolean {
     const { ids, starts } = this.#buffer
@@ -199,7 +200,7 @@ export class TopicTrie {
     return true
   }
 
-  /** Appends the names of all topics below the node. */
+  /** Appends to `names` the numeric names of all topics below this trie node. */
   #collect(node: number, depth: number, names: number[]): void {
     const nodes = this.#nodes
     const stack = this.#stack
@@ -218,8 +219,8 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search past a `+` wildcard: either down through the node's children, or up from all nodes that
-   * match the filter's rarest later literal level.
+   * Continues the trie search at a `+` wildcard, by whichever way visits fewer nodes. It either visits all children of
+   * `node`, or starts at the nodes that equal the filter's rarest later literal and checks their ancestors.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
@@ -235,8 +236,8 @@ export class TopicTrie {
   }
 
   /**
-   * Queues for the search each node of the list `peers` (at `peerDepth`) whose path up to `node` (at `depth`) matches
-   * the filter.
+   * Continues the search from `node` (at `depth`) by way of the list `peers`, whose nodes are at `peerDepth`. It pushes
+   * each of those nodes that descends from `node` along a path that matches the filter.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

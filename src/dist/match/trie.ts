@@ -45,13 +45,16 @@ export class RouteTrie {
   readonly #roots = new Map<TenantId, number>()
   readonly #tenants = new Map<number, TenantId>()
   #filters = 0
-  /** Pairs of (node, depth) that remain to be visited. */
+  /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   #stack = new Int32Array(256)
-  /** The route lists found by the last {@link match}. */
+  /** The ids of the route lists whose filters matched in the last call of {@link match}. */
   matched = new Int32Array(64)
   readonly #buffer = new LevelBuffer()
 
-  /** @param levels shared with the cache, so that a topic is split into levels only once */
+  /**
+   * @param levels the interner of topic levels; the match cache shares it, so that a topic is split into levels only
+   * once
+   */
   constructor(levels: Interner, seed: number) {
     this.#levels = levels
     this.routes = new RouteLists(seed)
@@ -61,7 +64,7 @@ export class RouteTrie {
     return this.#filters
   }
 
-  /** Memory in bytes, excluding the interned levels. */
+  /** The memory that the route trie uses, in bytes, excluding the interned strings of its filter levels. */
   get bytes(): number {
     return this.#nodes.bytes + this.#index.bytes + this.routes.bytes
   }
@@ -97,7 +100,7 @@ export class RouteTrie {
     this.#prune(list >>> 1)
   }
 
-  /** Returns the first route of a list, or 0 if it is empty. */
+  /** Returns the id of the first route in a filter's route list, or 0 if the list is empty. */
   head(list: number): number {
     return this.#head(list)
   }
@@ -124,7 +127,8 @@ export class RouteTrie {
   }
 
   /**
-   * Stores every route list whose filter matches the topic in {@link matched}, and returns their count.
+   * Finds all filters that match the topic, stores the ids of their route lists in {@link matched}, and returns their
+   * count.
    *
    * @param levels the topic's level ids, from `Interner.levelsOf`
    */

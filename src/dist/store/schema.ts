@@ -44,7 +44,7 @@ export function tenantEnd(tenant: TenantId): Uint8Array {
   return Buffer.from(`${tenant}\x01`)
 }
 
-/** The smallest key after `key`. */
+/** Returns the smallest possible key that sorts after `key`, which is `key` plus a zero byte. */
 export function keyAfter(key: Uint8Array): Uint8Array {
   const after = new Uint8Array(key.length + 1)
   after.set(key)

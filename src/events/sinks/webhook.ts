@@ -11,7 +11,7 @@ import type { SinkOptions } from './options.ts'
 
 const DEADLINE_MS = 10_000
 const RESPONSE_BYTES_MAX = 64 * 1024
-/** The retry delay, which doubles after each failure. */
+/** Bounds of the delay before a failed webhook request is retried. The delay doubles after each failure. */
 const PAUSE_MS_MIN = 500
 const PAUSE_MS_MAX = 30_000
 
@@ -136,7 +136,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
       return true
     } catch (error) {
       this.#failures++
-      // Log only when the failure count is a power of two.
+      // To keep a long outage from flooding the log, log only the 1st, 2nd, 4th, 8th, ... failure.
       if ((this.#failures & (this.#failures - 1)) === 0) {
         const problem = errorMessage(error)
         const detail = { sink: this.name, problem, waiting: this.#left }

@@ -34,8 +34,8 @@ const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting:
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
 /**
- * Subscription options that leave a message unchanged. They are stored for clean-session members, whose real options
- * are applied on the member's node.
+ * Placeholder subscription options that do not alter a message's QoS or flags. A shared group stores them for members
+ * with a clean session, because each such member's node applies its real options.
  */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
@@ -112,8 +112,8 @@ function endGroup(txn: InboxTxn, { inbox, queue }: GroupContext): number {
 }
 
 /**
- * Opens or reopens a member's feed. Returns the entries that are already assigned to the member, and starts assigning
- * new ones.
+ * Opens or reopens the feed through which a shared group's member receives messages. Returns the queue entries that are
+ * already assigned to the member, and starts assigning new ones to it.
  */
 export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'conflict'
@@ -175,7 +175,10 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   return doneOrEnded(assignOrEnd(txn, found.opened))
 }
 
-/** Binds an entry to a packet id before it is sent, or records its PUBREC. */
+/**
+ * Records the packet id of a shared group's queue entry before the entry is sent to a member, or records that the
+ * member has sent its PUBREC.
+ */
 export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bind' }>): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
@@ -212,7 +215,10 @@ function assignedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember,
   return forMember(decodeEntry(each.sequence, each.packetId, each.packetId > 0, value), member)
 }
 
-/** Deletes a fully acknowledged entry. Does nothing if the entry is not assigned to this member. */
+/**
+ * Deletes an entry from a shared group's queue once the member has fully acknowledged it. Does nothing if the entry is
+ * not assigned to this member.
+ */
 function endEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): void {
   const key = assignedKey(opened, member, sequence)
   if (txn.get(key) === undefined) return

@@ -59,7 +59,7 @@ export type SubscriptionCheck = (
   damage: (reason: string) => void,
 ) => void
 
-/** Everything read from one inbox. Missing records are null. */
+/** All records that offline verification has read from one inbox. Missing records are null. */
 interface InboxRecords {
   start: Buffer
   session: Session | null
@@ -77,7 +77,7 @@ interface InboxRecords {
   /** Number of assigned entries, by member. */
   assigned: Map<string, number>
   returned: number
-  /** The incarnations that occur in the inbox's keys. */
+  /** The session incarnations that occur in this inbox's storage keys. */
   incarnations: Set<number>
 }
 
@@ -101,7 +101,10 @@ class Verifier {
   readonly #boundary: Bounds
   readonly #report: VerifyReport
   readonly #checkSubscription: SubscriptionCheck
-  /** Inboxes below this key are in the time index. Null means all, and undefined means that the range has no index. */
+  /**
+   * How far the range's time index has been built: it covers the inboxes below this key. Null if it covers all inboxes,
+   * and undefined if the range has no time index.
+   */
   #covered: Uint8Array | null | undefined
   #records: InboxRecords | null = null
 
@@ -152,7 +155,10 @@ class Verifier {
     report.count(tenant, 'queuedBytes', records.entryBytes)
   }
 
-  /** Checks a key of the range's metadata. Stale timers are not corruption, because they have no effect. */
+  /**
+   * Checks a key of one of the range's indexes, such as the time index. A leftover timer in that index is not reported
+   * as corruption, because it has no effect when it fires.
+   */
   #visitIndex(key: Buffer, value: Uint8Array): void {
     const { start } = this.#boundary
     if (compareBytes(key, timerHeadKey(start)) === 0) {
@@ -166,7 +172,7 @@ class Verifier {
       return
     }
     const prefix = timersStart(start)
-    demand(key.subarray(0, prefix.length).equals(prefix), 'A time index is not at the start of its range')
+    demand(key.subarray(0, prefix.length).equals(prefix), "A time index key does not begin with its range's start key")
     const timer = readTimer(key, prefix)
     demand(value.length === 0, 'A timer has an unexpected value')
     parseStart(timer.start)

@@ -10,8 +10,7 @@ export interface DecommissionPlan {
   /** The reasons why the store cannot be decommissioned, one sentence each. Empty if it can. */
   refused: readonly string[]
   /**
-   * Dead stores that some range needs in order to regain its quorum. The decommissioning is allowed once they are
-   * restarted.
+   * The dead stores that must be restarted so that a range regains its quorum. The decommission is refused until then.
    */
   restart: readonly string[]
   /** Warnings about how fault tolerance will be lower after the store is decommissioned. */
@@ -21,7 +20,7 @@ export interface DecommissionPlan {
   leaders: number
   /** True once the store has no replicas left, so that the node can be removed. */
   done: boolean
-  /** The remaining replicas, and what each is waiting for. */
+  /** The replicas still on the store, each with the reason why it has not moved yet. */
   remaining: readonly { range: string; role: 'voter' | 'learner'; leads: boolean; waits: string }[]
 }
 

@@ -41,7 +41,7 @@ export type Received = (tag: number) => void
 export interface CallOptions {
   /**
    * The call's timeout in ms (default 10,000). When it expires, the call fails together with all later calls to the
-   * same range. While the range is still responding to earlier calls, the timeout is extended by twice the default.
+   * same range. If the range is still responding to earlier calls, the call gets up to 20 s more.
    */
   deadlineMs?: number
 }

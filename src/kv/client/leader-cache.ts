@@ -31,7 +31,10 @@ export class LeaderCache {
   }
 }
 
-/** Whether an error suggests trying another replica, as opposed to being a real leader's rejection of the request. */
+/**
+ * Whether a request that failed with this error should be tried on another replica. False if the error shows that the
+ * range's actual leader rejected the request.
+ */
 export function suggestsWrongLeader({ code }: BrokerError): boolean {
   return code !== 'OVERLOADED' && code !== 'EPOCH_MISMATCH' && code !== 'SEQUENCE_GAP' && ERRORS[code].retry !== 'never'
 }

@@ -12,19 +12,19 @@ import type { Run } from '../range/entry.ts'
 export interface RangeTransport<Command, Response, Query, QueryResult> {
   propose(store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void
   query(store: string, request: QueryRequest<Query>, answer: QueryCallback<QueryResult>): void
-  /** The local store's id; absent if there are no other stores. */
+  /** The id of this node's store. Absent if there are no other stores. */
   readonly here?: string
   /** Returns all ranges of the service that this node knows. The result may be stale. */
   knownRanges(): readonly RangeDescriptor[]
   /** Returns false if no quorum of the range's voters appears to be reachable. If omitted, a quorum is assumed. */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
-   * Called when commands for the range have timed out. Discards any that are delayed in transit, so that they cannot
-   * arrive after their callers' later commands, possibly sent from another node. Omit it if the transport cannot delay
-   * commands.
+   * Called when commands for the range have timed out, to discard any that are still in transit. Otherwise they could
+   * be applied after newer commands from the same caller, which may by then be on another node. A transport that never
+   * delays commands can omit this.
    */
   abandon?(range: RangeDescriptor): void
-  /** Schedules `flush` so that the commands of one loop iteration are sent together. */
+  /** Schedules `flush` so that the commands submitted in one event loop iteration are sent together. */
   schedule(flush: () => void): void
 }
 
@@ -41,7 +41,7 @@ export function refusesGrowth({ code, hint }: BrokerError): boolean {
 
 export interface CommandBatch<Command> {
   range: string
-  /** The boundary version that the client used for routing. */
+  /** The version of the range's key boundaries that the client assumed when it routed these commands. */
   epochVersion: number
   run: Run
   /** The routing key of each command in the batch. */

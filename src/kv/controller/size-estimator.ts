@@ -11,7 +11,7 @@ export interface RangeSize {
 
 interface Scan {
   descriptor: RangeDescriptor
-  /** The key at which the scan continues. */
+  /** The key at which the next time slice of the range size scan starts. */
   from: Uint8Array | undefined
   bytes: number
   /**
@@ -22,8 +22,8 @@ interface Scan {
 }
 
 /**
- * Ranges are scanned only if their column family is larger than this. Below it, the family's size is used for each
- * range.
+ * A range is scanned to measure its size only if its column family has at least this many bytes. Otherwise the size of
+ * the whole family serves as the estimate for each of its ranges.
  */
 const SCAN_BYTES_MIN = 64 * 2 ** 20
 /** How long a range's measured size is cached. */
@@ -57,14 +57,19 @@ export class SizeEstimator {
   #stopTimer: (() => void) | null = null
   #stopped = false
 
-  /** @param cutNear returns a valid split key near the given key, or null */
+  /**
+   * @param cutNear returns a key near the given key at which the service allows a range split, or null if it has none
+   */
   constructor(engine: Engine, clock: Clock, cutNear: (service: ServiceName, key: Uint8Array) => Uint8Array | null) {
     this.#engine = engine
     this.#clock = clock
     this.#cutNear = cutNear
   }
 
-  /** Returns the current estimate, and schedules a scan if it is missing or stale. */
+  /**
+   * Returns the estimated size and middle key of a range. Schedules a scan of the range if the estimate is missing or
+   * stale.
+   */
   of(descriptor: RangeDescriptor): RangeSize {
     const { id, service, epoch } = descriptor
     const bytes = this.#bytesOf(service)

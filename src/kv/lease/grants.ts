@@ -8,7 +8,10 @@ interface Grant {
   endMs: number
 }
 
-/** Maximum grants tracked per holder. A holder renews only a few times within one lease period. */
+/**
+ * Maximum leases that the leader tracks per holder. This is ample, because a holder renews only a few times within one
+ * lease period.
+ */
 const GRANTS_MAX = 16
 
 /**
@@ -20,7 +23,10 @@ const GRANTS_MAX = 16
  */
 export class LeaseGrants {
   readonly options: LeaseOptions
-  /** The time up to which earlier leaders, or the leader of a merged range, may have granted leases. */
+  /**
+   * The latest time at which another leader may have granted a lease: an earlier leader of this range, or the leader of
+   * a range that was merged into it.
+   */
   #othersMs: number
   readonly #byHolder = new Map<string, Grant[]>()
   #confirmedMs = Number.NEGATIVE_INFINITY
@@ -50,8 +56,9 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this when the clock may have stalled. Heartbeats sent up to `nowMs` no longer count, even if they are
-   * acknowledged later. Existing leases appear to last longer than they really do, which is safe for the leader.
+   * Call this when the leader's clock may have stalled. Heartbeats sent up to `nowMs` can then no longer justify a new
+   * lease, even if they are acknowledged later. Existing leases need no correction: the leader merely waits longer than
+   * necessary for them to expire.
    */
   clockStalled(nowMs: number): void {
     this.#confirmedMs = Number.NEGATIVE_INFINITY
@@ -69,8 +76,8 @@ export class LeaseGrants {
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // Drop the holder's earlier leases that the new lease supersedes: those that expire no later and are valid from no
-    // lower log index.
+    // Drop each earlier lease of this holder that the new lease makes redundant: one that expires no later than the new
+    // lease, and requires the same or a higher applied log index.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs
@@ -82,8 +89,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Returns the lowest log index from which one of the holder's unexpired leases is valid, or Infinity if the holder
-   * has no lease.
+   * Each lease becomes valid once its holder has applied a certain log index. Returns the lowest such index among the
+   * holder's unexpired leases, or Infinity if it has none.
    */
   countsFrom(holder: string, nowMs: number): number {
     return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
@@ -95,14 +102,20 @@ export class LeaseGrants {
     return ends.length === 0 ? null : Math.max(...ends)
   }
 
-  /** Returns the next time at which a lease or the wait for earlier leaders' leases ends, or null if there is none. */
+  /**
+   * Returns the earliest time at which either a granted lease expires or the leases of earlier leaders are certain to
+   * have expired. Returns null if neither is pending.
+   */
   nextMs(nowMs: number): number | null {
     const ends = this.holders(nowMs).flatMap((holder) => this.#unexpired(holder, nowMs).map(({ endMs }) => endMs))
     if (this.mayHaveEarlierLeases(nowMs)) ends.push(this.oldEndMs)
     return ends.length === 0 ? null : Math.min(...ends)
   }
 
-  /** True while leases granted by an earlier leader, or by a merged range, may still be valid. */
+  /**
+   * True while leases may still be valid that were granted by an earlier leader of this range, or by the leader of a
+   * range that was merged into it.
+   */
   mayHaveEarlierLeases(nowMs: number): boolean {
     return nowMs < this.oldEndMs
   }
@@ -119,7 +132,7 @@ export class LeaseGrants {
     this.#othersMs = Math.max(this.#othersMs, nowMs)
   }
 
-  /** Returns a holder's unexpired leases, and discards its expired ones to keep the list short. */
+  /** Returns the unexpired leases of one lease holder, and discards its expired ones to keep the list short. */
   #unexpired(holder: string, nowMs: number): Grant[] {
     const grants = this.#byHolder.get(holder)
     if (grants === undefined) return []

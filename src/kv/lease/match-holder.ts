@@ -47,8 +47,8 @@ export class MatchHolder {
   }
 
   /**
-   * Records the applied index. Returns a report for the leader, or null if this replica has no lease that the leader
-   * waits for.
+   * Records the log index that this replica has applied. Returns a message that reports the index to the leader, or
+   * null if this replica has no valid or pending match lease, because the leader waits only for lease holders.
    */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)

@@ -26,7 +26,7 @@ interface RangeLease {
   version: number
   /** When the lease expires. */
   untilMs: number
-  /** True if open client connections may depend on this lease, and so must be closed when it expires. */
+  /** True if open client connections may depend on this lease. They must be closed when it expires. */
   open: boolean
 }
 
@@ -148,7 +148,8 @@ export class NodeHolder {
   }
 
   /**
-   * Call this when a range reports that this incarnation is fenced. Returns the ranges whose connections must close.
+   * Call this when a range reports that it has fenced this incarnation of the node. Returns the ids of the ranges whose
+   * sessions must be disconnected.
    */
   fence(incarnation: number): string[] {
     if (incarnation !== this.#incarnation || this.#state === 'fenced') return []
@@ -188,8 +189,9 @@ export class NodeHolder {
   }
 
   /**
-   * Until when the connections of this range's sessions may be read and written. From then until the lease ends they stay
-   * open but suspended, because the leader may fence this node early: see `takeover.ts`.
+   * Returns the time until which this node may read from and write to the connections of the range's sessions. From
+   * then until the lease expires, the connections stay open but suspended, because the range's leader may fence this
+   * node early (see `takeover.ts`).
    */
   activeUntilMs(range: string): number {
     const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY

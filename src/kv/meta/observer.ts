@@ -18,7 +18,10 @@ export class MetaObserver implements RangeObserver<MetaChange> {
     return this.#state
   }
 
-  /** Replays the current state to `listener`, then reports each change. Returns a function that unsubscribes. */
+  /**
+   * Sends the current cluster metadata to `listener` as a series of changes, then reports each new change. Returns a
+   * function that unsubscribes.
+   */
   watch(listener: MetaListener): () => void {
     for (const change of this.#state.changes()) listener(change, this.#state)
     this.#listeners.add(listener)

@@ -6,7 +6,7 @@ export class MetaState {
   revision = 0
   cluster: ClusterRecord | null = null
   readonly origins = new Map<string, Origin>()
-  /** Settings by section and name. */
+  /** The settings stored in the cluster metadata, by section and then by name. */
   readonly settings = new Map<string, Map<string, Setting>>()
   readonly gates = new Set<string>()
   readonly members = new Map<string, MetaMember>()
@@ -47,7 +47,10 @@ export class MetaState {
     return this.gates.has(gate)
   }
 
-  /** True if this incarnation is fenced or superseded, or its node was decommissioned. */
+  /**
+   * True if the cluster no longer accepts this incarnation of a node: it was fenced, a newer incarnation has
+   * registered, or the node was decommissioned.
+   */
   isFenced(host: string, incarnation: number): boolean {
     if (this.gone.has(host)) return true
     const member = this.members.get(host)
@@ -93,8 +96,8 @@ export function difference(before: MetaState, after: MetaState): MetaChange[] {
 }
 
 /**
- * Returns a string that is equal for equal metadata changes. A setting is identified by its version, so its value need
- * not be compared.
+ * Returns a string that identifies a change to the cluster metadata, so that two changes can be compared. For a setting
+ * it includes the version but not the value, because the version determines the value.
  */
 function identity(change: MetaChange): string {
   switch (change.type) {

@@ -27,8 +27,8 @@ export class ElectionTimer {
   }
 
   /**
-   * Resets the timer for a campaign. If the leader is suspected, the timeout stays short, so that a failed election is
-   * retried soon.
+   * Resets the election timer when this replica starts a campaign. If the leader is suspected to have failed, the
+   * timeout stays short, so that a failed election is retried soon.
    */
   campaign(): void {
     const suspected = this.#suspected

@@ -3,12 +3,12 @@ import type { Bounds, Cursor, Write } from '../engine/engine.ts'
 import type { Reader } from './coprocessor.ts'
 
 /**
- * A reader that caches the first key of a queue-like index, such as the time index of scheduled commands.
+ * A storage reader that caches the first key of a queue-like index, such as the time index of scheduled commands.
  *
  * The engine keeps a tombstone for each deleted key until compaction, and a cursor must skip them all: after 10,000
- * cancelled session expiries, finding the first key took 10 ms. So a cursor with the same start key resumes at the
- * previous head, or at an earlier key {@link wrote written} since. While the head key exists, it is returned without
- * opening an engine cursor, because under load each range is polled 50 times a second.
+ * cancelled session expiries, finding the first key took 10 ms. To avoid that, a repeated scan starts at the first key
+ * that the previous scan found, or at an earlier key if one was {@link wrote written} since. While that key still
+ * exists, it is returned without opening an engine cursor, because under load each range is polled 50 times a second.
  */
 export class HeadCachedReader implements Reader {
   readonly below: Reader
@@ -27,8 +27,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Opens a cursor that uses the cached first key. The cursor sees new writes until it moves past that key, so use it
-   * only within one event loop iteration.
+   * Opens a cursor that starts from the cached first key. It is not a snapshot until it moves past that key, so it
+   * could see later writes. Use it only within one event loop iteration.
    */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds
@@ -69,7 +69,10 @@ export class HeadCachedReader implements Reader {
     this.#headExists = false
   }
 
-  /** Returns the cached first key before `end`: null if there is none, undefined if unknown. */
+  /**
+   * Returns the first key of the index before `end`, according to the cache. Returns null if there is no such key, and
+   * undefined if the cache cannot tell.
+   */
   #known(end: Uint8Array): Uint8Array | null | undefined {
     if (this.#head === undefined) return undefined
     if (compareBytes(this.#head, end) >= 0) return null
@@ -80,7 +83,10 @@ export class HeadCachedReader implements Reader {
 interface HeadCursorOptions {
   known: Uint8Array | null | undefined
   open(): Cursor
-  /** Reports the first key found by {@link Cursor.next}, or null if there is none. */
+  /**
+   * Called with the first key that {@link Cursor.next} finds, or null if there is none, so that the reader can cache
+   * it.
+   */
   found(key: Uint8Array | null): void
 }
 

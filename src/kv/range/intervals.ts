@@ -1,7 +1,7 @@
 /** A closed interval of integers. */
 export type Interval = readonly [from: number, to: number]
 
-/** Sorted, non-overlapping intervals. */
+/** A set of integers, as sorted, non-overlapping intervals. */
 export type Intervals = readonly Interval[]
 
 export const NO_INTERVALS: Intervals = []

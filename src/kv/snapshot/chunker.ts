@@ -8,8 +8,8 @@ import type { SnapshotLimits } from './contract.ts'
  */
 export interface Pair {
   /**
-   * Where the pair is stored: `data` is the service's column family, and `record` is the range's metadata in the column
-   * family `meta`.
+   * The kind of a snapshot's key-value pair. `data` is service data, stored in the service's column family. `record` is
+   * range metadata, stored in the column family `meta`.
    */
   of: 'data' | 'record'
   key: Uint8Array
@@ -26,13 +26,16 @@ export class Packer {
   #part = 0
   #at = 0
 
-  /** @param next returns the next pair, which is valid until the following call */
+  /**
+   * @param next returns the snapshot's next key-value pair, or null at the end; a pair is valid only until the
+   * following call
+   */
   constructor(next: () => Pair | null, chunkBytes: number) {
     this.#next = next
     this.#chunkBytes = chunkBytes
   }
 
-  /** Returns the next chunk, or null at the end. */
+  /** Returns the next chunk of the snapshot, or null once all key-value pairs have been packed. */
   chunk(): Uint8Array | null {
     const chunk = new Uint8Array(this.#chunkBytes)
     let filled = 0

@@ -45,7 +45,10 @@ export function decodeSnapshotMessage(frame: Uint8Array): SnapshotMessage {
   return message
 }
 
-/** Returns the checksum of the encoded offer, which seeds the stream's running checksum. */
+/**
+ * Returns the checksum of the offer, the first message of a snapshot stream. It is the initial value of the stream's
+ * running checksum.
+ */
 export function checksumOfOffer(offer: SnapshotOffer, checksum: Checksum): number {
   return checksum(encodeSnapshotMessage(offer), 0)
 }
@@ -108,7 +111,8 @@ function readBody(cursor: BinaryReader, kind: number, stream: number): SnapshotM
       const chunks = cursor.varint()
       const checksum = cursor.varint()
       const count = cursor.varint()
-      if (count > LAST_RECORDS_MAX) throw cursor.malformed(`too many final records: ${count}`)
+      if (count > LAST_RECORDS_MAX)
+        throw cursor.malformed(`the end message of the snapshot has too many final records: ${count}`)
       const last = Array.from({ length: count }, () => ({ key: cursor.bytes(), value: cursor.bytes() }))
       return { type: 'end', stream, chunks, checksum, last }
     }

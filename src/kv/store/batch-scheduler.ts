@@ -39,7 +39,10 @@ export class BatchScheduler {
   readonly #meter = new BatchMeter()
   /** Whether the next write batch is ready and waits only for the batch in flight to complete. */
   #due = false
-  /** Deadline for writing a batch that holds only deferrable writes; 0 if there is none. */
+  /**
+   * The monotonic time by which the collected batch must be written, if it holds only writes that may be deferred. 0 if
+   * no such deadline is set.
+   */
   #lazyMs = 0
   #stopTimer: (() => void) | null = null
   #timerMs = 0
@@ -99,8 +102,8 @@ export class BatchScheduler {
   }
 
   /**
-   * Schedules the store loop iteration that starts the next write batch. `others` is true if some replicas have work
-   * that is not in the batch yet.
+   * Schedules the store loop iteration that starts the next write batch.
+   * @param others true if some replicas still have writes to add to that batch
    */
   plan(others: boolean): void {
     const pending = hasWrites(this.writeBatch) && !this.#due

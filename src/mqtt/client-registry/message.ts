@@ -6,7 +6,10 @@ import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
  */
 export type ClientMessage =
   // The following messages go from a connection's node (the claimant) to the node that owns its client id.
-  /** Registers a connection. `fresh` is true if its CONNECT is waiting for the response. */
+  /**
+   * Claims the client id `key` for a connection. `fresh` is true for a new connection whose CONNECT is still waiting
+   * for the outcome.
+   */
   | { type: 'claim'; key: string; time: number; fresh: boolean }
   /** Unregisters a client id because its connection has closed. */
   | { type: 'withdraw'; key: string; time: number }
@@ -22,7 +25,10 @@ export type ClientMessage =
   | { type: 'granted'; key: string; time: number }
   /** A later CONNECT has taken over, so the connection must be closed. */
   | { type: 'close'; key: string; time: number }
-  /** An earlier connection has a later timestamp, because the clocks differ. Claim again with a time after `by`. */
+  /**
+   * An earlier connection with this client id has a later timestamp, because the nodes' clocks differ. The receiver
+   * must claim the client id again, with a timestamp later than `by`.
+   */
   | { type: 'behind'; key: string; time: number; by: number }
   /**
    * The checksum of a node's client id claims does not match the owner's records, so the node must send all of them

@@ -19,11 +19,17 @@ export const TICK_MS = 100
 
 /** The client registry's decisions about local connections, which its driver must carry out. */
 export interface RegistryOutcomes<Token> {
-  /** Claims whose CONNECT may be accepted. */
+  /** Connections that have won their client id, so that their CONNECT may be accepted. */
   granted: Token[]
-  /** Claims whose CONNECT must be refused, because a later one won. The driver must release them. */
+  /**
+   * Connections whose CONNECT must be refused, because a later CONNECT won the client id. The driver must then release
+   * their claims on the id.
+   */
   refused: Token[]
-  /** Claims whose connection must be closed with 0x8E, and released once the session is detached. */
+  /**
+   * Connections that must be closed with 0x8E (session taken over). The driver releases each one's claim on its client
+   * id once the session is detached.
+   */
   evicted: Token[]
 }
 

@@ -21,7 +21,7 @@ const RETAIN_AS_PUBLISHED = 0x08
 const RETAIN_HANDLING = 0x30
 const RESERVED = 0xc0
 const RESERVED_3 = 0xfc
-/** 3.x SUBACK: the subscription failed. */
+/** The return code of an MQTT 3.x SUBACK for a failed subscription. */
 const FAILURE = 0x80
 
 export function decodeSubscribe(reader: ByteReader, version: ProtocolVersion): Subscribe | DecodeError {
@@ -81,8 +81,12 @@ function readSubscription(reader: ByteReader, filter: string, version: ProtocolV
   if (version > 3 && (options & (version === 5 ? RESERVED : RESERVED_3)) !== 0) {
     reader.malformed('reserved subscription options are set')
   }
-  if (qos === 3) reader.fail(version === 5 ? REASON.PROTOCOL_ERROR : REASON.MALFORMED_PACKET, 'requested QoS is 3')
-  if (retainHandling === 3) reader.fail(REASON.PROTOCOL_ERROR, 'retain handling is 3')
+  if (qos === 3)
+    reader.fail(
+      version === 5 ? REASON.PROTOCOL_ERROR : REASON.MALFORMED_PACKET,
+      'requested QoS is 3, but must be 0, 1 or 2',
+    )
+  if (retainHandling === 3) reader.fail(REASON.PROTOCOL_ERROR, 'Retain Handling is 3, but must be 0, 1 or 2')
   if (noLocal && isShared(filter)) reader.fail(REASON.PROTOCOL_ERROR, 'no local on a shared subscription') // [MQTT-3.8.3-4]
   const retainAsPublished = version === 5 && (options & RETAIN_AS_PUBLISHED) !== 0
   return { filter, qos: qos as QoS, noLocal, retainAsPublished, retainHandling }
@@ -90,11 +94,11 @@ function readSubscription(reader: ByteReader, filter: string, version: ProtocolV
 
 function readReasonCodes(reader: ByteReader, type: number, version: ProtocolVersion): number[] {
   const codes: number[] = []
-  if (reader.left === 0) reader.malformed('there is no reason code')
+  if (reader.left === 0) reader.malformed('the packet must contain at least one reason code')
   while (reader.left > 0) {
     const code = reader.byte('reason code')
     const allowed = version === 5 ? isReasonAllowed(type, code, true) : code <= 2 || code === FAILURE
-    if (!allowed) reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not for this packet`)
+    if (!allowed) reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not allowed in this packet`)
     codes.push(code)
   }
   return codes

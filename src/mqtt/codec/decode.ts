@@ -78,7 +78,7 @@ export function decodePacket(
 export function checkFirstByte(first: number, version: ProtocolVersion, direction: Direction): DecodeError | null {
   const type = first >> 4
   if (((direction === 'from-server' ? CLIENT_ONLY : SERVER_ONLY) & (1 << type)) !== 0) {
-    return refusal(REASON.PROTOCOL_ERROR, `packet type ${type} is not sent by this side`)
+    return refusal(REASON.PROTOCOL_ERROR, `packet type ${type} is not allowed in this direction`)
   }
   if (type === 0 || (type === PACKET.AUTH && version < 5)) {
     return refusal(REASON.MALFORMED_PACKET, `packet type ${type} is reserved`)
@@ -161,18 +161,18 @@ function decodePing(reader: ByteReader, type: Ping['type']): Ping | DecodeError 
 
 function decodeDisconnect(reader: ByteReader, version: ProtocolVersion, fromServer: boolean): Disconnect | DecodeError {
   if (version < 5) {
-    if (fromServer) return refusal(REASON.PROTOCOL_ERROR, 'a 3.x server sends no DISCONNECT')
-    if (reader.left > 0) return refusal(REASON.MALFORMED_PACKET, 'disconnect is not empty')
+    if (fromServer) return refusal(REASON.PROTOCOL_ERROR, 'an MQTT 3.x server must not send DISCONNECT')
+    if (reader.left > 0) return refusal(REASON.MALFORMED_PACKET, 'an MQTT 3.x DISCONNECT must have an empty body')
   }
   if (reader.left === 0) return { type: 'disconnect', reasonCode: REASON.SUCCESS, properties: {} }
   const reasonCode = readReason(reader, PACKET.DISCONNECT, fromServer)
   // MQTT 5.0 3.14.2.2.1: without a property length there are no properties.
   const properties = reader.left > 0 ? readProperties<Disconnect['properties']>(reader, PACKET.DISCONNECT) : {}
   if (fromServer && properties.sessionExpiryInterval !== undefined) {
-    reader.fail(REASON.PROTOCOL_ERROR, 'a server sends no session expiry interval') // [MQTT-3.14.2-2]
+    reader.fail(REASON.PROTOCOL_ERROR, 'a server must not send a Session Expiry Interval') // [MQTT-3.14.2-2]
   }
   if (!fromServer && properties.serverReference !== undefined) {
-    reader.fail(REASON.PROTOCOL_ERROR, 'a client sends no server reference')
+    reader.fail(REASON.PROTOCOL_ERROR, 'a client must not send a Server Reference')
   }
   return finish(reader) ?? { type: 'disconnect', reasonCode, properties }
 }
@@ -191,7 +191,7 @@ function decodeAuth(reader: ByteReader, fromServer: boolean): Auth | DecodeError
 function readReason(reader: ByteReader, type: number, fromServer: boolean): number {
   const code = reader.byte('reason code')
   if (reader.failure === 0 && !isReasonAllowed(type, code, fromServer)) {
-    reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not for this packet`)
+    reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not allowed in this packet`)
   }
   return code
 }

@@ -125,14 +125,14 @@ function readValue(reader: ByteReader, { wire, name, rule }: PropertyRow): unkno
   if (wire === 'string') {
     const text = reader.string(name)
     if (rule === 'topic' && reader.failure === 0 && !isValidTopicName(text)) {
-      reader.malformed(`${name} is not a topic name`) // [MQTT-3.3.2-14]
+      reader.malformed(`${name} is not a valid topic name`) // [MQTT-3.3.2-14]
     }
     return text
   }
   if (wire === 'binary') return reader.binary(name)
   const value = wire === 'flag' ? reader.byte(name) : reader[wire](name)
   if (reader.failure !== 0) return value
-  if (rule === 'bit' && value > 1) reader.fail(REASON.PROTOCOL_ERROR, `${name} is ${value}: allowed are 0 and 1`)
+  if (rule === 'bit' && value > 1) reader.fail(REASON.PROTOCOL_ERROR, `${name} is ${value}, but must be 0 or 1`)
   if (rule === 'positive' && value === 0) reader.fail(REASON.PROTOCOL_ERROR, `${name} is 0`)
   if (rule === 'alias' && value === 0) reader.fail(REASON.TOPIC_ALIAS_INVALID, `${name} is 0`)
   return wire === 'flag' ? value === 1 : value

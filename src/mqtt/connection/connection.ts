@@ -52,8 +52,8 @@ const SLOW_SHARE = 0.9
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
 
 /**
- * Maximum time to search the unread input of a closed connection for a DISCONNECT. It equals the wait for pending
- * publishes, because the client's next connection waits for both.
+ * Maximum time to search the unread input of a closed connection for a DISCONNECT. The client's next connection waits
+ * both for this search and for the old connection's pending publishes, so the two have the same time limit.
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
@@ -81,7 +81,7 @@ export interface PublishHandler {
   endRun(): void
 }
 
-/** Handles a client's progress with the messages that the broker sends to it. */
+/** Handles the events that let the broker send more messages to a client: acknowledgements, and a drained socket. */
 export interface DeliveryHandler {
   /** Handles a PUBACK, PUBREC or PUBCOMP. The view is valid only during the call. */
   onAck(ack: AckView): void
@@ -110,7 +110,10 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   #pendingSubscribes = 0
   #pendingRequests = 0
   #pausedForRequests = false
-  /** Number of reasons to hold back the client's publishes: pending SUBSCRIBEs and an exceeded publish rate. */
+  /**
+   * The number of conditions that currently block parsing of the client's publishes: one for each pending SUBSCRIBE,
+   * and one while the publish rate limit is exceeded.
+   */
   #holds = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
   #rateLimiter: ClientRateLimiter | null = null
@@ -203,9 +206,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Resolves with whether the client had sent a DISCONNECT that was still unread when the broker closed the connection.
-   * Such a DISCONNECT still discards the will [MQTT-3.14.4-3]. Call it between {@link end} and {@link closed}. Returns null
-   * if the session never opened, or if the packet being parsed caused the close.
+   * Searches the unread input of a connection that the broker is closing for a DISCONNECT, which still discards the
+   * will [MQTT-3.14.4-3]. Resolves with true if there is one. Call it between {@link end} and {@link closed}. Returns
+   * null instead of a promise if the session never opened, or if the packet being parsed caused the close.
    */
   findUnreadDisconnect(): Promise<boolean> | null {
     if (!this.#open || this.#parsing) return null
@@ -229,13 +232,17 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // If reads were paused, much input may wait in the kernel and in the client. Otherwise only what arrived since the
-      // last poll is unread, and the event loop polls its sockets between two deferred calls.
+      // If reads were not paused, the only unread input is what arrived since the event loop last polled the socket. It
+      // polls again between two deferred calls, so the search for a DISCONNECT can end after the second. If reads were
+      // paused, much more input may be waiting in the kernel and in the client, so the search continues.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }
 
-  /** Skips buffered packets up to a DISCONNECT and returns whether it discards the will, or null if none has arrived. */
+  /**
+   * Skips buffered packets until it finds a DISCONNECT. Returns true if that DISCONNECT discards the will, false if it
+   * does not, and null if no DISCONNECT has arrived.
+   */
   #skipToDisconnect(): boolean | null {
     while (this.#reader.next() === FRAME_READY) {
       const { buffer, first, body, end } = this.#reader

@@ -38,7 +38,10 @@ const COUNT_MAX = 65_535
 /** A topic in its encoded form for batches. */
 export interface BatchTopic {
   readonly block: Uint8Array
-  /** The id of the last batch that this topic was written to, and its number in that batch. */
+  /**
+   * `batch` is the id of the last forwarding batch that included this topic. `number` is the topic's index within that
+   * batch.
+   */
   batch: number
   number: number
 }
@@ -70,7 +73,7 @@ export class BatchWriter {
     return this.messages === 0
   }
 
-  /** Current size of the batch, or 0 if it has no messages. */
+  /** The current size of the forwarding batch in bytes, or 0 if it has no messages. */
   get bytes(): number {
     return this.empty ? 0 : this.#at
   }
@@ -222,12 +225,18 @@ export class BatchWriter {
 export interface TopicNames {
   tenant: string
   topic: string
-  /** The filters that matched for the target node. For a group, its single filter. */
+  /**
+   * The topic filters, subscribed on the destination node, that match the topic. For a shared group, this is the
+   * group's one filter.
+   */
   filters: readonly string[]
   group: { name: string; ordered: boolean } | null
 }
 
-/** Encodes a topic block in the format described at the top of this file. */
+/**
+ * Encodes the part of a forwarding batch that describes a topic: its tenant, name, matched filters and shared group.
+ * The top of this file shows the format.
+ */
 export function topicBlock({ tenant, topic, filters, group }: TopicNames): Uint8Array {
   const texts = group === null ? [tenant, topic, ...filters] : [tenant, topic, ...filters, group.name]
   const bytes = texts.reduce((sum, text) => sum + 2 + Buffer.byteLength(text), 3)

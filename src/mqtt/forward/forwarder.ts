@@ -48,7 +48,10 @@ export interface ForwarderOptions {
   /** This node's incarnation, which increases with every start. */
   incarnation: number
   table: LocalTable
-  /** `dist.match`: returns a cached match whose `alive` turns false when a subscription matching the topic changes. */
+  /**
+   * Returns the route cache's entry for a topic (`dist.match`). Its `alive` field turns false when a subscription that
+   * matches the topic changes.
+   */
   matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   events: Pick<EventBus, 'drop'>
   /** Redelivers a shared-group message to another member. */
@@ -193,8 +196,8 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Checks the node's lease and returns the batch receiver. If the process has stalled until its lease expired, the
-   * affected connections must be closed before anything is delivered.
+   * Returns the receiver of forwarded batches, after checking this node's lease on its sessions. If the lease expired
+   * while the process was stalled, the check closes the affected connections before anything is delivered to them.
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options

@@ -39,7 +39,10 @@ export const OUTCOME = { taken: 0, full: 1, absent: 2 } as const
 export interface ReceiverParts {
   node: string
   table: LocalTable
-  /** Returns a cached match whose `alive` turns false when a subscription matching the topic changes. */
+  /**
+   * Returns the route cache's entry for a topic. Its `alive` field turns false when a subscription that matches the
+   * topic changes.
+   */
   matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   /** Milliseconds since the Unix epoch, for message expiry. */
   nowMs: () => number
@@ -58,7 +61,7 @@ class ReceivedTopic {
   #match: { readonly alive: boolean } = { alive: false }
   #fanout: Fanout | null = null
 
-  /** @param found receives the estimated memory of each subscriber list that is built */
+  /** @param found called with the estimated size in bytes of each subscriber list that is cached for this topic */
   constructor(names: TopicNames, parts: ReceiverParts, found: (bytes: number) => void) {
     this.#found = found
     this.names = names
@@ -97,7 +100,7 @@ export class Receiver {
   readonly #publishers = new ByteCache<string>(PUBLISHERS)
   /** The highest incarnation seen from each node. */
   readonly #incarnations = new Map<string, number>()
-  /** The topics of the current batch, by number. */
+  /** The topics of the batch being decoded, indexed by the number with which its messages refer to them. */
   readonly #numbered: ReceivedTopic[] = []
 
   constructor(parts: ReceiverParts) {
@@ -152,8 +155,8 @@ export class Receiver {
   }
 
   /**
-   * Adds a subscriber list's memory to the cache size. One list counts for at most a quarter of the limit, so that even
-   * a huge one can be cached.
+   * Adds the size of a newly cached subscriber list to the total, and clears the cache if the total exceeds its limit.
+   * One list counts for at most a quarter of the limit, so that a huge list does not clear the cache every time.
    */
   readonly #found = (bytes: number): void => {
     this.#cacheBytes += Math.min(bytes, CACHE_BYTES_MAX / 4)
@@ -286,8 +289,8 @@ export class Receiver {
 }
 
 /**
- * Validates `reader.count` packets for unchanged forwarding and returns the size of the largest. Returns -1 if one is
- * invalid or the count is wrong.
+ * Checks that `packets` holds exactly `reader.count` QoS 0 PUBLISH packets that can be sent to subscribers unchanged.
+ * Returns the size in bytes of the largest, or -1 if the check fails.
  */
 function largestPlain(packets: Buffer, topic: Uint8Array): number {
   const frames = new FrameReader(PACKET_BYTES_MAX)
@@ -297,7 +300,8 @@ function largestPlain(packets: Buffer, topic: Uint8Array): number {
     if (frames.next() !== FRAME_READY || frames.first !== QOS0_PUBLISH) return -1
     const { start, body, end } = frames
     if (parsePublish(view, packets, QOS0_PUBLISH, start, body, end, reader.version) !== 0) return -1
-    // Topic aliases and expiry intervals change at each hop, so they are not allowed in raw packets.
+    // A packet that is forwarded byte for byte must have no topic alias or expiry interval, because those must be
+    // rewritten at each hop.
     if (view.topicAlias !== 0 || view.messageExpirySeconds >= 0) return -1
     if (!equalBytes(topic, packets, view.topicStart, view.topicEnd)) return -1
     largest = Math.max(largest, end - start)

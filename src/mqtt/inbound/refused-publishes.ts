@@ -27,8 +27,8 @@ interface Refusal {
   /** The position of the refused publish in the order of the connection's publishes. */
   readonly position: number
   /**
-   * True while new publishes on the topic must fail too: this publish failed for a cause of its own rather than because
-   * an earlier one did, and its negative acknowledgement is not sent yet.
+   * True while this refused publish makes new publishes on its topic fail too. That lasts until its negative
+   * acknowledgement is sent. It is false for a publish that was itself refused only because of an earlier one.
    */
   blocksNew: boolean
   /** True if this refusal may be stored in the persistent session, so that forgetting it takes a write. */
@@ -47,7 +47,9 @@ export class RefusedPublishes {
    * so far.
    */
   readonly #inherited = new Set<number>()
-  /** Packet ids of retransmissions that are being refused again. */
+  /**
+   * Packet ids that an earlier connection refused and that the client has now retransmitted. They are refused again.
+   */
   readonly #retransmitted = new Set<number>()
 
   /**
@@ -83,8 +85,9 @@ export class RefusedPublishes {
   }
 
   /**
-   * Persists the refused publishes on a topic in the session, so that the next publish on it may be routed. Returns
-   * null if there is nothing to store. Never rejects: a refusal that could not be stored keeps blocking the topic.
+   * Stores the packet ids of a topic's refused publishes in the session, after which the next publish on that topic may
+   * be routed. Returns null if there is nothing to store. The promise never rejects: if a write fails, that refusal
+   * keeps blocking the topic.
    */
   store(topic: string): Promise<void> | null {
     const store = this.#store
@@ -95,11 +98,11 @@ export class RefusedPublishes {
       await store.add(refusal.packetId)
       this.#unblock(refusal)
     })
-    // More publishes on the topic may have failed meanwhile.
+    // Repeat after the writes, because more publishes on the topic may have been refused in the meantime.
     return Promise.all(writes).then(() => this.store(topic) ?? undefined, ignore)
   }
 
-  /** Why a publish must fail instead of being routed now; null if it may be routed. */
+  /** Returns the error with which a publish must fail to preserve message order, or null if it may be routed now. */
   errorFor(packetId: number, topic: string, position: number): Error | null {
     if (this.#retransmitted.has(packetId)) {
       return new BrokerError('UNAVAILABLE', 'This publish was refused on an earlier connection; publish it again')
@@ -110,8 +113,8 @@ export class RefusedPublishes {
 
   failed(packetId: number, topic: string, position: number, error: Error): void {
     const written = this.#retransmitted.delete(packetId)
-    // A publish that failed only because an earlier one on its topic did must not block new publishes. Otherwise a
-    // steady publisher would never succeed again.
+    // Only a publish that failed for its own reason blocks new publishes on its topic. If those that failed merely
+    // because they were blocked did so too, a steady publisher would never succeed again.
     const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
     const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
     const earlier = this.#all.get(packetId)
@@ -132,14 +135,15 @@ export class RefusedPublishes {
   }
 
   /**
-   * Forgets the refused publishes whose negative acknowledgement the client must have received, given that it has sent
-   * this PUBLISH.
+   * Forgets each earlier refused publish for which the arrival of this PUBLISH proves that the client has received the
+   * negative acknowledgement.
    */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)
     else if (this.#retransmitted.delete(packetId)) this.#remove(packetId)
     if (!dup) {
-      // Retransmissions come before new publishes [MQTT-4.6.0-1].
+      // A client sends all retransmissions before any new publish [MQTT-4.6.0-1]. This publish is new, so the packet
+      // ids refused on earlier connections will not be retransmitted and can be forgotten.
       for (const id of this.#inherited) this.#remove(id)
       this.#inherited.clear()
     }

@@ -41,22 +41,25 @@ export class Publication {
   qos: QoS = 0
   retain = false
   /**
-   * `expirySeconds` is the remaining expiry interval, sent in packets. `originalExpirySeconds` is the original one, counted from
-   * `timestamp`.
+   * `expirySeconds` is the remaining Message Expiry Interval, which outgoing packets carry. `originalExpirySeconds` is
+   * the interval that the publisher set, counted from `timestamp`.
    */
   expirySeconds = NO_EXPIRY
   originalExpirySeconds = NO_EXPIRY
   timestamp = 0
   publisher = ''
   /**
-   * True if the message was already redirected once because its group had no member on the target node. A second miss
-   * drops it.
+   * True if this shared-subscription message was already rerouted once, because the node that it was sent to had no
+   * member of the group. If that happens again, the message is dropped.
    */
   redirected = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]
   #message: Message | null = null
 
-  /** Loads a packet that was just read. The contents are valid until the next read. */
+  /**
+   * Loads a PUBLISH packet that was just read, without copying it. The contents are valid only until the next socket
+   * read.
+   */
   fromView(view: PublishView, version: ProtocolVersion, topic: string, publisher: string, timestamp: number): void {
     this.#reset(topic, publisher, timestamp)
     this.topicBuffer = this.payloadBuffer = view.buffer
@@ -158,7 +161,10 @@ export class Publication {
     template.valid = true
   }
 
-  /** Resets this reused object for a new message. The caller sets the remaining fields directly. */
+  /**
+   * Starts loading a new message into this reused object, with the given topic, publisher and timestamp. The caller
+   * sets the remaining fields directly.
+   */
   begin(topic: string, publisher: string, timestamp: number): void {
     this.#reset(topic, publisher, timestamp)
   }

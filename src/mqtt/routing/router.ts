@@ -44,7 +44,9 @@ export interface RouterParts {
   retain: Retain
   table: LocalTable
   settings: SettingsSource
-  /** Counts queued copies and retained messages. */
+  /**
+   * Per-tenant traffic counters. The router counts the message copies that it queues and the messages that it retains.
+   */
   traffic: TenantTraffic
   /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
   brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
@@ -52,7 +54,10 @@ export interface RouterParts {
   node: string
   /** Access to other nodes. Absent on a single node. */
   others?: OtherNodes
-  /** If absent, an acknowledgement does not wait until other nodes have received the message. */
+  /**
+   * Lets a publisher's acknowledgement wait until other nodes confirm that they have received the forwarded message. If
+   * this is absent, acknowledgements do not wait for that.
+   */
   receipts?: DeliveryReceipts
   /** Picks the member of a shared subscription that gets a message, when its members are on several nodes. */
   random?: Random
@@ -96,7 +101,9 @@ export class Router {
     this.#retainer = new Retainer({ ...parts, quotas: table.quotas })
   }
 
-  /** Looks up the routes of a topic given as bytes. Returns a reason code if the topic is invalid. */
+  /**
+   * Looks up the routes of a topic given as UTF-8 bytes. Returns an MQTT reason code instead if the topic is invalid.
+   */
   find(tenant: TenantId, buffer: Buffer, start: number, end: number): TopicSlot | number {
     const known = this.#topics.find(tenant, buffer, start, end)
     if (known !== null) return known
@@ -113,8 +120,8 @@ export class Router {
   }
 
   /**
-   * Whether this node holds the lease that guarantees that its routes are up to date, which QoS 1 and 2 require. See
-   * {@link Dist.hasMatchLease}.
+   * Whether this node holds the match lease, which guarantees that its copy of the tenant's routes is up to date. QoS 1
+   * and 2 messages are routed only under this lease. See {@link Dist.hasMatchLease}.
    */
   hasMatchLease(tenant: TenantId): boolean {
     return this.#parts.dist.hasMatchLease(tenant)
@@ -129,8 +136,9 @@ export class Router {
     const bytes = message.topic.length + message.payload.length + message.properties.length
     const offsetMs = this.#clockOffsetMs()
     this.#parts.dist.awaitMatchLease(tenant, bytes, (error) => {
-      // A node that has just started adopts cluster time when its first link opens, which may be during this wait.
-      // A timestamp from before that would make the message look expired, or older than a retained one.
+      // Shift the message's timestamp if the clock jumped during the wait. That happens when a node that has just
+      // started adopts the cluster's time. Otherwise the message could look expired, or older than a retained message
+      // that it should replace.
       const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
       if (Math.abs(jumpMs) > 1) message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
       done(error)
@@ -195,7 +203,10 @@ export class Router {
     this.#send(tenant, publication, entry, dedup, new PublishCompletion(durability, done, source))
   }
 
-  /** Like {@link publish}, for a message object that had to wait before being routed. */
+  /**
+   * Like {@link publish}, but takes a `Message` that was copied out of the read buffer because it could not be routed
+   * immediately.
+   */
   publishKept(tenant: TenantId, message: Message, dedup: DedupKey, done: Published, source?: Source): void {
     this.#stored.fromMessage(message)
     this.publish(tenant, this.#stored, this.match(tenant, message.topic), dedup, done, source)
@@ -274,7 +285,10 @@ export class Router {
     waiter.close()
   }
 
-  /** Returns an error, and reports a drop, if the message exceeds the tenant's fan-out limits for queues and groups. */
+  /**
+   * Returns an error if the message would go to more inboxes or shared groups than the tenant's fan-out limits allow,
+   * and reports the message as dropped. Otherwise returns null.
+   */
   #excess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
     const excess = fanoutExcess(this.#parts.settings.of(tenant), entry, publication.payloadBytes)
     if (excess !== null) {
@@ -284,8 +298,8 @@ export class Router {
   }
 
   /**
-   * Forwards the message to other nodes. The publisher's acknowledgement waits for link buffer space and for the
-   * receipts of nodes that are not lagging.
+   * Forwards the message to other nodes. The publisher's acknowledgement waits until each link has buffer space for the
+   * message, and until each node confirms receiving it, unless that node is lagging.
    */
   #sendToNodes(publication: Publication, fanout: Fanout, waiter: PublishCompletion): void {
     const { remotes } = fanout
@@ -318,8 +332,8 @@ export class Router {
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     waiter.matched += targets.length
-    // For a repeated publish, skip the QoS 0 subscriptions. They bypass the queue that drops duplicates, and QoS 0 may
-    // be lost but must not be duplicated (MQTT 5.0 3.8.4).
+    // If this publish may have been routed before, skip the QoS 0 subscriptions. Their messages bypass the inbox queue,
+    // which is what drops duplicates, and QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
@@ -333,7 +347,7 @@ export class Router {
   #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, waiter: PublishCompletion): void {
     const broker = this.#parts.brokers.get(route.broker)
     if (broker === undefined) {
-      // The route names a plugin that is installed on other nodes but not on this one.
+      // Report the message as dropped, because its route leads to a plugin that is not installed on this node.
       return this.#parts.events.drop('unroutable', tenant, message.publisher, message.topic, message.qos)
     }
     waiter.matched++
@@ -365,12 +379,13 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
-    // QoS 0 that bypasses the Raft log gets no backpressure, so an unavailable range cannot block its publisher.
+    // Apply storage backpressure to the publisher only if the message goes through the Raft log. QoS 0 messages
+    // normally do not, so an unavailable range does not block their publisher.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // If the publish is acknowledged before it is on disk (`early`), do not wait for delivery receipts: the
-    // acknowledgement may be sent before the nodes of its QoS 0 subscribers are known.
+    // If the publish is acknowledged before it is on disk (`early`), do not wait for other nodes to confirm receiving
+    // it. At that point it may not be known yet which nodes have its QoS 0 subscribers.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
@@ -384,7 +399,7 @@ export class Router {
           result === 'dropped' &&
           (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, waiter))
         ) {
-          // The queue was full, and dropped either an older entry or this one.
+          // The inbox's queue was full, so it dropped either an older message or this one. Report the drop.
           const reason = target.qos === 0 ? 'offline' : 'queue-full'
           this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
         }
@@ -396,8 +411,8 @@ export class Router {
   }
 
   /**
-   * Delivers a message that a shared group's queue did not accept directly to a member with a clean session. Returns
-   * false if there is none.
+   * Fallback for a message that a shared group's queue did not accept: sends it straight to a group member that has a
+   * clean session. Returns false if the group has no such member.
    */
   #toCleanMember(
     tenant: TenantId,

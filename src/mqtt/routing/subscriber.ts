@@ -19,8 +19,8 @@ export interface Subscriber {
   /** True if packets must be encoded individually for this subscriber, for example because it uses topic aliases. */
   readonly individual: boolean
   /**
-   * True while retained messages are being sent. Live messages are then reported to `noteLive`, so that no older
-   * retained message follows them.
+   * True while retained messages are being sent to this subscriber. During that time, each newly published message must
+   * be reported to `noteLive`, so that an older retained message on its topic is not sent after it.
    */
   streaming: boolean
   noteLive(topic: string, timestamp: number): void
@@ -29,7 +29,10 @@ export interface Subscriber {
    * quota.
    */
   dropped(count: number, reason: 'slow-consumer' | 'too-large' | 'quota', topic: string, qos: number): void
-  /** Delivers a message in all cases except plain QoS 0, which is written to `output` directly. */
+  /**
+   * Delivers a message to this subscriber. The exception is a QoS 0 message that needs no per-subscriber encoding,
+   * which the caller writes directly to `output`.
+   */
   deliver(publication: Publication, target: LocalTarget): void
   /** How many more messages the subscriber can take now. Used to choose a shared group's member. */
   credit(): number
@@ -46,16 +49,16 @@ export interface LocalTarget {
   noLocal: boolean
   retainAsPublished: boolean
   subscriptionIds: number[]
-  /** The individual subscriptions if more than one matched, and null otherwise. */
+  /** The options of each of the subscriber's matching subscriptions if more than one matched, and null otherwise. */
   overlapping: SubscriptionOptions[] | null
   /** The shared group through which the subscriber gets the message, or null for a normal subscription. */
   readonly group: GroupKey | null
 }
 
-/** An empty list of subscription identifiers, which all subscribers without any share. It must never be modified. */
+/** The empty list of subscription identifiers, shared by all subscribers that have none. It must never be modified. */
 const NO_IDS: number[] = []
 
-/** Creates the target for a single matching subscription. */
+/** Creates the delivery target for a local subscriber that has exactly one subscription matching the topic. */
 export function toTarget(
   subscriber: Subscriber,
   options: SubscriptionOptions,

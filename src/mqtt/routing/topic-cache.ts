@@ -44,7 +44,7 @@ export class TopicCache {
     this.#reserved = reserved
   }
 
-  /** Returns the cached slot, or null if there is none or its routes have changed. */
+  /** Returns the cached routes of a topic, or null if the topic is not cached or its routes have changed since. */
   find(tenant: TenantId, buffer: Uint8Array, start: number, end: number): TopicSlot | null {
     const hash = hashBytes(buffer, start, end)
     const set = hash & SET_MASK
@@ -61,8 +61,8 @@ export class TopicCache {
   }
 
   /**
-   * Caches an entry under a copy of the topic's bytes. Replaces a stale slot of the set if there is one, and otherwise
-   * an arbitrary one.
+   * Caches a topic's routes, keyed by a copy of the topic's bytes. It overwrites a stale slot in the topic's cache set
+   * if there is one, and otherwise an arbitrary slot in that set.
    */
   keep(tenant: TenantId, buffer: Uint8Array, start: number, end: number, entry: TopicEntry): TopicSlot {
     const reserved = this.#reserved.has(tenant, entry.topic)

@@ -19,10 +19,10 @@ const PLUS = null
  * It must agree with `topicMatches` in `base/topic.ts`.
  */
 export class TopicMatcher {
-  /** All matching keys lie in [start, end). */
+  /** The key range [start, end) that contains all topics that can match the filter. */
   readonly start: Buffer
   readonly end: Buffer
-  /** The key to seek to after the verdict `seek`. */
+  /** The key that the cursor must seek to when {@link visit} has returned `seek`. */
   target: Buffer
   readonly #tenant: Buffer
   /** The bytes of each filter level including its terminator, or null for `+`. */
@@ -44,14 +44,15 @@ export class TopicMatcher {
   }
 
   /**
-   * Tests a stored topic against the filter and returns where the scan continues. @param key the storage key of one of
-   * the tenant's topics
+   * Tests the topic of a retained message against the filter. Returns whether it matches, or else where the scan should
+   * continue.
+   * @param key the storage key of one of the tenant's retained messages
    */
   visit(key: Uint8Array): Verdict {
     const levels = this.#levels
     let at = this.#tenant.length
-    // The key offset after the last topic level that a `+` matched. On a mismatch, the scan skips to the next sibling
-    // of that level.
+    // The offset in the key just after the last topic level that a `+` matched. If a later level does not match, the
+    // scan skips ahead to the next topic that differs at that `+`.
     let siblingAt = -1
     if (key[at] === DOLLAR && levels[0] === (levels.length === 0 ? undefined : PLUS)) return this.#skipDollar()
     for (let i = 0; i < levels.length; i++) {

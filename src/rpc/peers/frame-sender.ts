@@ -10,9 +10,9 @@ export interface FrameSenderOptions {
   meters: LinkMetrics
   /** Returns the monotonic time in milliseconds. */
   nowMs: () => number
-  /** Schedules a call of `flush` for the end of this event loop turn. */
+  /** Schedules a call of `flush`, which sends the frame being built, for the end of this event loop turn. */
   schedule: (sender: FrameSender) => void
-  /** Receives each finished frame. */
+  /** Called with each frame that is complete and ready to be sent on the link. */
   push: (frame: OutFrame) => void
   /** Returns the bytes that the peer has not acknowledged. */
   bufferedBytes: () => number
@@ -141,7 +141,9 @@ function scratchOf(size: number): Buffer {
   return scratch
 }
 
-/** The header fields of a message. The object is not retained, so callers can reuse it. */
+/**
+ * The header fields of a message sent on an RPC link. The sender does not keep this object, so callers can reuse it.
+ */
 export interface Head {
   channel: number
   id: number

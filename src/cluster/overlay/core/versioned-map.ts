@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 
-/** One versioned key-value pair of a node. */
+/** One versioned key-value pair in the state that a node gossips about itself. */
 export interface Entry {
   /** A key built by {@link memberKey} or {@link plainKey}. */
   readonly key: string
@@ -22,7 +22,10 @@ export function plainKey(key: string): string {
   return `k${key}`
 }
 
-/** Splits a key into its kind and name. Returns null if the key is invalid. */
+/**
+ * Parses a key of a node's gossiped map into its name and its kind: a service discovery membership or a plain key.
+ * Returns null if the key is invalid.
+ */
 export function parseKey(key: string): { kind: 'member' | 'key'; name: string } | null {
   if (key.length < 2) return null
   if (key[0] === 'a') return { kind: 'member', name: key.slice(1) }
@@ -77,14 +80,14 @@ export class VersionedMap {
       this.#entries.delete(entry.key)
     }
     this.#version = entry.version
-    // A peer may still send a tombstone that has been purged here.
+    // Do not store a tombstone that was already purged here. A peer that has not purged it yet may still send it.
     if (entry.value === null && entry.version <= this.purgedVersion) return previous
     this.#entries.set(entry.key, entry)
     this.bytes += entryBytes(entry)
     return previous
   }
 
-  /** Marks the map as complete up to `version`. */
+  /** Records that this copy of a node's map has received all writes up to `version`. */
   advance(version: number): void {
     assert(version >= this.#version, 'Versions must not go back')
     this.#version = version

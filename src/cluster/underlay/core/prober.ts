@@ -5,7 +5,7 @@ import type { Address } from './member.ts'
 import { isAliveOrSuspect, type Member, type MemberTable } from './member-table.ts'
 import type { PingRequest } from './message.ts'
 
-/** The probe in flight. */
+/** The state of the SWIM probe that is waiting for its target's ack. */
 interface Probe {
   target: Member
   seq: number
@@ -38,7 +38,7 @@ const RELAYS_MAX = 256
  * Lifeguard, IV-A.
  */
 const NACK_SHARE = 0.8
-/** Expected number of members that probe a suspect themselves when its suspicion needs confirmations. */
+/** How many members, on average, probe a suspect member themselves in order to confirm the suspicion. */
 const CONFIRMERS = 8
 
 /**
@@ -262,7 +262,9 @@ export class Prober {
     }
   }
 
-  /** Sequence numbers start at 1. 0 marks pings whose ack is not awaited. */
+  /**
+   * Returns the sequence number for the next ping. Numbers start at 1, because 0 marks pings whose ack is not awaited.
+   */
   #nextSeq(): number {
     this.#seq = (this.#seq % (2 ** 32 - 1)) + 1
     return this.#seq

@@ -29,12 +29,15 @@ export interface DuplicateCheck {
   clusterName: string
   clusterId: ClusterId
   hostId: NodeId
-  /** The process identifier to send in the pings. It must differ from that of a running node with the same id. */
+  /**
+   * The number that identifies this process in the pings. It must differ from the number of any running process with
+   * the same node id.
+   */
   generation: number
   ownAddress: Address
   /** The addresses to ping first: remembered peers and seed nodes. */
   contacts: readonly Address[]
-  /** The sockets to send the pings from. They are closed when the check ends. */
+  /** The sockets from which the check for a duplicate node id sends its pings. They are closed when the check ends. */
   sockets: Sockets
   keyring: Keyring
   counters: ShellCounters
@@ -62,8 +65,8 @@ export async function findDuplicate(check: DuplicateCheck): Promise<Address | nu
       if (message.type === 'ack' && packet.sender === hostId) return finish(from)
       if (message.type !== 'alive' || message.record.id !== hostId) continue
       const { address } = message.record
-      // If the cluster's last known address for this id is the one that this process is bound to, the previous process
-      // has ended and there is no duplicate.
+      // If a peer reports this node id at this process's own address, the record is from an earlier process that has
+      // since ended. There is no duplicate node.
       if (address === ownAddress) return finish(null)
       if (addresses.has(address) || addresses.size >= ADDRESSES_MAX) continue
       addresses.add(address)

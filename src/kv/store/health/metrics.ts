@@ -89,7 +89,8 @@ export function lagOf(group: RaftGroup): Record<string, number | null> {
   for (const { id, match, active, state } of group.peers()) {
     const store = group.storeOf(id)
     if (store === undefined || id === group.replica) continue
-    // A replica that needs a snapshot lacks all data, however short the log is.
+    // Report null instead of a number for a replica that is unresponsive or needs a snapshot, because a count of log
+    // entries would understate what it lacks.
     lag[store] = active && match > 0 && state !== 'snapshot' ? Math.max(0, lastIndex - match) : null
   }
   return lag

@@ -49,7 +49,7 @@ export interface InitialRanges {
   stores: readonly string[]
 }
 
-/** A replica whose data cannot be trusted. */
+/** A replica whose stored data cannot be trusted, with the reason. */
 export interface Damaged {
   descriptor: RangeDescriptor
   reason: string
@@ -81,7 +81,8 @@ export function loadRanges(
   while (cursor.next()) {
     const { kind, range: id } = recordOf(cursor.key, service)
     if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(cursor.value)))
-    // A range whose snapshot install was interrupted holds only part of the snapshot, so its other records are ignored.
+    // Load a range from its descriptor record. Skip it if a snapshot install was interrupted, because it then holds
+    // only part of the snapshot.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(cursor.value))
     try {

@@ -4,18 +4,21 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { FIRST_KEY } from '../../snapshot/index.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
 
-/** An initialized replica, with its persisted and its latest applied descriptor. */
+/**
+ * An initialized replica with two versions of its range descriptor: the one on disk, and the one after the latest
+ * applied log entry.
+ */
 interface InitializedReplica {
   readonly descriptor: RangeDescriptor
   readonly range: { readonly latest: RangeDescriptor }
 }
 
 /**
- * Returns the local replicas whose ranges have been merged into `by`. Excludes those that a local left replica, other
- * than one in `replaced`, may still need in order to apply the merge.
+ * Returns the local replicas whose ranges have been merged into the range `by`. A replica is left out if the local
+ * replica of its left neighbour may still need it to apply the merge, unless that neighbour is in `replaced`.
  *
- * A range owns its start key for its whole lifetime, and the boundary version at any key only increases. So if another
- * range with a higher version covers that key, the range no longer exists.
+ * A merge is detected from the descriptors alone. A range keeps its start key for life, and the boundary version at any
+ * key only increases. So a range no longer exists if another range with a higher version covers its start key.
  */
 export function absorbedBy<Local extends InitializedReplica>(
   replicas: Iterable<Local>,
@@ -33,8 +36,8 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * Whether the local replica of a left-hand neighbour, other than those in `gone`, may still have to apply a merge with
- * the range that begins at `start`.
+ * Whether a merged-away range that begins at `start` is still needed on this store, because the local replica of its
+ * left neighbour may not have applied the merge yet. Neighbours in `gone` are ignored.
  */
 export function isNeeded(
   replicas: Iterable<InitializedReplica>,
@@ -51,8 +54,9 @@ export function isNeeded(
 }
 
 /**
- * Whether the range descriptor `by` predates a split whose new range already has an uninitialized replica on this
- * store. Applying that split would create the new replica a second time, although it may already have voted.
+ * Whether the descriptor `by` is from before a split of its range, while this store already has an uninitialized
+ * replica of the range that the split created. A replica initialized from `by` would later apply the split and create
+ * that other replica a second time, forgetting any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

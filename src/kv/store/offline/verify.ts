@@ -41,7 +41,10 @@ interface RangeRecords {
   id: string
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
-  /** Whether the replica is waiting for a snapshot. Verification then ignores any partial state that it has. */
+  /**
+   * Whether the replica is still waiting for a snapshot to initialize it. Offline verification ignores the partial
+   * state of such a replica.
+   */
   isUninitialized: boolean
   marks: Map<string, Mark>
   answers: { key: Uint8Array; stream: string; last: number }[]
@@ -63,7 +66,8 @@ export function verifyStore(
     for (const record of own) checkRecords(record, report.family('meta', record.id))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
     const reader = engineReader(engine, service)
-    // In a replicated cluster a store may hold only some of the ranges.
+    // Expect the ranges to cover the whole key space only if none is replicated. In a replicated cluster, a store may
+    // hold only some of the ranges.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
     checkCoverage(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
     for (const { id, descriptor, applied } of ranges) {
@@ -176,7 +180,8 @@ function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: bo
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {
     if (!all) return
-    // A node that has never served requests has no ranges, and then must have no data either.
+    // Without any range there must be no data either. Having neither is valid for a node that has never served
+    // requests.
     const cursor = reader.cursor()
     if (cursor.next()) report.damage(cursor.key.slice(), 'Found records, but no range')
     cursor.close()

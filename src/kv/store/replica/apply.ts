@@ -110,8 +110,8 @@ export class Applier {
   }
 
   /**
-   * Whether a Raft configuration change is uncommitted, or may be among the committed entries that are waiting for a
-   * merge.
+   * Whether the Raft configuration may be about to change. True if a configuration change is uncommitted, or if
+   * committed entries, which could include one, are held back until a range merge can be applied.
    */
   get mayChangeConfig(): boolean {
     return this.#changes.size > 0 || this.#backlog.length > 0
@@ -125,7 +125,7 @@ export class Applier {
     return this.#uncompleted.length === 0
   }
 
-  /** Returns the range descriptors that result from the applied entries whose observers were not notified yet. */
+  /** Returns the range descriptor after each log entry that is applied but not yet reported to the observers. */
   pendingDescriptors(): RangeDescriptor[] {
     return this.#uncompleted.map(({ outcome }) => outcome.descriptor)
   }
@@ -376,9 +376,9 @@ export class Applier {
 }
 
 /**
- * Sends early acknowledgements for the entries up to `index`, which a quorum has received in memory. Skips batches that
- * might still be rejected when applied, because their predecessor is missing or an earlier entry changes the range.
- * Those wait for the normal response.
+ * Sends early (before disk) acknowledgements for the log entries up to `index`, which a quorum has received in memory.
+ * A command batch that could still be rejected when applied is skipped and gets only the normal response. That applies
+ * if the client's previous batch is missing, or if an earlier entry changes the range.
  */
 export function sendEarlyAcks(
   { range, group }: { range: ErasedRange; group: RaftGroup },
@@ -389,7 +389,7 @@ export function sendEarlyAcks(
   // Until the leader has committed an entry in its own term, uncommitted entries from earlier terms could include a
   // split, so nothing is acknowledged early.
   if (!group.established) return
-  /** For each client stream, the last command sequence number in the log entries visited so far. */
+  /** For each range client's stream of commands, the highest sequence number in the log entries visited so far. */
   const before = new Map<string, number>()
   for (const [at, { proposal }] of inFlight) {
     if (at > index || proposal.type === 'admin') return

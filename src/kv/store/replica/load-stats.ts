@@ -22,7 +22,10 @@ export class LoadStats {
   #at = 0
   #until = COMMANDS_PER_KEY
 
-  /** Records accepted commands. `keys` has one key per command, or is empty for the range's own commands. */
+  /**
+   * Counts accepted commands and samples their keys. `keys` has one key per command, or is empty for the range's
+   * internal commands.
+   */
   noteCommands(count: number, keys: readonly Uint8Array[]): void {
     this.commands += count
     this.#until -= count
@@ -43,7 +46,8 @@ export class LoadStats {
     const keys = this.#keys.filter(inside).sort(compareBytes)
     if (keys.length < KEYS_MIN) return null
     const middle = cutAt(keys[keys.length >>> 1]!)
-    // If half of the samples are the same key, splitting before it would not spread the load.
+    // If the median key equals the smallest key, at least half of the sampled commands use that one key. A split there
+    // would leave no load on the left side, so suggest none.
     return compareBytes(middle, keys[0]!) <= 0 ? null : middle
   }
 }

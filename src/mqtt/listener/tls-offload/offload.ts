@@ -47,7 +47,10 @@ export interface OffloadOptions {
 /** Manages a node's TLS processes and decides which one gets a client. Shared by all listeners. */
 export class Offload implements MetricSource {
   readonly #options: OffloadOptions
-  /** Change time of the program file when the node started. */
+  /**
+   * The change time that the TLS child process's script had when the node started. It detects an upgrade that has
+   * replaced the script since.
+   */
   readonly #stamp: number | null
   readonly #burstDetector = new HandshakeBurstDetector()
   readonly #processes = new Set<TlsProcess>()
@@ -125,7 +128,8 @@ export class Offload implements MetricSource {
     const { program, processesMax, clock, logger } = this.#options
     if (this.#processes.size >= processesMax || clock.monotonic() < this.#startsFromMs) return null
     try {
-      // An upgrade may replace the files long before the node restarts, and another build may use a different protocol.
+      // Refuse to start the child process if an upgrade has replaced its script since the node started. The new version
+      // may use a different protocol to talk to the node.
       if (stampOf(program) !== this.#stamp) throw new Error(`"${program}" has changed: restart the node`)
       const started = new TlsProcess(program, clock)
       this.#processes.add(started)

@@ -3,7 +3,7 @@ import { Histogram } from '../../../base/metrics.ts'
 const SIZES = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000]
 const SECONDS = [0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10]
 
-/** Counters for all links of one kind. */
+/** Counters for all RPC links that carry one kind of traffic, such as Raft or message delivery. */
 export class LinkMetrics {
   framesSent = 0
   framesReceived = 0

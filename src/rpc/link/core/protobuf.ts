@@ -16,7 +16,7 @@ export class FieldReader {
   ok = true
   field = 0
   wireType = 0
-  /** The value of a varint or fixed64 field. Always below 2^53. */
+  /** The value of the current protobuf field, if it is a varint or fixed64. Always below 2^53. */
   number = 0
   /** The value of a length-delimited field, as a view into the source. */
   bytes: Buffer = EMPTY
