@@ -4,7 +4,7 @@ import { BrokerError } from '../base/errors.ts'
 import { chooseOwnerToEvict } from '../base/fair-eviction.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
-/** Sends events to one stream client. */
+/** Sends server-sent events to one HTTP client. */
 export interface EventSink {
   /**
    * Sends one event with `data` as JSON. Returns false if the event was dropped because the client is slow. The next
@@ -13,7 +13,7 @@ export interface EventSink {
   send(event: string, data: object): boolean
   /** Resolves when the send buffer has drained or the client has disconnected. */
   waitForDrain(): Promise<void>
-  /** Ends the stream. */
+  /** Ends the server-sent event stream. */
   end(): void
 }
 
@@ -23,7 +23,7 @@ export interface EventSink {
  */
 type Begin = (sink: EventSink) => (() => void) | Promise<() => void>
 
-/** Maximum open streams on this node. */
+/** Maximum number of server-sent event streams open on this node. */
 const STREAMS_MAX = 256
 /** Maximum bytes of server-sent events that are buffered for one slow HTTP client. */
 const WAITING_BYTES_MAX = 1_048_576
@@ -32,14 +32,14 @@ const WAITING_BYTES_MAX = 1_048_576
  * connections after 60 s.
  */
 const HEARTBEAT_MS = 15_000
-/** A client that leaves this many heartbeats unread is considered dead and is disconnected. */
+/** An event stream client that leaves this many heartbeats unread is considered dead and is disconnected. */
 const UNREAD_HEARTBEATS_MAX = 4
 
 const HEAD = {
   'content-type': 'text/event-stream',
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
-  // Without this header, an nginx proxy holds events back until its buffer is full.
+  // Without this header, an nginx proxy holds server-sent events back until its buffer is full.
   'x-accel-buffering': 'no',
 }
 
@@ -66,7 +66,7 @@ export class Streams implements MetricSource {
     if (this.#open.size >= STREAMS_MAX && !this.#evictFor(owner)) {
       throw new BrokerError(
         'OVERLOADED',
-        `Cannot open a stream: this node already has ${STREAMS_MAX} open; close one or use another node`,
+        `Cannot open an event stream: this node already has ${STREAMS_MAX} open; close one or use another node`,
       )
     }
     const stream = new Stream(response, owner, () => this.#dropped++)
@@ -81,7 +81,7 @@ export class Streams implements MetricSource {
     }
   }
 
-  /** Ends all streams gracefully. */
+  /** Ends all server-sent event streams gracefully. */
   stop(): void {
     this.#stopTimer()
     for (const stream of this.#open) stream.end()
@@ -89,7 +89,7 @@ export class Streams implements MetricSource {
 
   collect(sink: MetricSink): void {
     sink.gauge('flockmq_api_streams', 'Open server-sent event streams.', this.#open.size)
-    const help = 'Stream events dropped because the client read too slowly.'
+    const help = 'Server-sent events dropped because the HTTP client read too slowly.'
     sink.counter('flockmq_api_stream_events_dropped_total', help, this.#dropped)
   }
 

@@ -238,7 +238,10 @@ export class FileAuth implements AuthPlugin, MetricSource {
     try {
       this.#adopt(await this.#read())
       const { path } = this.#options
-      this.#options.logger.info({ path, users: this.#current.rules.users.size }, 'Users and ACL reloaded')
+      this.#options.logger.info(
+        { path, users: this.#current.rules.users.size },
+        'Reloaded the users and the ACL from disk',
+      )
     } catch (error) {
       this.#reloadFailures++
       const problem = errorMessage(error)

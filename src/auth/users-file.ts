@@ -173,7 +173,7 @@ function readRule(reader: Reader, path: Path): AclRule {
 
 type Path = readonly (string | number)[]
 
-/** Reads YAML by path; every error names the line. */
+/** Reads values from a YAML document by their key path. Every error names the line. */
 class Reader {
   readonly #file: string
   readonly #lineAt: (offset: number) => number

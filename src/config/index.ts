@@ -52,7 +52,7 @@ export interface InspectedConfig extends LoadedConfig {
 
 /**
  * Default number of child processes that handle TLS connections. One takes the clients that reconnect after the node
- * starts, and the other takes later bursts of connections.
+ * starts, and the other takes later surges of new connections.
  */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'

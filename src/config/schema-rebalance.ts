@@ -1,6 +1,6 @@
 import type { OptionTable } from '../base/option.ts'
 
-/** Options for evening out connections across nodes. */
+/** Options for evening out client connections across nodes. */
 export const REBALANCE_OPTIONS = {
   automatic: {
     type: 'boolean',

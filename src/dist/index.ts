@@ -33,11 +33,17 @@ export interface DistOptions extends RouteTableOptions {
 
 export interface DistService extends Dist {
   readonly groupQueues: GroupQueues
-  /** True once all route ranges are open and loaded on this node. Until then, matching a topic may miss subscribers. */
+  /**
+   * True once all ranges that store subscription routes are open and loaded on this node. Until then, looking up a
+   * topic may miss subscribers.
+   */
   ready(): boolean
   /** Removes the routes of earlier incarnations of a node, and resolves with their count. */
   fence(node: string, incarnation: number): Promise<number>
-  /** Suspends QoS 1 and 2 matching while some of this node's routes are missing. Returns a function that resumes it. */
+  /**
+   * Suspends the routing of QoS 1 and 2 messages while some of this node's subscription routes are missing. Returns a
+   * function that resumes it.
+   */
   suspend(): () => void
 }
 
@@ -51,7 +57,7 @@ const COMMAND_BYTES = 300
  */
 const ATTEMPT_MS = 2_000
 
-/** Creates the `dist` service of one node: its ranges, route table and client. */
+/** Creates one node's `dist` service, which routes publishes to subscribers: its ranges, route table and client. */
 export function createDist(options: DistOptions): DistService {
   const table = new RouteTable(options)
   const commandBytes = ({ key, value }: RouteCommand) => COMMAND_BYTES + key.length + value.length

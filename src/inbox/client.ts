@@ -86,7 +86,7 @@ export interface InboxClientOptions {
 /** Access to the other nodes, for delivering messages from queues that they lead and for forwarding QoS 0 messages. */
 export interface OtherInboxes {
   peers: Peers
-  /** Returns the `inbox` ranges that this node leads. */
+  /** Returns the ranges of the session store (`inbox`) that this node leads. */
   led: () => readonly RangeDescriptor[]
 }
 
@@ -100,8 +100,8 @@ const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, check: () => 
 const LIST_QUERIES_MAX = 20
 
 /**
- * The client of the `inbox` service (persistent sessions). It turns calls from the MQTT layer into range commands and
- * queries, and owns the feeds that deliver queued messages to this node's clients.
+ * The client of the `inbox` service, which stores persistent sessions. It turns calls from the MQTT layer into range
+ * commands and queries, and delivers queued messages to this node's MQTT clients.
  */
 export class InboxClient implements Inbox {
   readonly lease: LeaseWatch
@@ -114,8 +114,8 @@ export class InboxClient implements Inbox {
   readonly #watchServer: FeedWatchServer | null = null
   readonly #isOpen: (gate: string) => boolean
   /**
-   * A second index of the open session feeds, by tenant and client id, so that a lookup does not have to build a
-   * storage key.
+   * A second index of the open session feeds (which deliver queued messages to clients), by tenant and client id, so
+   * that a lookup does not have to build a storage key.
    */
   readonly #feeds = new Map<TenantId, Map<InboxId, SessionFeed>>()
   #publisher: WillPublisher | null = null
@@ -223,7 +223,7 @@ export class InboxClient implements Inbox {
     if (inbox === '' || inbox.startsWith(GROUP_MARK)) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
-        `Cannot attach session "${inbox}": this name is reserved for shared groups`,
+        `Cannot open session "${inbox}": this name is reserved for shared subscriptions`,
       )
     }
     const key = startOf(request)
@@ -249,8 +249,8 @@ export class InboxClient implements Inbox {
   async detach({ owner, expirySeconds, discardWill, sentUpTo }: DetachRequest): Promise<void> {
     const fence = fenceOf(owner)
     const name = nameOf(fence.key)
-    // Close the session's feed first, so that its pending acknowledgements are proposed to Raft before the detach
-    // command. Commands for the same key are applied in order.
+    // Stop delivering the session's queued messages first, so that the client's pending acknowledgements are proposed
+    // to Raft before the command that detaches the session. Commands for the same key are applied in order.
     this.#observer.feedOf(owner)?.close()
     this.#confirmer.flush(owner)
     const members = this.#observer.members.get(name)
@@ -387,8 +387,8 @@ export class InboxClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A clean session has no packet ids to resume, so its shared group feed does not wait for the connection's other
-    // group feeds to open.
+    // A clean session has no packet ids to resume, so delivery from one shared subscription does not wait for the
+    // connection's other shared subscriptions to open.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -442,14 +442,17 @@ export class InboxClient implements Inbox {
     return response as Extract<InboxQueryResult, { type: 'queue' }> | null
   }
 
-  /** Removes the routes of a fenced node, for all of its incarnations up to the given one. */
+  /**
+   * Removes the subscription routes of a node that was fenced (barred after its lease expired), for all of its
+   * incarnations up to the given one.
+   */
   async nodeGone(node: string, incarnation: number): Promise<void> {
     await this.#publisher?.nodeGone(node, incarnation)
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // When this node's previous incarnation was fenced, its clean-session clients were removed from their shared
-    // groups. Their connections are still open, so notify them of the removal.
+    // When this node's previous incarnation lost its lease, its clean-session clients were removed from their shared
+    // subscriptions. Their connections are still open, so notify them of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
@@ -500,7 +503,7 @@ export class InboxClient implements Inbox {
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },
-          'Cannot record that the subscriptions of a session are active: they are added to the routing table again when its client reconnects',
+          "Cannot mark a session's subscriptions as active in storage: they will be added to the routing table again when its client reconnects",
         )
     })
   }

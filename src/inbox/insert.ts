@@ -1,7 +1,6 @@
 /**
- * Inserts a message into many inboxes.
- *
- * Hot path: allocates only one command and one callback per target (bench: `insert`).
+ * Appends a message to the queues of many persistent sessions. Hot path: allocates only one command and one callback
+ * per queue (bench: `insert`).
  */
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
@@ -21,10 +20,15 @@ export type DeliverQos0 = (
   later: (error: Error | null, result: InsertResult | null) => void,
 ) => InsertResult | null
 
-/** The interface through which QoS 1 and 2 messages are proposed to the Raft log of their inbox. */
+/**
+ * The interface through which QoS 1 and 2 messages are proposed to the Raft range that stores the subscriber's queue.
+ */
 export interface InsertLog {
   mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
-  /** Called if a message could not be stored in an inbox, after the publisher has been notified of the failure. */
+  /**
+   * Called if a message could not be stored in a subscriber's queue, after the publisher has been notified of the
+   * failure.
+   */
   failed?(tenant: TenantId, message: Message, error: Error): void
 }
 
@@ -65,8 +69,8 @@ export function insertAll(
 }
 
 /**
- * Returns the Raft proposal options for inserting one message into several inboxes. They call `received` once, when
- * each QoS 1 and 2 insert has reached a quorum of its range's replicas.
+ * Returns the Raft proposal options for appending one message to several session queues. They call `received` once,
+ * when every QoS 1 and 2 append has reached a quorum of its range's replicas.
  */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
@@ -78,7 +82,7 @@ function whenAllReceived(targets: readonly InsertTarget[], received: () => void)
   return { received: settle }
 }
 
-/** Cache of encoded keys of recently used inboxes, by tenant and inbox. */
+/** Cache of the encoded storage keys of recently used session queues, by tenant and queue name. */
 const keys = new Map<TenantId, Map<InboxId, Buffer>>()
 const KEYS_MAX = 65_536
 let keysCount = 0
@@ -114,8 +118,8 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of inserting one message into several inboxes. The count of pending inserts includes one extra
- * until all have started, so that it cannot reach zero early. The first error is reported immediately, without waiting
+ * Collects the results of appending one message to several session queues. The pending count is one too high until all
+ * appends have started, so that it cannot reach zero early. The first error is reported immediately, without waiting
  * for slower ranges, so that later publishes cannot overtake the failed one.
  */
 class PendingInsert {

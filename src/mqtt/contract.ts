@@ -53,7 +53,7 @@ export interface MqttOptions {
    */
   heldBytesMax: number
   flapping: FlappingOptions
-  /** Maximum time spent parsing packets in one event loop turn. */
+  /** Maximum time spent parsing MQTT packets in one event loop turn. */
   turnMsMax: number
   /** Maximum unacknowledged QoS 1 and 2 publishes from an MQTT 3.x client. At the limit, reads from it pause. */
   inFlight3Max: number

@@ -98,14 +98,15 @@ function assertUsable(directory: string): void {
     throw dataDirectoryError(path, error)
   }
   if (existing !== path) return
-  // For an existing data directory this call only reads: it rejects a directory with foreign content or a newer format.
+  // This check changes nothing in an existing data directory. It rejects one with foreign content or a newer format.
   prepareDataDirectory(path)
   // Check each file's permissions too. If the node was once run as root, it left files that its usual user cannot open.
   for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
     try {
       accessSync(join(path, name), constants.R_OK | constants.W_OK)
     } catch (error) {
-      // Ignore a file that has disappeared: a running node may have just renamed a temporary file.
+      // Ignore a file that disappeared during the check of the data directory: a running node may have just renamed a
+      // temporary file.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw dataDirectoryError(join(path, name), error)
     }
   }

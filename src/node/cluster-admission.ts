@@ -4,8 +4,8 @@ import type { UnderlayPort } from '../cluster/underlay/index.ts'
 
 const POLL_MS = 10
 /**
- * How long a starting node waits for a message from any other member. The first node to start after a power cut
- * receives none.
+ * How long a starting node waits for a message from any other member. The wait is bounded because the first node to
+ * start after a power cut receives none.
  */
 const CONTACT_MS_MAX = 1_000
 /**
@@ -23,7 +23,7 @@ export async function waitForAdmission(
   clock: Clock,
 ): Promise<void> {
   const startedMs = clock.monotonic()
-  // Wait to be accepted only if this node belongs to a cluster that has had other members.
+  // Wait for the cluster to accept this starting node only if the cluster has ever had other members.
   while (!ranges.registered && underlay.cluster?.lonely === false) {
     const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= msMax) return

@@ -9,7 +9,7 @@ const MIB = 1024 * 1024
  * connected clients and uncollected garbage.
  */
 const HEAP_SHARE_MAX = 0.75
-/** V8's largest default for a semi-space in the supported Node versions. */
+/** The largest default size of a semi-space (part of V8's young generation) in the supported Node versions. */
 const SEMI_SPACE_DEFAULT_MAX = 64 * MIB
 
 /** Returns the heap usage in bytes above which this process refuses new connections. */

@@ -12,7 +12,7 @@ export interface GuardOptions {
   events: EventBus
   /** Timeout for one plugin call. */
   deadlineMs?: number
-  /** Maximum number of pending calls to one plugin. */
+  /** Maximum number of calls to one plugin that may await their results at a time. */
   pendingMax?: number
   /** Number of consecutive failures that opens the circuit breaker for {@link GuardOptions.openMs}. */
   failuresMax?: number
@@ -98,7 +98,7 @@ export class PluginGuard implements MetricSource {
   }
 
   /**
-   * Records a plugin call that was made and validated outside this guard.
+   * Records the outcome of a plugin call that the caller made and validated itself.
    * @param failure null if the call succeeded
    */
   record(call: string, caller: PluginCaller, failure: { reason: PluginFailure; message: string } | null): void {
@@ -157,7 +157,8 @@ export class PluginGuard implements MetricSource {
       this.breaker.failed(clock.monotonic(), subjectOf(caller))
     }
     const count = this.#reportFailure(reason, call, caller, error instanceof Error ? error.message : '')
-    // Logs the stack trace for the plugin's author, but only when the failure count is a power of two.
+    // Logs the stack trace for the plugin's author. To limit log volume, it does so only when the failure count is a
+    // power of two.
     if (error !== undefined && (count & (count - 1)) === 0) {
       logger.warn({ plugin: this.#plugin, call, count, err: error }, 'Plugin threw an exception')
     }

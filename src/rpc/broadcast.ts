@@ -18,7 +18,7 @@ export interface BroadcastResult<Response> {
 export interface BroadcastOptions {
   /** Restricts the request to this node. Null means all nodes. */
   only?: NodeId | null
-  /** How long to wait for each node before reporting it as unreachable. Default: 1,500. */
+  /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
   deadlineMs?: number
 }
 

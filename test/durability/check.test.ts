@@ -242,16 +242,16 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   ],
   ['a queue entry of QoS 3', (db) => db.flip('inbox', part(db, SLEEPER, PART_ENTRY), 0, 2), 'has invalid flags 3'],
   ['a cut queue entry', (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY), Buffer.of(1)), 'a stored message'],
-  ['an entry of an ended session', (db) => db.put('inbox', stray(db), Buffer.of(1)), 'Keys of the ended incarnation'],
+  ['an entry of an ended session', (db) => db.put('inbox', stray(db), Buffer.of(1)), 'Keys remain from incarnation'],
   [
     'a lost session',
     (db) => db.delete('inbox', withKind(SLEEPER, KIND_SESSION)),
-    'The session record or the queue state is missing',
+    'A persistent session has only one of its two records',
   ],
   [
     'a lost queue state record',
     (db) => db.delete('inbox', withKind(SLEEPER, KIND_QUEUE_STATE)),
-    'The session record or the queue state is missing',
+    'A persistent session has only one of its two records',
   ],
   [
     'a tally that is cut',
@@ -264,10 +264,26 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'counts 2 filters, but 1 are stored',
   ],
   ['a lost will', (db) => db.flip('inbox', withKind(SLEEPER, KIND_WILL), 0), 'it has version'],
-  ['a lost timer of a session', (db) => db.delete('inbox', expiry(db)), 'Its timer "expiry" is not in the time index'],
-  ['a lost timer of a will', (db) => db.delete('inbox', delay(db)), 'Its timer "will" is not in the time index'],
-  ['a timer with a value', (db) => db.put('inbox', expiry(db), Buffer.of(1)), 'A timer has an unexpected value'],
-  ['an unregistered will in flight', (db) => db.put('inbox', firing(), will(db)), 'The pending wills do not match'],
+  [
+    'a lost timer of a session',
+    (db) => db.delete('inbox', expiry(db)),
+    'The "expiry" timer of the session or shared subscription is missing from the timer index',
+  ],
+  [
+    'a lost timer of a will',
+    (db) => db.delete('inbox', delay(db)),
+    'The "will" timer of the session or shared subscription is missing from the timer index',
+  ],
+  [
+    'a timer with a value',
+    (db) => db.put('inbox', expiry(db), Buffer.of(1)),
+    'A session timer key has a value, but must be empty',
+  ],
+  [
+    'an unregistered will in flight',
+    (db) => db.put('inbox', firing(), will(db)),
+    'pending wills do not match the deduplication numbers',
+  ],
   [
     'corrupt publish numbers',
     (db) => db.flip('inbox', db.find('inbox', publisherKey(KIND_NUMBERS)), 0),
@@ -276,12 +292,12 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   [
     'a lost group',
     (db) => db.delete('inbox', withKind(GROUP, KIND_GROUP)),
-    'The group record or the queue state is missing',
+    'A shared subscription has only one of its two records',
   ],
   [
     'a tally of another session',
     (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.incarnation++),
-    'The session record and the queue state have different incarnations',
+    'The session record and its queue state belong to different incarnations',
   ],
   [
     'a byte count that is too high',
@@ -296,17 +312,17 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   [
     'a queue head that is too high',
     (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.head++),
-    'The queue begins at 2, but an entry',
+    'The message queue begins at sequence number 2, but holds message',
   ],
   [
     'a queue tail that is too low',
     (db) => retally(db, SLEEPER, (queueStateKey) => queueStateKey.tail--),
-    'The queue ends at 3, but an entry has',
+    'The message queue ends at sequence number 3, but holds message',
   ],
   [
     'a tally with an owner',
     (db) => retally(db, SLEEPER, (queueStateKey) => void (queueStateKey.attached = true)),
-    'disagree on whether the session is attached',
+    'disagree on whether a client is connected',
   ],
   [
     'a delayed will of an attached session',
@@ -324,7 +340,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       const received = numbers.received.map((each) => ({ ...each, number: numbers.next }))
       db.put('inbox', key, encodeNumbers({ ...numbers, received }))
     },
-    'A publish number in use is not below the next number',
+    'A session uses a deduplication number that it has not assigned yet',
   ],
   [
     'a group with entries of an unknown member',
@@ -342,7 +358,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       db.put('inbox', assigned(db, 'sleeper'), EMPTY)
       db.delete('inbox', part(db, GROUP, PART_ENTRY))
     },
-    'has an entry that is not in the queue',
+    'is assigned a message that is not in the queue',
   ],
   [
     'a group with a wrong count of returned entries',
@@ -350,7 +366,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       const key = withKind(GROUP, KIND_GROUP)
       db.put('inbox', key, encodeGroup({ ...decodeGroup(db.get('inbox', key)), returned: 1 }))
     },
-    'The group counts 1 returned entries, but 0 are stored',
+    'The shared subscription counts 1 messages awaiting redelivery, but 0 are stored',
   ],
   ['an index among inboxes', (db) => db.put('inbox', Buffer.concat([SLEEPER, Buffer.of(0, 1)]), EMPTY), 'at the start'],
   ['a corrupt index header', (db) => db.flip('inbox', Buffer.of(0, 0), 0), 'it has version'],
@@ -379,7 +395,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   [
     'a part that is cut',
     (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY).subarray(0, -8), EMPTY),
-    'The key is truncated',
+    'A storage key in the session store is truncated',
   ],
   [
     'a queue entry with a short sequence number',
@@ -390,14 +406,18 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   [
     'a session that is a group as well',
     (db) => db.put('inbox', withKind(SLEEPER, KIND_GROUP), db.get('inbox', withKind(GROUP, KIND_GROUP))),
-    'A session inbox has a group record',
+    'A persistent session has a record that only a shared subscription may have',
   ],
   [
     'a group that is a session as well',
     (db) => db.put('inbox', withKind(GROUP, KIND_SESSION), db.get('inbox', withKind(SLEEPER, KIND_SESSION))),
-    'A group inbox has a session record',
+    'queue has a record that only a session may have',
   ],
-  ['a record without an inbox', (db) => db.put('inbox', Buffer.from('junk'), EMPTY), 'The key contains no inbox'],
+  [
+    'a record without an inbox',
+    (db) => db.put('inbox', Buffer.from('junk'), EMPTY),
+    'The storage key names no session or shared subscription',
+  ],
   ['an unknown record of an inbox', (db) => db.put('inbox', withKind(SLEEPER, 9), EMPTY), 'Unknown record kind 9'],
   [
     'a lost retained message',

@@ -101,7 +101,8 @@ export class RangeCollector {
       ask: RANGES_REQUEST,
       ...query,
     })) as Partial<ReplicaReportPage>
-    if (!Array.isArray(page.ranges)) throw new BrokerError('UNAVAILABLE', 'The node sent an invalid response')
+    if (!Array.isArray(page.ranges))
+      throw new BrokerError('UNAVAILABLE', 'A node sent an invalid response to a query about its ranges')
     return page as ReplicaReportPage
   }
 }

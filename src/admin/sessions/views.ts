@@ -1,4 +1,7 @@
-/** Pure functions that merge the responses of nodes and inbox ranges into the session and tenant lists of the API. */
+/**
+ * Pure functions that merge the responses of nodes and of the session store into the session and tenant lists of the
+ * API.
+ */
 import { type Clock, toWallMs } from '../../base/clock.ts'
 import { compareUtf8 } from '../../base/top-k.ts'
 import type { InboxHead } from '../../inbox/index.ts'
@@ -32,7 +35,10 @@ export interface SessionInfo {
   queuedBytes: number | null
   /** Messages sent to the client and not fully acknowledged. Null if currently unknown. */
   inFlight: number | null
-  /** Traffic on the current connection. Null if the client is offline or its node did not respond. */
+  /**
+   * Bytes received from and sent to the client on its current connection. Null if the client is offline or its node did
+   * not respond.
+   */
   bytesIn: number | null
   bytesOut: number | null
   /**
@@ -52,11 +58,11 @@ export interface SessionList {
 /** The live and persisted state of one client. */
 export interface CollectedSession {
   client: string
-  /** The connection, as reported by its node. */
+  /** The client's connection, as reported by the node that it is connected to. */
   open: OpenSession | null
   /** Name of the node that reported the connection. */
   node: string | null
-  /** The persistent session, from the inbox range. */
+  /** The client's persistent session, as read from the session store. */
   head: InboxHead | null
 }
 
@@ -114,7 +120,10 @@ export interface TenantList {
   silent: UnreachableNode[]
 }
 
-/** Merges and sums the tenant pages of all nodes, with the same paging rule as {@link mergePages}. */
+/**
+ * Merges all nodes' pages of the tenant list and sums each tenant's counts. The result ends at the earliest end of any
+ * page that has a successor, so that no tenant is shown with partial counts.
+ */
 export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit<TenantList, 'silent'> {
   const sums = new Map<string, TenantInfo>()
   for (const { tenant, ...part } of pages.flatMap(({ tenants }) => tenants)) {

@@ -4,7 +4,7 @@ import type { ServiceDirectory } from '../../rpc/index.ts'
 
 export interface TrafficBalancerOptions {
   directory: ServiceDirectory
-  /** This node's tags. */
+  /** This node's tags, by which traffic rules select the nodes that serve a tenant. */
   tags: readonly string[]
   /** The configured balancer plugin. Its redirect takes precedence over traffic rules. */
   plugin: BalancerPlugin

@@ -2,7 +2,10 @@ import type { TrafficRulesAdmin } from '../../admin/traffic-rules/traffic-rules-
 import type { TrafficRule } from '../../rpc/index.ts'
 import type { ApiRoute, Schema } from '../index.ts'
 
-const TAG: Schema = { type: 'string', description: 'A tag from node.tags, or zone=ZONE.' }
+const TAG: Schema = {
+  type: 'string',
+  description: "Selects the nodes that serve the rule's tenants: a tag from node.tags, or zone=ZONE.",
+}
 const OTHERWISE: Schema = {
   enum: ['any', 'none'],
   default: 'any',
@@ -14,20 +17,22 @@ const RULE: Schema = {
   properties: {
     prefix: {
       type: 'string',
-      description: 'Prefix of the tenant names. * matches tenants that no other rule matches.',
+      description:
+        'The traffic rule applies to tenants whose name starts with this prefix. * matches tenants that no other rule matches.',
     },
     tag: TAG,
     otherwise: OTHERWISE,
     nodes: {
       type: 'array',
-      description: 'The nodes that have the tag and currently accept clients.',
+      description: "The nodes that have the traffic rule's tag and currently accept clients.",
       items: {
         type: 'object',
         properties: {
           node: { type: 'string' },
           reference: {
             type: ['string', 'null'],
-            description: "The node's mqtt.rebalance.reference. If null, clients cannot be redirected to it.",
+            description:
+              'The address to which clients are redirected to reach this node (mqtt.rebalance.reference). If null, none can be redirected to it.',
           },
         },
       },
@@ -35,7 +40,7 @@ const RULE: Schema = {
   },
 }
 
-/** Routes for traffic rules. */
+/** The HTTP API routes for traffic rules, which direct tenants to particular nodes. */
 export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
   const one = { path: '/traffic/:prefix', role: 'admin', tag: 'traffic' } as const
   return [
@@ -62,7 +67,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
     {
       ...one,
       method: 'DELETE',
-      summary: 'Delete the traffic rule for a prefix.',
+      summary: 'Delete the traffic rule that directs tenants with this name prefix to tagged nodes.',
       handle: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },
   ]

@@ -54,7 +54,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   #accepted = 0
   #refused = 0
 
-  /** `options` must have passed `checkJwtOptions`. */
+  /** `options` must already have been validated by `checkJwtOptions`. */
   constructor(options: JwtOptions, context: JwtContext) {
     const { clock, logger, folder } = context
     this.#options = options
@@ -167,7 +167,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     } catch (error) {
       if (error instanceof errors.JWTExpired) return 'the token has expired'
       if (error instanceof errors.JWTClaimValidationFailed) return `the token has an invalid "${error.claim}" claim`
-      // Input that is not a JWT at all causes a TypeError.
+      // The JWT library throws a TypeError for input that is not a JWT at all.
       if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
       if (error instanceof BrokerError) throw error
       // An unusable signing key affects only the tokens that name it, so this error must not open the circuit breaker

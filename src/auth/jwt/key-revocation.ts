@@ -6,9 +6,9 @@ import type { Permissions } from '../../plugin/contract.ts'
 
 /** A key that signed the token of a client on this node. */
 export interface SigningKey {
-  /** When the key was first found missing from the key set; null while it is present. */
+  /** When the signing key was first found missing from the JWT key set; null while it is present. */
   missingSinceMs: number | null
-  /** True once the key is revoked. Its tokens are then permanently invalid. */
+  /** True once the signing key is revoked. The JWTs that it signed are then permanently invalid. */
   isRevoked: boolean
 }
 
@@ -35,7 +35,10 @@ export class SigningKeys {
     this.#logger = logger
   }
 
-  /** True if a key is missing but not yet revoked, so that the key set should be checked again soon. */
+  /**
+   * True if a signing key is missing from the JWT key set but not yet revoked, so that the set should be checked again
+   * soon.
+   */
   get areMissing(): boolean {
     for (const { missingSinceMs } of this.#signers.values()) if (missingSinceMs !== null) return true
     return false
@@ -75,7 +78,7 @@ export function signedBy(signer: SigningKey, permissions: Permissions): Permissi
   }
 }
 
-/** Returns the key's id, or null if it is not a usable public key. */
+/** Returns the id of a JWT signing key, or null if it is not a usable public key. */
 function readId(key: JsonWebKey): string | null {
   try {
     return idOf(createPublicKey({ key, format: 'jwk' }))

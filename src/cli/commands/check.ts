@@ -17,11 +17,11 @@ const PROGRESS_MS = 2_000
 const PROGRESS_STEPS = 10_000
 
 interface Damage {
-  /** Column family of the key. */
+  /** The column family of the damaged record. */
   family: string
-  /** Range id, or empty if the damage is not specific to one range. */
+  /** The id of the damaged range, or empty if the damage is not specific to one range. */
   range: string
-  /** The key in hexadecimal, or null if the damage concerns the whole range. */
+  /** The damaged record's key in hexadecimal, or null if the damage concerns the whole range. */
   key: string | null
   reason: string
 }
@@ -31,7 +31,7 @@ interface Findings {
   records: number
   /** Record counts by tenant, then by kind of record. */
   tenants: Map<string, Map<string, number>>
-  /** The first {@link DAMAGE_MAX} damaged records. */
+  /** The damaged records that the offline check found, up to {@link DAMAGE_MAX} of them. */
   damage: Damage[]
   damaged: number
 }

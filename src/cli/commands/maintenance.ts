@@ -22,7 +22,7 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
     .argument('[node]', 'node name or id (default: the node that receives the request)')
     .option('--rate <count>', 'clients moved per second (default: mqtt.rebalance.perSecond)', integerFrom(1))
     .option('--cancel', 'end the drain and accept clients again; a restart does the same')
-    .option('--json', 'print one JSON line per second')
+    .option('--json', 'print the progress of the drain as one JSON line per second')
     .addHelpText(
       'after',
       examples('flockmq drain && flockmq stop', 'flockmq drain n2 --rate 200', 'flockmq drain n2 --cancel'),
@@ -31,7 +31,7 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
   withNode(program.command('log-level'))
     .description('Show or change the log level of running nodes, until their next restart.')
     .addArgument(new Argument('[level]', 'new log level').choices([...LOG_LEVELS, AS_CONFIGURED]))
-    .option('--node <node>', 'change only this node (name or id)')
+    .option('--node <node>', 'change the log level of only this node (name or id)')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

@@ -21,20 +21,22 @@ export type AgentEvent =
 /** A named group of nodes, used for service discovery. A node can be a member only once. */
 export interface Agent {
   readonly name: string
-  /** Adds this node to the group, or replaces its metadata. The metadata may be at most 16 KiB. */
+  /**
+   * Adds this node to the service discovery group, or replaces its metadata there. The metadata may be at most 16 KiB.
+   */
   join(metadata: Metadata): void
-  /** Replaces this node's metadata in the group. Throws if the node has not joined the group. */
+  /** Replaces this node's metadata in the service discovery group. Throws if the node has not joined the group. */
   update(metadata: Metadata): void
   leave(): void
   readonly joined: boolean
   /**
-   * Returns the members sorted by node id, including this node if it has joined. The array is the same until the
-   * membership changes.
+   * Returns the members of the service discovery group sorted by node id, including this node if it has joined. The
+   * same array is returned until the membership changes.
    */
   members(): readonly AgentMember[]
   /**
-   * Calls `watcher` for each change, after `members()` reflects it. The watcher must not throw. Returns a function that
-   * removes it.
+   * Calls `watcher` for each change in the group's membership, after `members()` reflects it. The watcher must not
+   * throw. Returns a function that removes it.
    */
   watch(watcher: (event: AgentEvent) => void): () => void
 }
@@ -47,7 +49,7 @@ export interface KeyEntry {
 
 export type KeyEvent =
   | ({ type: 'set' } & KeyEntry)
-  /** The key was deleted, or its owner died, left the cluster or restarted. */
+  /** A gossiped key was deleted, or the node that published it died, left the cluster or restarted. */
   | { type: 'deleted'; host: NodeId; key: string }
 
 /**
@@ -55,7 +57,10 @@ export type KeyEvent =
  * them again after a restart.
  */
 export interface Keys {
-  /** Publishes a copy of the value. Limits: 256 bytes per key, 16 KiB per value, and 1 MiB and 8,192 keys per node. */
+  /**
+   * Publishes a copy of the value to all nodes by gossip. Limits: 256 bytes per key, 16 KiB per value, and 1 MiB and
+   * 8,192 keys per node.
+   */
   set(key: string, value: Uint8Array): void
   delete(key: string): void
   /** Returns the value that a node has published under a key, or null. */
@@ -70,7 +75,7 @@ export interface Keys {
 
 export type HintEvent =
   | { type: 'set'; key: string; value: Uint8Array; by: NodeId }
-  /** The entry of the shared map was deleted or has expired. */
+  /** An entry of the cluster-wide gossiped map was deleted or has expired. */
   | { type: 'deleted'; key: string }
 
 /**

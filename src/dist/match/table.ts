@@ -15,7 +15,7 @@ export interface RouteTableOptions {
   defer: (work: () => void) => void
   /** Monotonic time in ms, used to limit the duration of a slice of background work. */
   now: () => number
-  /** Approximate size limit of the match cache, in bytes. */
+  /** Approximate size limit in bytes of the cache that maps topics to their subscribers. */
   cacheBytesMax: number
   /** Seed for string hashes. It should be random. */
   seed: number
@@ -23,7 +23,7 @@ export interface RouteTableOptions {
 
 /** Maximum time in ms that loading routes or removing stale ones may run before it yields to the event loop. */
 const SLICE_MS = 10
-/** Number of routes processed between two clock reads. */
+/** Number of subscription routes that background work processes between two checks of its time limit. */
 const ROUTES_PER_CLOCK_READ = 128
 /**
  * Maximum number of routes that one call examines when it searches the table, for example for a node's old routes. That
@@ -37,8 +37,8 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * A counter value that identifies this load of the range from storage. Every route that the load finds is stamped
-   * with it, so a route within the range that has a lower stamp no longer exists in storage.
+   * A number that identifies this load of the range's subscription routes from storage. Every route found is stamped
+   * with it, so a route in the range with a lower stamp no longer exists in storage.
    */
   stamp: number
   /** The storage key at which loading the range's routes continues, or null once all are loaded. */
@@ -65,11 +65,11 @@ export class RouteTable implements RangeObserver<RouteChange> {
   /** True while the trie may still contain the routes of a range whose local replica has been closed. */
   #hasClosedRangeRoutes = false
   /**
-   * True if a range has been opened while routes of a closed range were still in the trie. Some routes within the new
-   * range's keys may then no longer exist in storage.
+   * True if a range was opened while the trie still held subscription routes of a closed range. The trie may then hold
+   * routes within the new range's keys that no longer exist in storage.
    */
   #mayHaveStaleRoutes = false
-  /** The route id at which the scan for stale routes continues, or 0 if no scan is in progress. */
+  /** The id of the subscription route at which the scan for stale routes continues, or 0 if no scan is in progress. */
   #sweep = 0
   #scheduled = false
 
@@ -262,7 +262,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     if (this.#sweep !== 0 && !this.#sweepUntil(until)) this.#schedule()
   }
 
-  /** Loads routes until the time `until`. Returns true once the range is fully loaded. */
+  /** Loads a range's subscription routes from storage until the time `until`. Returns true once all are loaded. */
   #loadUntil(range: OpenRange, until: number): boolean {
     const { next: start, reader, descriptor } = range
     if (!within(start!, { end: descriptor.end })) {
@@ -319,7 +319,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 }
 
-/** Returns the node that a route delivers to, or null for inboxes and plugins. */
+/** Returns the node that a subscription route delivers to, or null if it delivers to a stored queue or a plugin. */
 function nodeOf(receiver: Receiver): string | null {
   if (receiver.kind === 'node') return receiver.node
   return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.node : null

@@ -3,15 +3,18 @@ import type { Command, InboxQueryResult, Query, Response } from '../store/comman
 
 export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult>
 
-/** A component that delays writes in order to batch them. */
+/** A part of queued-message delivery that delays its Raft writes in order to batch them. */
 export interface DelayedWriter {
-  /** Called by the scheduler's timer: proposes the writes that were delayed for batching. */
+  /** Proposes to Raft the queue writes that were delayed for batching. Called by the delivery scheduler's timer. */
   tick(): void
 }
 
-/** The part of a session feed or group feed that the scheduler drives. */
+/**
+ * The scheduler's view of a feed, which delivers the stored messages of a persistent session or shared subscription to
+ * a client.
+ */
 export interface RunningFeed extends DelayedWriter {
   readonly name: string
-  /** Pushes the entries that are ready and within the client's credit. */
+  /** Sends the client those queued messages that are ready, as far as its flow control allows. */
   run(): void
 }

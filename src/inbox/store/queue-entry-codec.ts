@@ -56,7 +56,7 @@ function encodeWithIds(message: Message, flags: number, ids: readonly number[]):
   return value
 }
 
-/** Caches the last encoded entry, so that the targets of one message share its bytes. */
+/** Caches the last encoded queue entry, so that all queues that receive one message share its bytes. */
 export class EntryCache {
   #message: Message | null = null
   #flags = 0
@@ -100,7 +100,9 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
   }
 }
 
-/** Builds the entry of a QoS 0 message that bypasses the queue. */
+/**
+ * Builds an in-memory queue entry for a QoS 0 message that is delivered without being stored in the session's queue.
+ */
 export function unqueuedEntry(message: Message, { retain, subscriptionIds }: Omit<InsertTarget, 'inbox'>): FeedEntry {
   return {
     sequence: 0,
@@ -123,5 +125,8 @@ export function packetIdOf(sequence: number): number {
   return 1 + (sequence % 32_767)
 }
 
-/** Maximum distance between the oldest and the newest sequence in flight, so that no two share a packet id. */
+/**
+ * Maximum difference between the queue sequence numbers of the oldest and newest message in flight, so that no two get
+ * the same packet id.
+ */
 export const SEQUENCES_MAX = 32_766

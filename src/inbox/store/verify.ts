@@ -59,7 +59,10 @@ export type SubscriptionCheck = (
   damage: (reason: string) => void,
 ) => void
 
-/** All records that offline verification has read from one inbox. Missing records are null. */
+/**
+ * All records that offline verification has read for one persistent session or shared subscription. Missing records are
+ * null.
+ */
 interface InboxRecords {
   start: Buffer
   session: Session | null
@@ -74,16 +77,16 @@ interface InboxRecords {
   highest: number
   subscriptions: InboxSubscription[]
   publishers: number
-  /** Number of assigned entries, by member. */
+  /** Number of queued messages assigned to each member of the shared subscription. */
   assigned: Map<string, number>
   returned: number
-  /** The session incarnations that occur in this inbox's storage keys. */
+  /** The incarnation numbers found in the storage keys of this session or shared subscription. */
   incarnations: Set<number>
 }
 
 /**
- * Checks all inboxes of a range: every record must decode, the stored counters must match the queues and subscriptions,
- * and every due time must have a timer.
+ * Checks all stored sessions and shared subscriptions of a range: every record must decode, the stored counters must
+ * match the queues and subscriptions, and every deadline must have a timer.
  */
 export function verifyInbox(
   reader: Reader,
@@ -102,8 +105,8 @@ class Verifier {
   readonly #report: VerifyReport
   readonly #checkSubscription: SubscriptionCheck
   /**
-   * How far the range's time index has been built: it covers the inboxes below this key. Null if it covers all inboxes,
-   * and undefined if the range has no time index.
+   * How far the range's timer index has been built: it covers the sessions below this key. Null if it covers all
+   * sessions, and undefined if the range has no timer index.
    */
   #covered: Uint8Array | null | undefined
   #records: InboxRecords | null = null
@@ -119,7 +122,7 @@ class Verifier {
     const start = startOf(key)
     const rest = start === null ? key : key.subarray(start.length)
     if (rest[0] === KIND_INDEX) return this.#visitIndex(key, value)
-    demand(start !== null, 'The key contains no inbox')
+    demand(start !== null, 'The storage key names no session or shared subscription')
     if (this.#records === null || compareBytes(this.#records.start, start) !== 0) {
       this.finish()
       parseStart(start)
@@ -128,7 +131,10 @@ class Verifier {
     this.#visitRecord(this.#records, rest, value)
   }
 
-  /** Checks the current inbox, once its last record has been visited. */
+  /**
+   * Checks that the records of the current session or shared subscription are consistent, once the last one has been
+   * read.
+   */
   finish(): void {
     const records = this.#records
     this.#records = null
@@ -156,8 +162,8 @@ class Verifier {
   }
 
   /**
-   * Checks a key of one of the range's indexes, such as the time index. A leftover timer in that index is not reported
-   * as corruption, because it has no effect when it fires.
+   * Checks a key of one of the session store's indexes, such as the index of timers by due time. A leftover timer is
+   * not reported as corruption, because it has no effect when it fires.
    */
   #visitIndex(key: Buffer, value: Uint8Array): void {
     const { start } = this.#boundary
@@ -172,9 +178,12 @@ class Verifier {
       return
     }
     const prefix = timersStart(start)
-    demand(key.subarray(0, prefix.length).equals(prefix), "A time index key does not begin with its range's start key")
+    demand(
+      key.subarray(0, prefix.length).equals(prefix),
+      "A key of the session timer index does not begin with its range's start key",
+    )
     const timer = readTimer(key, prefix)
-    demand(value.length === 0, 'A timer has an unexpected value')
+    demand(value.length === 0, 'A session timer key has a value, but must be empty')
     parseStart(timer.start)
   }
 
@@ -212,7 +221,7 @@ class Verifier {
 
   /** Checks a key that belongs to one session incarnation. Its layout is `0x10 | incarnation u64 | part | name`. */
   #visitPart(records: InboxRecords, rest: Buffer, value: Uint8Array): void {
-    demand(rest.length > 10, 'The key is truncated')
+    demand(rest.length > 10, 'A storage key in the session store is truncated')
     records.incarnations.add(readU64(rest, 1))
     const name = rest.subarray(10)
     switch (rest[9]) {
@@ -239,7 +248,10 @@ class Verifier {
         records.assigned.set(member, (records.assigned.get(member) ?? 0) + 1)
         const entries = partStart(records.start, readU64(rest, 1), PART_ENTRY)
         const entry = this.#reader.get(sequenceKey(entries, readU64(name, name.length - 8)))
-        return demand(entry !== undefined, `Member "${member}" has an entry that is not in the queue`)
+        return demand(
+          entry !== undefined,
+          `Shared subscription member "${member}" is assigned a message that is not in the queue`,
+        )
       }
       case PART_RETURNED:
         records.returned++
@@ -251,7 +263,10 @@ class Verifier {
 
   #checkQueue({ queue, entries, entryBytes, lowest, highest, publishers, incarnations }: InboxRecords): void {
     const stray = [...incarnations].filter((incarnation) => incarnation !== queue?.incarnation)
-    demand(stray.length === 0, `Keys of the ended incarnation ${stray[0]} remain`)
+    demand(
+      stray.length === 0,
+      `Keys remain from incarnation ${stray[0]} of the session or shared subscription, which has ended`,
+    )
     if (queue === null) return
     demand(queue.messages === entries, `The queue state counts ${queue.messages} messages, but ${entries} are stored`)
     demand(queue.bytes === entryBytes, `The queue state counts ${queue.bytes} bytes, but ${entryBytes} are stored`)
@@ -260,22 +275,31 @@ class Verifier {
       `The queue state counts ${queue.publishers} publishers, but ${publishers} are stored`,
     )
     if (entries === 0) return
-    demand(queue.head <= lowest, `The queue begins at ${queue.head}, but an entry has sequence ${lowest}`)
-    demand(queue.tail >= highest, `The queue ends at ${queue.tail}, but an entry has sequence ${highest}`)
+    demand(
+      queue.head <= lowest,
+      `The message queue begins at sequence number ${queue.head}, but holds message ${lowest}`,
+    )
+    demand(
+      queue.tail >= highest,
+      `The message queue ends at sequence number ${queue.tail}, but holds message ${highest}`,
+    )
   }
 
   #checkSession({ start, session, queue, will, subscriptions, group }: InboxRecords, owner: InboxKey): void {
-    demand(group === null, 'A session inbox has a group record')
-    demand((session === null) === (queue === null), 'The session record or the queue state is missing')
+    demand(group === null, 'A persistent session has a record that only a shared subscription may have')
+    demand(
+      (session === null) === (queue === null),
+      'A persistent session has only one of its two records: the session record and the queue state',
+    )
     demand(will === null || session !== null, 'A will is stored without a session')
     if (session === null || queue === null) return
     demand(
       session.incarnation === queue.incarnation,
-      'The session record and the queue state have different incarnations',
+      'The session record and its queue state belong to different incarnations of the session',
     )
     demand(
       session.attached === queue.attached,
-      'The session record and the queue state disagree on whether the session is attached',
+      'The session record and its queue state disagree on whether a client is connected',
     )
     const { filters, incarnation } = session
     demand(
@@ -298,39 +322,51 @@ class Verifier {
   }
 
   #checkGroup({ session, queue, group, assigned, returned }: InboxRecords): void {
-    demand(session === null, 'A group inbox has a session record')
-    demand((group === null) === (queue === null), 'The group record or the queue state is missing')
+    demand(session === null, "A shared subscription's queue has a record that only a session may have")
+    demand(
+      (group === null) === (queue === null),
+      'A shared subscription has only one of its two records: the group record and the queue state',
+    )
     if (group === null) return
     demand(
       group.returned === returned,
-      `The group counts ${group.returned} returned entries, but ${returned} are stored`,
+      `The shared subscription counts ${group.returned} messages awaiting redelivery, but ${returned} are stored`,
     )
     for (const { inbox, assigned: counted } of group.members) {
       const found = assigned.get(inbox) ?? 0
       demand(counted === found, `Member "${inbox}" counts ${counted} entries, but ${found} are stored`)
       assigned.delete(inbox)
     }
-    demand(assigned.size === 0, `"${[...assigned.keys()][0]}" has assigned entries but is not a member`)
+    demand(
+      assigned.size === 0,
+      `Session "${[...assigned.keys()][0]}" has messages assigned by a shared subscription, but is not a member of it`,
+    )
   }
 
   #checkNumbers({ start, numbers, firing }: InboxRecords): void {
     const announced = numbers?.firing ?? []
     const same = announced.length === firing.length && firing.every(({ number }, i) => announced[i] === number)
-    demand(same, 'The pending wills do not match the stored publish numbers')
+    demand(same, "A session's pending wills do not match the deduplication numbers stored for them")
     for (const { dueMs, number } of firing) this.#demandTimer({ dueMs, kind: 'firing', number, start })
     const used = [...announced, ...(numbers?.received ?? []).map(({ number }) => number)]
     demand(
       used.every((number) => number < numbers!.next),
-      'A publish number in use is not below the next number to assign',
+      'A session uses a deduplication number that it has not assigned yet',
     )
   }
 
-  /** Checks that the timer is in the time index, unless the index rebuild has not reached its inbox yet. */
+  /**
+   * Checks that a session's timer is in the timer index, unless the index is being rebuilt and has not reached that
+   * session yet.
+   */
   #demandTimer(timer: Timer): void {
     if (timer.dueMs === Number.POSITIVE_INFINITY || this.#covered === undefined) return
     if (this.#covered !== null && compareBytes(timer.start, this.#covered) >= 0) return
     const stored = this.#reader.get(timerKey(this.#boundary.start, timer))
-    demand(stored !== undefined, `Its timer "${timer.kind}" is not in the time index`)
+    demand(
+      stored !== undefined,
+      `The "${timer.kind}" timer of the session or shared subscription is missing from the timer index`,
+    )
   }
 }
 

@@ -83,7 +83,7 @@ export class ClusterView implements PlacementView {
     return store?.alive === true && !store.roles.includes(service) && isEnabled(this.rules, 'replica-count')
   }
 
-  /** True if the store must transfer its leaderships away. */
+  /** True if the store must transfer the leadership of its ranges to other stores. */
   mustShedLeaders({ decommissioning, draining, full }: StoreView): boolean {
     return decommissioning || draining || full
   }
@@ -210,8 +210,9 @@ export class ClusterView implements PlacementView {
   }
 
   /**
-   * True if moving one voter or leader from the store `from` to the store `to` improves the balance enough. Each such
-   * move lowers the sum of the squared per-store counts, for the service or else in total, so balancing terminates.
+   * True if moving one voter or leader from the store `from` to the store `to` improves the balance enough. Every such
+   * move lowers the sum of squares of the stores' voter or leader counts (within the service, or else overall), so
+   * balancing terminates.
    */
   uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
@@ -253,9 +254,9 @@ export class ClusterView implements PlacementView {
   }
 
   /**
-   * Computes every range's target voters. Ranges that need no change keep their voters, and the others are placed one
-   * by one. In a second pass each range chooses again with all other targets known; otherwise the next planning round
-   * would undo its choice.
+   * Chooses the stores that should be each range's voters. Ranges that need no change keep theirs, and the others are
+   * placed one by one. In a second pass each range chooses again, knowing all other choices; otherwise the next
+   * planning round would undo its choice.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

@@ -4,8 +4,8 @@ import { BALANCERS, type BalancerName } from './contract.ts'
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
   /**
-   * Which balancers are enabled. All are on by default, except `merge`. The `catch-up` balancer completes changes that
-   * others began, so it cannot be disabled.
+   * Which range balancers are enabled. All are on by default, except `merge`, which joins adjacent ranges. The
+   * `catch-up` balancer completes changes that others began, so it cannot be disabled.
    */
   enabled: Partial<Record<BalancerName, boolean>>
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
@@ -17,9 +17,9 @@ export interface Rules {
    * changes to it.
    */
   coolDownMs: number
-  /** Time in ms that two idle adjacent ranges must both be unchanged before they may be merged. */
+  /** Time in ms for which two idle adjacent ranges must both stay unchanged before they may be merged into one. */
   mergeCoolDownMs: number
-  /** Maximum concurrent replica copies, in the cluster and to one store. */
+  /** Maximum number of replicas being copied at the same time: in the whole cluster, and to any one store. */
   copiesMax: number
   copiesPerStoreMax: number
   /** Maximum balancer proposals per planning round across all stores, not counting those of the `drain` balancer. */
@@ -76,7 +76,7 @@ export const SERVICE_RULES: ServiceRules = {
 
 export const RULES: Rules = {
   enabled: {},
-  // The cluster's metadata is a single small range, so extra voters for it cost almost nothing.
+  // The cluster's metadata is a single small range, so giving it more voters than other ranges costs almost nothing.
   services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },
   replaceDeadAfterMs: 15 * 60_000,
   coolDownMs: 30_000,
@@ -89,7 +89,7 @@ export const RULES: Rules = {
   slackPercent: 10,
 }
 
-/** Balancers that are disabled by default. */
+/** The range balancers that are disabled by default. */
 const OFF: readonly BalancerName[] = ['merge']
 
 export function isEnabled(rules: Rules, name: BalancerName): boolean {

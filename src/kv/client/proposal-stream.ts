@@ -9,7 +9,7 @@ export interface Call<Command, Response> {
   readonly key: Uint8Array
   readonly command: Command
   readonly done: Done<Response>
-  /** The caller's id for the command; see {@link Done}. */
+  /** An id that the caller chose for the command. It is passed back to the {@link Done} callback. */
   readonly tag: number
   readonly bytes: number
   /** The command's deadline in monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
@@ -25,13 +25,16 @@ export interface Call<Command, Response> {
   response: Response | typeof LOST | null
 }
 
-/** A batch of commands that is ready to send. */
+/** A batch of commands that is ready to be sent to a range's leader. */
 export interface OutgoingBatch<Command> {
   run: Run
   keys: Uint8Array[]
   commands: Command[]
   bytes: number
-  /** Whether any of the commands wants an early acknowledgement. */
+  /**
+   * Whether any command in the batch asked to be acknowledged as soon as a quorum has it in memory, before it is on
+   * disk.
+   */
   early: boolean
 }
 
@@ -57,44 +60,46 @@ export class ProposalStream<Command, Response> {
   stream: string
   /** The number of the current attempt to send the pending commands. Errors from earlier attempts are ignored. */
   attempt = 0
-  /** The number of send attempts that have failed in a row. */
+  /** The number of consecutive failed attempts to send the pending commands to the range. */
   failures = 0
   lastError: Error | null = null
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
   /**
-   * Whether the stream waited for a backoff before its current send attempt. If it did, it need not wait again when the
-   * response redirects it to another leader.
+   * Whether the current attempt to send the commands followed a backoff. If so, a redirect to another leader is
+   * followed without a second backoff.
    */
   waited = false
-  /** Whether the stream is already queued for the client's next flush. */
+  /** Whether this range's pending commands are already scheduled for the range client's next flush. */
   dirty = false
   /**
-   * The monotonic time in ms at which the stream last made progress: it received a response or started a send attempt.
+   * When sending commands to the range last made progress (a response arrived or a send attempt started), in monotonic
+   * ms.
    */
   progressMs = 0
   /**
-   * The monotonic time in ms since which the stream has waited for a response: that of the last response, or of the
-   * first command after an idle period.
+   * Since when the pending commands have waited for the range to respond, in monotonic ms: the time of the last
+   * response, or of the first command after an idle period.
    */
   answeredMs = 0
   /** The monotonic time in ms of the last response from the range; 0 if there was none. */
   servedMs = 0
   bytes = 0
   /**
-   * Number of commands that were rejected because the stream was full, and whose callers have not been notified yet.
+   * Number of commands rejected because too many were pending for the range, and whose callers have not been notified
+   * yet.
    */
   refusals = 0
   /**
-   * The stream's position in the sending order after a split or merge. A normal stream, which accepts new commands, has
-   * 0. A stream that only holds commands moved from another range has a positive value, and those with lower values are
-   * sent first.
+   * The sending priority of this command queue after a range split or merge. A normal queue, which accepts new
+   * commands, has 0. A queue that only holds commands moved from another range has a positive value, and lower values
+   * are sent first.
    */
   age = 0
   closed = false
   /**
-   * All streams that share this stream's id because a split or merge moved some of its commands, including this one.
-   * Null if there are no others.
+   * All proposal streams (per-range command queues) that share this one's id because a range split or merge moved some
+   * of its commands, including this one. Null if there are no others.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
@@ -111,8 +116,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Creates a stream with the same id for pending commands that now belong to another range. The new stream inherits
-   * the last acknowledged sequence number.
+   * Creates a proposal stream (per-range command queue) with the same id, for pending commands that now belong to
+   * another range. It inherits the last acknowledged sequence number.
    */
   fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
     const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
@@ -124,7 +129,7 @@ export class ProposalStream<Command, Response> {
     return fork
   }
 
-  /** Closes a stream that has no calls left. */
+  /** Closes this per-range command queue, which must have no pending commands. */
   close(): void {
     this.closed = true
     this.#detachFromForks()
@@ -138,7 +143,10 @@ export class ProposalStream<Command, Response> {
     return this.length - this.#sent
   }
 
-  /** The sequence number of the last call whose response was delivered, and which is therefore known to be applied. */
+  /**
+   * The sequence number of the last command whose response was delivered to its caller, and which is therefore known to
+   * be applied.
+   */
   get answered(): number {
     return this.#answered
   }
@@ -158,8 +166,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Adds a pending command that already has a sequence number. That number must be higher than all others in this
-   * stream.
+   * Appends a pending command that already has a sequence number, which must be higher than that of every command
+   * queued here.
    */
   adopt(call: Call<Command, Response>): void {
     const last = this.#calls[this.#calls.length - 1] ?? null
@@ -169,7 +177,10 @@ export class ProposalStream<Command, Response> {
     if (call.number >= this.#next) this.#next = call.number + 1
   }
 
-  /** Returns the next batch of consecutively numbered calls, or null if all are sent or the window is full. */
+  /**
+   * Returns the next batch of consecutively numbered commands to send to the range, or null if all are sent or the
+   * limit on unacknowledged bytes is reached.
+   */
   nextBatch(limits: ProposalStreamLimits): OutgoingBatch<Command> | null {
     const calls = this.#calls
     let at = this.#head + this.#sent
@@ -201,14 +212,17 @@ export class ProposalStream<Command, Response> {
     return batch
   }
 
-  /** Starts a new send attempt, which resends everything from the first pending command. */
+  /** Starts a new attempt to send to the range, which resends all pending commands from the oldest. */
   rewind(): void {
     this.attempt++
     this.#sent = 0
     this.#sentBytes = 0
   }
 
-  /** Switches to a new stream id and renumbers the calls from 1, because the range has evicted the old stream. */
+  /**
+   * Takes a new stream id and renumbers the pending commands from 1, because the range has evicted its deduplication
+   * state for the old id.
+   */
   renew(stream: string): void {
     this.#detachFromForks()
     this.stream = stream
@@ -218,7 +232,10 @@ export class ProposalStream<Command, Response> {
     this.rewind()
   }
 
-  /** Records the responses to a batch of commands, ignoring commands that have since moved to another stream. */
+  /**
+   * Records a range's responses to a batch of commands. Ignores commands that a split or merge has since moved to
+   * another range.
+   */
   answer(run: Run, responses: readonly (Response | typeof LOST)[]): void {
     const calls = this.#calls
     const end = run.first + run.count
@@ -265,7 +282,7 @@ export class ProposalStream<Command, Response> {
     return call
   }
 
-  /** Removes and returns the calls that match the predicate. */
+  /** Removes and returns the pending commands that match the predicate. */
   extract(leaves: (call: Call<Command, Response>) => boolean): Call<Command, Response>[] {
     const taken: Call<Command, Response>[] = []
     const kept: Call<Command, Response>[] = []
@@ -289,7 +306,7 @@ export class ProposalStream<Command, Response> {
     return taken
   }
 
-  /** Whether any call's deadline has passed. */
+  /** Whether any command that still awaits the range's response is past its deadline. */
   overdue(nowMs: number): boolean {
     for (let at = this.#head; at < this.#calls.length; at++) {
       const call = this.#calls[at]!
@@ -299,9 +316,9 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * After a split, some of this stream's sequence numbers belong to commands that are pending on other ranges. This
-   * lists them in the outgoing batch, so that the receiving range does not take the gaps for abandoned or acknowledged
-   * commands.
+   * Lists, in an outgoing batch, the sequence numbers of commands that a range split has moved to other ranges and that
+   * are still pending there. Otherwise the receiving range would take these gaps in the numbering for abandoned or
+   * acknowledged commands.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []

@@ -1,7 +1,7 @@
 /**
- * Tracks stores that ranges still refer to but gossip no longer knows, because they have been dead for a day or since
- * before all other nodes restarted. Their replicas still count towards quorums, so the balancers must see them as dead
- * in order to replace them.
+ * Tracks stores (nodes with replicas) that ranges still list but gossip has forgotten, because they have been dead for
+ * a day or died before all other nodes restarted. Their replicas still count towards quorums, so the balancers must see
+ * them as dead in order to replace them.
  */
 export class UnknownStores {
   /** The monotonic time at which each store was first found to be unknown to gossip, by store id. */

@@ -1,11 +1,11 @@
 /**
- * A lease request from a holder to its range's leader. Like all lease messages, it may be lost, delayed, duplicated or
- * reordered.
+ * A request from a node or replica to a range's leader to grant or renew a lease. Like all lease messages, it may be
+ * lost, delayed, duplicated or reordered.
  */
 export interface LeaseRequest {
   /** The node or replica that requests the lease. */
   holder: string
-  /** The holder's incarnation, which changes with every start of its process. */
+  /** The incarnation of the node that requests the lease. It changes with every start of the node's process. */
   incarnation: number
   /** The sequence number of this lease request. Numbering restarts when the requesting process restarts. */
   sequence: number
@@ -26,9 +26,9 @@ export interface LeaseGranted {
   holder: string
   incarnation: number
   sequence: number
-  /** The granted lease becomes valid once its holder has applied the Raft log up to this index. */
+  /** The Raft log index that the requester must have applied before the granted lease becomes valid. */
   index: number
-  /** The lease's duration, counted on the holder's clock from when it sent the request. */
+  /** The lease's duration, counted on the requester's clock from when it sent the request. */
   forMs: number
 }
 
@@ -41,7 +41,7 @@ export interface LeaseRefused {
    * Why the leader refused the lease:
    * - `not-ready`: retry, possibly with another leader.
    * - `version`: the range's boundaries have changed, so look the range up again.
-   * - `fenced`: this incarnation is fenced and must never serve sessions in this cluster again.
+   * - `fenced`: this incarnation of the node is barred and must never serve sessions in this cluster again.
    */
   reason: 'not-ready' | 'version' | 'fenced'
 }

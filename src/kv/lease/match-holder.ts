@@ -3,11 +3,11 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 import { PendingLeaseRequests } from './pending-requests.ts'
 
 /**
- * The holder's side of match leases for one range. It decides whether QoS 1 and 2 messages may be matched against the
- * local route table.
+ * A replica's side of the match lease for one range: the time-limited right to look up the subscribers of QoS 1 and 2
+ * messages in the local route table.
  *
- * The caller reads the time for {@link holds} after the message has arrived, and matches it in the same event loop
- * iteration. A process stall in between is then harmless.
+ * The caller reads the time for {@link holds} after the message has arrived, and looks up its subscribers in the same
+ * event loop iteration. A process stall in between is then harmless.
  */
 export class MatchHolder {
   readonly #requests: PendingLeaseRequests
@@ -47,8 +47,9 @@ export class MatchHolder {
   }
 
   /**
-   * Records the log index that this replica has applied. Returns a message that reports the index to the leader, or
-   * null if this replica has no valid or pending match lease, because the leader waits only for lease holders.
+   * Records the log index that this replica has applied, and returns a message that reports it to the leader. Returns
+   * null if this replica has no valid or pending lease on its route table, because the leader waits only for replicas
+   * with a lease.
    */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)
@@ -69,7 +70,7 @@ export class MatchHolder {
     return this.#untilMs
   }
 
-  /** Drops all leases because the clock may have stalled, as after a machine suspend. */
+  /** Drops this replica's leases because the monotonic clock may have stalled, as after a machine suspend. */
   clockStalled(): void {
     this.#untilMs = Number.NEGATIVE_INFINITY
     this.#pending = []

@@ -29,7 +29,10 @@ export interface MatchReplicaOptions {
 /** The effects of the lease state machine. The driver must execute them in the order of these fields. */
 export interface MatchReady<Held> {
   messages: { to: string; message: MatchMessage }[]
-  /** Route changes that may now be acknowledged, because every node that may match publishes has applied them. */
+  /**
+   * Subscription route changes that may now be acknowledged, because every node that may route publishes has applied
+   * them.
+   */
   released: Held[]
   /**
    * Committed route changes that this replica will not acknowledge, because it lost leadership or already withholds too
@@ -39,12 +42,13 @@ export interface MatchReady<Held> {
 }
 
 /**
- * One replica's role in the match leases of its range. Every replica holds a lease, which allows matching against its
- * route table. The leader also grants the leases, and withholds the acknowledgement of a route mutation until every
- * node that may match has applied it. After a SUBACK, QoS 1 and 2 publishes on any node therefore see the subscription.
+ * One replica's role in its range's match leases, which are time-limited rights to look up subscribers in the local
+ * route table. Every replica holds one. The leader also grants them, and does not acknowledge a route change until
+ * every replica with a lease has applied it. After a SUBACK, QoS 1 and 2 publishes on any node therefore see the
+ * subscription.
  *
- * The driver forwards Raft's state changes (see the README) and lease messages. It calls {@link holds} for each match,
- * with a time that was read after the message to be matched arrived.
+ * The driver forwards Raft's state changes (see the README) and lease messages. It calls {@link holds} for each lookup,
+ * with a time that was read after the message arrived.
  */
 export class MatchReplica<Held> {
   readonly #options: MatchReplicaOptions
@@ -68,8 +72,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * True if this replica has a valid lease, so that QoS 1 and 2 messages may be matched against the local route table
-   * now.
+   * True if this replica has a valid lease, which allows it to look up the subscribers of QoS 1 and 2 messages in the
+   * local route table now.
    */
   holds(nowMs: number): boolean {
     return this.#holder.holds(nowMs)
@@ -131,10 +135,9 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Call this when the range's right neighbour has been merged into it. Leases granted on the neighbour before it was
-   * frozen for the merge may still be valid, so the leader delays acknowledging route changes, as a new leader does.
-   * Once the neighbour is frozen, a replica matches against its routes only while it also has a valid lease on this
-   * range.
+   * Call this when the adjacent range with higher keys has been merged into this one. Leases granted on the absorbed
+   * range may still be valid, so the leader delays acknowledging route changes, as a new leader does. Once that range
+   * is frozen for the merge, a replica uses its routes only while it also has a valid lease on this range.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)
@@ -161,8 +164,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Withholds the acknowledgement of a route change that committed at `index` in this term, until every node that may
-   * match publishes has applied it.
+   * Withholds the acknowledgement of a subscription route change, committed at `index` in this term, until every node
+   * that may route publishes has applied it.
    */
   hold(index: number, held: Held, nowMs: number): void {
     if (this.#leader === null || this.#held.length >= this.#options.heldMax) {
@@ -180,7 +183,10 @@ export class MatchReplica<Held> {
     this.#release(nowMs)
   }
 
-  /** Renews the lease when due, and releases acknowledgements that were waiting for a lease to expire. */
+  /**
+   * Renews this replica's lease when due, and releases the acknowledgements of route changes that were waiting for
+   * another replica's lease to expire.
+   */
   tick(nowMs: number): void {
     if (this.#leaderName !== null) {
       const request = this.#holder.tick(nowMs)

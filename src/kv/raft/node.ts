@@ -128,8 +128,8 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // Report more work only if this call returned committed entries. If the log storage could not supply them yet, the
-    // driver calls `ready` again once it can.
+    // Report that Raft has more work only if this call returned committed entries. If the log storage could not supply
+    // them yet, the driver calls `ready` again once it can.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -176,7 +176,7 @@ export class RaftNode {
 
   /**
    * Whether this replica needs the snapshot offered by the leader of `term`. A driver that streams snapshots must check
-   * this before it clears the replica, because the log may be discarded only for a snapshot that it does not cover.
+   * this before it clears the replica: a log that already covers the snapshot must not be discarded.
    */
   wants(snapshot: SnapshotMeta, term: number): boolean {
     const { log, term: own, floor } = this.#replica
@@ -268,8 +268,8 @@ export class RaftNode {
       case 'snapshot':
         return this.#handleLeaderMessage(message)
       case 'timeout-now':
-        // Defer the campaign to the next call of `ready`, because entries committed along with this message must be
-        // applied first.
+        // Start the election for a leadership transfer only in the next call of `ready`, because entries committed
+        // along with this message must be applied first.
         this.#isTransferTarget = true
         return
       case 'vote-answer':
@@ -324,8 +324,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // Restart this replica's pre-vote. The rival candidate rejected it because it still followed a leader. Now that the
-    // rival is campaigning, it has no leader and would grant the pre-vote.
+    // Restart this replica's pre-vote. The rival candidate rejected the previous one while it still followed a leader.
+    // The rival is now campaigning, so it has no leader and would grant a new one.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

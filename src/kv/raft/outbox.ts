@@ -3,7 +3,7 @@ import type { Accepted, Message, ReadGrant, Refused } from './contract.ts'
 
 const NONE: readonly never[] = []
 
-/** Collects the messages and request results for the next Ready. */
+/** Collects the messages and request results for the next Ready, the batch of effects that Raft hands to its driver. */
 export class Outbox {
   #messages: Message[] = []
   #afterPersist: Message[] = []
@@ -50,7 +50,7 @@ export class Outbox {
   }
 }
 
-/** Substitutes a shared empty array, so that an idle group's Ready allocates none. */
+/** Substitutes a shared empty array, so that the output (Ready) of an idle Raft group allocates no array. */
 function orNone<Item>(items: Item[]): readonly Item[] {
   return items.length === 0 ? NONE : items
 }

@@ -54,7 +54,7 @@ export interface GroupMessage {
   message: Message
 }
 
-/** Collects the Raft messages for one store into a frame. */
+/** Batches the Raft messages addressed to one store into a single network frame. */
 export class FrameWriter {
   readonly #bytes = createFrameWriter()
   #group = ''
@@ -81,7 +81,7 @@ export class FrameWriter {
     this.#bytes.clear()
   }
 
-  /** A view of the frame so far; empty if it has no messages. */
+  /** A view of the Raft messages encoded so far; empty if there are none. */
   get written(): Uint8Array {
     return this.#bytes.view()
   }
@@ -100,7 +100,7 @@ export function readFrame(frame: Uint8Array): GroupMessage[] {
   while (!cursor.done) {
     const kind = cursor.u8()
     if ((kind & SAME_GROUP) === 0) group = cursor.name(GROUP_BYTES_MAX)
-    else if (group === '') throw cursor.malformed('the first message names no group')
+    else if (group === '') throw cursor.malformed('the first message in the frame names no Raft group')
     messages.push({ group, message: readMessage(cursor, kind & ~SAME_GROUP) })
   }
   return messages
@@ -225,7 +225,7 @@ function readMessage(cursor: BinaryReader, kind: number): Message {
 
 function readAppend(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: number): Message {
   const answer = ANSWERS[cursor.u8()]
-  if (answer === undefined) throw cursor.malformed('unknown acknowledgement mode in an append')
+  if (answer === undefined) throw cursor.malformed('unknown acknowledgement mode in a Raft append message')
   const previousIndex = cursor.varint()
   const previousTerm = cursor.varint()
   const commit = cursor.varint()
@@ -243,7 +243,7 @@ function readAppend(cursor: BinaryReader, from: ReplicaId, to: ReplicaId, term: 
     entries.push({ index, term: entryTerm, type, data: data.length === 0 ? NO_BYTES : data, change })
   }
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(entryTerm))
-    throw cursor.malformed('an entry index or term is too large')
+    throw cursor.malformed('a Raft log index or term is too large')
   return { type: 'append', from, to, term, previousIndex, previousTerm, entries, commit, answer }
 }
 
@@ -263,7 +263,7 @@ function readChange(cursor: BinaryReader): ConfigChange {
     throw cursor.malformed(`a configuration change has ${count} members, more than the maximum of ${MEMBERS_MAX}`)
   for (let left = count; left > 0; left--) {
     const type = MEMBERS[cursor.u8()]
-    if (type === undefined) throw cursor.malformed('unknown member change type')
+    if (type === undefined) throw cursor.malformed('unknown type of Raft membership change')
     members.push({ type, id: cursor.positive() })
   }
   return { members, leave }
@@ -275,7 +275,7 @@ export function readSnapshot(cursor: BinaryReader): SnapshotMeta {
   let left = MEMBERS_MAX
   const ids = (): ReplicaId[] => {
     const count = cursor.varint()
-    if (count > left) throw cursor.malformed('a configuration has too many members')
+    if (count > left) throw cursor.malformed('a Raft configuration has too many members')
     left -= count
     return Array.from({ length: count }, () => cursor.positive())
   }

@@ -5,7 +5,7 @@ import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeState } from './merge.ts'
 import type { AppliedState } from './schema.ts'
 
-/** The result of applying one client's batch of consecutive commands (a run) from a Raft log entry. */
+/** The result of applying one client's batch of consecutive commands from a Raft log entry. */
 export interface RunResult<Response> {
   error: BrokerError | null
   /**
@@ -21,7 +21,10 @@ export interface RunResult<Response> {
 export interface ApplyResult<Response, Effect> {
   index: number
   nowMs: number
-  /** The descriptor as of this entry. Later entries may have changed it by the time observers are notified. */
+  /**
+   * The range's descriptor (key boundaries and replicas) as of this log entry. Later entries may have changed it by the
+   * time observers are notified.
+   */
   descriptor: RangeDescriptor
   /** Writes to the service's column family. They go in the same engine batch as `metaWrites`. */
   writes: readonly Write[]
@@ -35,11 +38,11 @@ export interface ApplyResult<Response, Effect> {
    * only after the service's observer has been notified of the entry.
    */
   runs: RunResult<Response>[]
-  /** Why a split or merge entry was rejected; null if it took effect. */
+  /** Why a log entry that splits or merges ranges was rejected; null if it took effect. */
   error: BrokerError | null
-  /** The new range, if the entry was a split. */
+  /** The new range, if the log entry split this range. */
   child: RangeChild | null
-  /** The range's new merge state, if the entry changed it. */
+  /** The range's new state in the protocol for merging with an adjacent range, if the log entry changed it. */
   merge: MergeState | null
   /** If the entry committed a merge, the descriptor of the right-hand range that was absorbed. */
   merged: RangeDescriptor | null

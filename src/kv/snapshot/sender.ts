@@ -30,7 +30,7 @@ export interface SnapshotSource {
 export interface SenderOptions {
   offer: SnapshotOffer
   source: SnapshotSource
-  /** The bandwidth limiter shared by all of the store's streams. */
+  /** The bandwidth limiter shared by all of the store's outgoing snapshots. */
   bucket: TokenBucket
   limits: SnapshotLimits
   checksum: Checksum
@@ -45,7 +45,7 @@ export interface SenderOptions {
  * It reads each chunk only when it can be sent, and keeps nothing for retransmission.
  */
 export class SnapshotSender {
-  /** The result, which the driver must report to the Raft leader. Null while in progress. */
+  /** The result of the snapshot transfer, which the driver must report to the Raft leader. Null while in progress. */
   outcome: 'installed' | 'needless' | 'failed' | null = null
   /** Why the snapshot transfer failed, if it did. */
   reason = ''
@@ -62,7 +62,7 @@ export class SnapshotSender {
   #credit = 0
   #sum: number
   #lastActivityMs: number
-  /** Whether the receiver has responded at all. */
+  /** Whether the snapshot's receiver has responded at all. */
   #answered = false
   #recordsDone = false
 
@@ -88,7 +88,7 @@ export class SnapshotSender {
     else this.#finish(message.outcome)
   }
 
-  /** Aborts the stream, for example because the leadership, the range or the connection was lost. */
+  /** Aborts the snapshot transfer, for example because the leadership, the range or the connection was lost. */
   cancel(reason: string): void {
     if (this.outcome !== null) return
     this.#cancel = { type: 'cancel', stream: this.#offer.stream, reason }

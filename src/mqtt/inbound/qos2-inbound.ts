@@ -15,8 +15,8 @@ export interface PublishOrder {
    */
   readonly nextPosition: number
   /**
-   * Reserves a place for a PUBACK or PUBREC in the order of acknowledgements. Returns a callback that must be called once
-   * with the outcome of the publish.
+   * Reserves a place for a PUBACK or PUBREC in the order of acknowledgements. Returns a callback that must be called
+   * once with the outcome of the publish.
    */
   expectAck(type: number, packetId: number, topic: string, bytes: number): Published
   /** Returns the error with which a publish must fail so that it cannot overtake a refused one, or null if there is none. */
@@ -39,19 +39,20 @@ interface PendingPublish {
 interface Failure extends PendingPublish {
   error: Error
   /**
-   * True if the publish's deduplication number stays stored under its packet id. A retransmission then gets the same
-   * number, so that inboxes can recognize it as a duplicate.
+   * True if the failed publish's deduplication number stays stored under its packet id. A retransmission then gets the
+   * same number, so that subscribers' queues can recognize it as a duplicate.
    */
   keepsNumber: boolean
 }
 
 /**
- * Handles QoS 2 publishes of a persistent session. Each gets a publish number, which is committed before the message is
- * routed, so that inboxes can drop a retransmission as a duplicate.
+ * Handles incoming QoS 2 publishes of a persistent session. Each gets a deduplication number, which is committed before
+ * the message is routed, so that subscribers' queues can drop a retransmission.
  *
- * When the connection closes, publishes that still wait for the match lease are abandoned and their numbers released,
- * and so are all later ones. The client retransmits them in order, and no subscriber has seen them. An MQTT 5 client
- * gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its later publishes in order.
+ * When the connection closes, publishes that still wait for the route table to be confirmed current are abandoned and
+ * their numbers released, and so are all later ones. The client retransmits them in order, and no subscriber has seen
+ * them. An MQTT 5 client gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its later publishes
+ * in order.
  */
 export class Qos2Inbound {
   readonly #client: ClientInfo
@@ -101,8 +102,8 @@ export class Qos2Inbound {
           )
         })
       },
-      // Keep the publish's deduplication number. It may be stored despite the error, by this attempt or by an earlier
-      // transmission.
+      // Keep the QoS 2 publish's deduplication number despite the error: this attempt or an earlier transmission may
+      // have stored it.
       (error: Error) => fail(error, true),
     )
   }

@@ -2,7 +2,10 @@ import type { Slot, SlotList } from '../../base/slot-list.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 
-/** Minimum connections checked per event loop turn, which takes about 0.05 ms. */
+/**
+ * Minimum number of connections whose keep-alive is checked per event loop turn. Checking this many takes about 0.05
+ * ms.
+ */
 const SLICE = 128
 /**
  * Target duration of one pass over all connections. When event loop turns are long, more connections are checked per

@@ -6,7 +6,7 @@ import type { Refusal } from '../session/effects.ts'
 
 /** A request to redirect connections to other nodes. */
 export interface RedirectRequest {
-  /** Maximum number of connections to close. */
+  /** Maximum number of client connections that this redirect request closes. */
   count: number
   /** The number of connections to keep on this node. Redirecting stops when only this many are left. */
   keep: number
@@ -90,7 +90,7 @@ export class Redirector {
     this.#begin({ ...drain, count: this.#connections.size, keep: 0 })
   }
 
-  /** Stops redirecting and accepts clients again. */
+  /** Ends the node's drain: stops redirecting clients and accepts new ones again. */
   reopen(): void {
     this.#draining = null
     this.#end()
@@ -170,7 +170,7 @@ export class Redirector {
   }
 }
 
-/** Returns the server reference for the `index`th redirected connection. */
+/** Returns the MQTT 5 Server Reference (the address to reconnect to) for the `index`th redirected connection. */
 function referenceAt({ to }: RedirectRequest, index: number): string | undefined {
   let before = 0
   for (const { reference, count } of to) {

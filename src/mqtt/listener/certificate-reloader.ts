@@ -89,7 +89,7 @@ export class CertificateReloader implements MetricSource {
       sink.gauge('flockmq_certificate_expires_timestamp_seconds', help, expiresAtMs / 1_000, { endpoint, file })
     }
     const { certificateReloads, certificateReloadsFailed } = this.#counters
-    const help = 'Reloads of changed certificate files'
+    const help = 'Number of times that changed TLS certificate files were reloaded'
     sink.counter('flockmq_certificate_reloads_total', help, certificateReloads, { endpoint, result: 'ok' })
     sink.counter('flockmq_certificate_reloads_total', help, certificateReloadsFailed, { endpoint, result: 'failed' })
   }

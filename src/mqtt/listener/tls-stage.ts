@@ -18,8 +18,8 @@ import { fail, type Handshake, quoted } from './handshake.ts'
 const MS_PER_START = 8
 const STARTS_MAX = 4
 /**
- * Maximum time that a handshake occupies a concurrency slot. A slower one is waiting for its client and costs almost
- * nothing. Without this limit, `handshakesMax` silent clients could block all others.
+ * Maximum time in ms that a TLS handshake counts towards the concurrency limit. A slower one is waiting for its client
+ * and costs almost nothing. Otherwise `handshakesMax` silent clients could block all others.
  */
 const SLOT_MS = 1_000
 
@@ -40,7 +40,7 @@ export class TlsStage {
    * one.
    */
   readonly #running = new Map<string, Handshake>()
-  /** The running handshakes that occupy a concurrency slot. */
+  /** The running TLS handshakes that count towards the concurrency limit. */
   readonly #slots = new Set<Handshake>()
   /** TLS handshakes that wait because the maximum number of concurrent handshakes is reached. */
   readonly #waiting = new Fifo<Handshake>()
@@ -89,8 +89,8 @@ export class TlsStage {
   }
 
   /**
-   * Gives a TLS handshake a concurrency slot, and queues it when its ClientHello arrives. Rate limiting applies from
-   * then on, because that is when the CPU work happens.
+   * Counts a TLS handshake towards the concurrency limit, and queues it when its ClientHello arrives. Rate limiting
+   * applies from then on, because that is when the CPU work happens.
    */
   #acquireSlot(handshake: Handshake): void {
     const { socket } = handshake

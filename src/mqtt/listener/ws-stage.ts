@@ -56,7 +56,7 @@ export class WsStage {
       clientTracking: false,
       perMessageDeflate: false,
       autoPong: false,
-      // Text messages are refused without being decoded.
+      // WebSocket text messages are refused without being decoded.
       skipUTF8Validation: true,
       handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
       closeTimeout: LINGER_MS,

@@ -17,7 +17,10 @@ const PAGE_MESSAGES = 256
 const PAGE_BYTES = 128 * 1024
 /** Maximum retained messages in a persistent session's queue at a time. */
 const QUEUED_MAX = 128
-/** Maximum topics of live messages that are tracked while retained messages are being sent. */
+/**
+ * Maximum number of topics for which a live message is remembered while retained messages are being sent, so that no
+ * older retained message follows it.
+ */
 const LIVE_TOPICS_MAX = 10_000
 /**
  * Longest pause between retries of reading or queueing retained messages. The retries end when the subscription or the
@@ -87,7 +90,8 @@ export class RetainedStream {
    */
   readonly #waiting: Queued[] = []
   /**
-   * Filters whose retained messages are not all sent yet. In a persistent session they stay marked pending until then.
+   * Topic filters whose retained messages are not all sent yet. In a persistent session, their stored subscriptions
+   * stay marked as pending until all are sent.
    */
   readonly #pendingFilters = new Set<string>()
   #expected = 0
@@ -169,8 +173,8 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check here too whether all retained messages have now been sent. The last one may just have been read from the
-    // session's queue: if another node leads that queue, the read can come after the confirmation of the write.
+    // Check here too whether all retained messages have been sent. If another node leads the session's queue, the last
+    // one may be read from the queue only after its write was confirmed.
     this.#idle()
     return left
   }
@@ -193,7 +197,7 @@ export class RetainedStream {
     return false
   }
 
-  /** Resumes sending after the client acknowledged a message or the socket drained. */
+  /** Resumes sending retained messages after the client acknowledged a message or the socket drained. */
   wake(): void {
     const wake = this.#wake
     this.#wake = null
@@ -366,7 +370,8 @@ export class RetainedStream {
     const { output } = this.#target
     return new Promise((resolve) => {
       this.#wake = resolve
-      // Buffered output is flushed at the end of this event loop turn, which may free space, so check again then.
+      // The client's buffered output is flushed at the end of this event loop turn, so check again then whether there
+      // is space for more retained messages.
       if (output.queued) this.#services.defer(() => this.wake())
     })
   }

@@ -56,8 +56,8 @@ export class Retainer {
 
   #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
-    // Only the range that stores the retained messages knows the tenant's exact usage, so record its quota rejection in
-    // this node's quota state.
+    // Record a quota rejection in this node's quota state, because only the range that stores the retained messages
+    // knows the tenant's exact usage.
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
     }

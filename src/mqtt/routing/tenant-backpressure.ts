@@ -1,13 +1,13 @@
 import type { TenantId } from '../../base/ids.ts'
 
 /**
- * Limit on one tenant's pending storage writes (commands plus payload KiB) while other tenants are also writing. Their
- * messages wait behind such a backlog for about 10 ms.
+ * Backpressure threshold for a tenant while other tenants are also writing, measured as pending storage commands plus
+ * their payload in KiB. A backlog of this size delays the other tenants' messages by about 10 ms.
  */
 const SHARED_MAX = 1_024
 /**
- * Limit on pending storage writes (commands plus payload KiB) for a tenant that is the only writer on this node. It is
- * only a quarter of the capacity of a range's proposal queue, because other nodes write to the range too.
+ * Backpressure threshold for a tenant that is the only writer on this node, measured as pending storage commands plus
+ * their payload in KiB. It is only a quarter of a range's proposal queue, because other nodes write to the range too.
  */
 const ALONE_MAX = 32_768
 /**
@@ -17,22 +17,22 @@ const ALONE_MAX = 32_768
 const ALONE_AFTER = 262_144
 
 /**
- * Tracks each tenant's pending writes from this node to inboxes and the retained store, so that its publishers can be
- * paused. Ranges process writes in arrival order, so one tenant's backlog would delay all others. Write sizes are
- * measured as the number of commands plus the payload in KiB.
+ * Tracks each tenant's pending writes from this node to session queues and the retained store, so that its publishers
+ * can be paused. Ranges process writes in arrival order, so one tenant's backlog would delay all others. Write sizes
+ * are measured as the number of commands plus the payload in KiB.
  */
 export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
-   * The amount (commands plus payload KiB) that the last tenant to write has written with no other tenant's write in
-   * between. It shows whether that tenant is the only writer.
+   * How much the most recent tenant has written since any other tenant wrote, as commands plus payload KiB. A large
+   * value means that it is the only writer.
    */
   #run = ALONE_AFTER
 
   /**
-   * Adds a write. Returns true if the tenant is over its limit, in which case the publisher must pause until the write
-   * finishes.
+   * Counts a pending storage write. Returns true if the tenant is over its limit, in which case the publisher must
+   * pause until the write finishes.
    */
   add(tenant: TenantId, size: number): boolean {
     const isSame = this.#last === null || this.#last === tenant
@@ -43,7 +43,7 @@ export class TenantBackpressure {
     return total > (this.#run < ALONE_AFTER ? SHARED_MAX : ALONE_MAX)
   }
 
-  /** Removes a write that has finished or failed. */
+  /** Removes a finished or failed storage write from its tenant's backlog. */
   remove(tenant: TenantId, size: number): void {
     const left = this.#sizes.get(tenant)! - size
     if (left === 0) this.#sizes.delete(tenant)

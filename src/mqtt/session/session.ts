@@ -210,7 +210,7 @@ export class Session {
 
   #onAuth(packet: Auth): void {
     const method = this.connect?.properties.authenticationMethod
-    // [MQTT-4.12.0-6], [MQTT-4.12.1-1]
+    // AUTH must use the authentication method of the CONNECT [MQTT-4.12.0-6], [MQTT-4.12.1-1].
     if (method === undefined || packet.properties.authenticationMethod !== method) {
       return this.#end(REASON.PROTOCOL_ERROR, 'The authentication method in AUTH differs from that in CONNECT')
     }
@@ -252,14 +252,17 @@ export class Session {
       if ((this.connect!.properties.sessionExpiryInterval ?? 0) === 0 && expiry !== 0) {
         return this.#end(REASON.PROTOCOL_ERROR, 'DISCONNECT cannot set a session expiry if it was 0 in CONNECT')
       }
-      // If the tenant's settings forced the expiry to 0, DISCONNECT cannot raise it.
+      // If the tenant's settings forced the Session Expiry Interval to 0, DISCONNECT cannot raise it.
       this.#expirySeconds = this.agreement!.expirySeconds === 0 ? 0 : allowedExpiry(expiry, this.settings!)
     }
     this.#discardWill = packet.reasonCode === REASON.SUCCESS // [MQTT-3.14.4-3]
     this.#close(packet.reasonCode, 'The client disconnected', 'client')
   }
 
-  /** Closes the connection, because the client would wait forever for a packet that is too large for it. */
+  /**
+   * Closes the connection when a packet exceeds the client's Maximum Packet Size, because the client would otherwise
+   * wait forever for it.
+   */
   #onUnsendable(type: Packet['type']): void {
     const reason = `The ${type.toUpperCase()} is larger than the client's maximum packet size`
     // Before a CONNACK nothing else may be sent [MQTT-3.2.0-1].

@@ -42,8 +42,8 @@ const RETRY_MS = 1_000
 const LIMITED_MAX = 10_000
 
 /**
- * Maintains the routes of persistent sessions. The filter list in the session's inbox is the source of truth.
- * Subscribing has three steps: store the filter marked pending, add its route, clear the mark.
+ * Maintains the subscription routes of persistent sessions. The filter list stored with the session is the source of
+ * truth. Subscribing has three steps: store the filter marked pending, add its route, clear the mark.
  */
 export class SessionRoutes {
   readonly groupQueues: GroupQueues | null
@@ -171,7 +171,10 @@ export class SessionRoutes {
     await this.leave({ tenant, ...shared }, key, incarnation)
   }
 
-  /** Removes the route of a group queue that has ended. If this fails, the next message for the queue removes it. */
+  /**
+   * Removes the route to a shared subscription's queue that no longer exists. If this fails, the route is removed when
+   * the next message matches it.
+   */
   removeGroupQueue(group: GroupKey, incarnation: number): void {
     const { tenant, filter } = group
     const receiver = groupReceiver(group, groupInbox(group), incarnation)
@@ -211,7 +214,7 @@ function groupReceiver(group: GroupKey, inbox: InboxId, incarnation: number) {
   } as const
 }
 
-/** Returns the group that a shared filter names, or null for a non-shared filter. */
+/** Returns the shared subscription group that a topic filter names, or null if the filter is not shared. */
 export function groupOf(tenant: TenantId, filter: string): GroupKey | null {
   const shared = parseSharedFilter(filter)
   return shared === null ? null : { tenant, ...shared }

@@ -9,7 +9,7 @@ import type { ClusterNode } from '../cluster-node.ts'
 
 export interface RebalanceParts {
   cluster: ClusterNode
-  /** The MQTT server, or null if this node has no mqtt role and so only coordinates the nodes that do. */
+  /** The MQTT server, or null if this node lacks the `mqtt` role and so accepts no clients. */
   mqtt: MqttServer | null
   health(): Health
   settings: RebalanceSettings

@@ -13,12 +13,15 @@ import type { RangeNode } from '../range-node.ts'
 export interface TrafficParts {
   cluster: ClusterNode
   ranges: RangeNode
-  /** The configured balancer plugin. */
+  /** The configured balancer plugin, which may redirect connecting clients to other nodes. */
   plugin: BalancerPlugin
   log: Logger
 }
 
-/** Wires the traffic rules. The returned `balancer` applies them to connecting clients. */
+/**
+ * Sets up the traffic rules, which direct tenants to particular nodes. The returned `balancer` applies them to
+ * connecting clients.
+ */
 export function openTraffic({ cluster, ranges, plugin, log }: TrafficParts): {
   balancer: BalancerPlugin
   routes: ApiRoute[]

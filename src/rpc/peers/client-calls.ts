@@ -97,7 +97,7 @@ export class ClientCalls {
     return true
   }
 
-  /** Fails all pending calls, because the link's session was lost. */
+  /** Fails all pending RPC calls, because the session with the peer node was lost. */
   fail(error: BrokerError): void {
     const all = [...this.#waiting.values()]
     for (const waiting of all) this.settle(waiting)
@@ -132,7 +132,10 @@ export class ClientCalls {
     )
   }
 
-  /** Grants a stream more credit and restarts its idle timeout. */
+  /**
+   * Lets the sender of a streaming RPC response send more (flow control credit), and restarts the stream's idle
+   * timeout.
+   */
   grant(stream: WaitingStream, bytes: number): void {
     this.#context.sender.signal(TYPE.grant, stream.id, bytes)
     this.renew(stream)
@@ -279,8 +282,8 @@ class WaitingStream implements StreamCall, Timed {
   }
 
   expired(): void {
-    // Restart the stream's idle timeout if the sender has no credit left, because it is then waiting for this node and
-    // is not idle.
+    // Restart the RPC stream's idle timeout if its sender has no flow control credit left, because it is then waiting
+    // for this node and is not idle.
     if (this.creditBytes <= 0) this.#caller.renew(this)
     else this.#caller.abandon(this, this.#caller.timeoutOf(this))
   }

@@ -34,7 +34,8 @@ export class Deadlines {
 
   add(timed: Timed, deadlineMs: number): void {
     timed.deadlineMs = deadlineMs
-    // A deadline beyond the wheel's span goes into the last slot, and is reinserted from there.
+    // A deadline too far ahead for the timing wheel goes into its furthest slot, and is reinserted when that slot comes
+    // due.
     const turn = Math.min(Math.max(Math.floor(deadlineMs / SLOT_MS) + 1, this.#turn), this.#turn + SLOTS - 1)
     const slot = turn % SLOTS
     const first = this.#slots[slot]!

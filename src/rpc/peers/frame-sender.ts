@@ -39,7 +39,7 @@ export class FrameSender {
     return this.#options.bufferedBytes() + this.#writer.openBytes
   }
 
-  /** True while the send buffer is at most half full. Streams pause while it is false. */
+  /** True while the link's send buffer is at most half full. Streaming RPC calls pause while it is false. */
   get hasCapacity(): boolean {
     return this.bufferedBytes * 2 <= this.#options.bufferBytesMax
   }
@@ -86,7 +86,7 @@ export class FrameSender {
     if (frame !== null) this.#push(frame)
   }
 
-  /** Removes and returns the frame that is being built, without sending it. */
+  /** Removes and returns the frame (a batch of RPC messages) that is being built, without sending it. */
   discard(): OutFrame | null {
     return this.#writer.seal()
   }
@@ -127,7 +127,10 @@ export class FrameSender {
   }
 }
 
-/** Size limit of the shared scratch buffer. It fits most large messages, such as snapshot chunks. */
+/**
+ * Size limit in bytes of the buffer that all links share for encoding large messages. It fits most of them, such as
+ * snapshot chunks.
+ */
 const SCRATCH_BYTES = 8 * 1024 * 1024
 let scratch = Buffer.alloc(0)
 

@@ -171,7 +171,7 @@ export class OutgoingLink {
     this.#discard(reason, open === null ? frames : [...frames, open])
     const text =
       reason === 'closed'
-        ? 'The node is closing'
+        ? 'This node is shutting down'
         : `Node "${this.#peer}" restarted or lost the link session; the call may have been applied`
     this.caller.fail(new BrokerError(reason === 'closed' ? 'CLOSED' : 'UNAVAILABLE', text))
   }

@@ -33,7 +33,7 @@ export interface StoredSource {
   of(tenant: TenantId): StoredUsage
 }
 
-/** The `tenant.quota` event is emitted at most once in this period for each tenant and resource. */
+/** Minimum interval between `tenant.quota` events for the same tenant and resource. */
 const EVENT_PERIOD_MS = 60_000
 const NOTHING_STORED: StoredUsage = {
   persistentSessions: 0,
@@ -139,7 +139,10 @@ export class Quotas implements QuotaIndex, MetricSource {
     })
   }
 
-  /** Sends a tenant's usage ahead of the periodic report. Calls in one event loop iteration share a message. */
+  /**
+   * Sends a tenant's quota usage to the other nodes ahead of the periodic report. Calls in one event loop iteration
+   * share a message.
+   */
   #reportNow(tenant: TenantId): void {
     if (this.#exchange === null) return
     this.#urgent.add(tenant)

@@ -40,8 +40,8 @@ export const TOTALS = names.filter((name): name is TotalName => RESOURCES[name] 
 export const RATES = names.filter((name): name is RateName => RESOURCES[name] === 'rate')
 
 /**
- * The quota resources that are held in storage, unlike connections or rates. Their usage is counted by the leaders of
- * the ranges that store them.
+ * The quota resources that are kept in storage, unlike connections or rates. The leaders of the ranges that store them
+ * count their usage.
  */
 export const STORED = [
   'persistentSessions',
@@ -51,7 +51,7 @@ export const STORED = [
 ] as const satisfies TotalName[]
 export type StoredUsage = Readonly<Record<(typeof STORED)[number], number>>
 
-/** For these limits, 0 allows nothing. For all other quotas, 0 means no limit. */
+/** The quotas for which a limit of 0 allows nothing. For all other quotas, 0 means no limit. */
 type ZeroAllowsNothing = 'connections' | 'retainTopics' | 'retainBytes'
 const ZERO_ALLOWS_NOTHING: ReadonlySet<Resource> = new Set<ZeroAllowsNothing>([
   'connections',
@@ -87,20 +87,24 @@ export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOpti
     'Maximum memory that the connections of the tenant use for unsent output and unprocessed input',
   ),
   persistentSessionsMax: count('Maximum persistent sessions'),
-  persistentSessionBytesMax: bytes('Maximum bytes queued for persistent sessions'),
+  persistentSessionBytesMax: bytes("Maximum bytes of messages queued for all of the tenant's persistent sessions"),
   transientSubscriptionsMax: count('Maximum subscriptions of transient sessions, which end with their connection'),
-  persistentSubscriptionsMax: count('Maximum subscriptions of persistent sessions'),
-  sharedSubscriptionsMax: count('Maximum members of all shared subscriptions'),
+  persistentSubscriptionsMax: count("Maximum number of subscriptions across the tenant's persistent sessions"),
+  sharedSubscriptionsMax: count("Maximum number of members across all of the tenant's shared subscriptions"),
   connectsPerSecondMax: perSecond('Maximum rate of accepted connections'),
-  inboundBytesPerSecondMax: bytesPerSecond('Maximum rate of bytes published by clients. Above it, reads are delayed'),
-  inboundMessagesPerSecondMax: perSecond('Maximum rate of messages published by clients. Above it, reads are delayed'),
+  inboundBytesPerSecondMax: bytesPerSecond(
+    'Maximum rate of bytes published by clients. Above it, the broker pauses reading from publishers',
+  ),
+  inboundMessagesPerSecondMax: perSecond(
+    'Maximum rate of messages published by clients. Above it, the broker pauses reading from publishers',
+  ),
   transientSubscribesPerSecondMax: perSecond('Maximum rate of new subscriptions by transient sessions'),
   persistentSubscribesPerSecondMax: perSecond('Maximum rate of new subscriptions by persistent sessions'),
   transientUnsubscribesPerSecondMax: perSecond(
-    'Maximum rate of unsubscribes by transient sessions. Above it, they wait',
+    'Maximum rate of unsubscribes by transient sessions. Above it, unsubscribes are delayed',
   ),
   persistentUnsubscribesPerSecondMax: perSecond(
-    'Maximum rate of unsubscribes by persistent sessions. Above it, they wait',
+    'Maximum rate of unsubscribes by persistent sessions. Above it, unsubscribes are delayed',
   ),
   transientFanoutBytesPerSecondMax: bytesPerSecond(
     'Maximum rate of bytes delivered to transient sessions. Above it, messages are dropped',
@@ -113,9 +117,9 @@ export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOpti
     'Maximum rate of retained message bytes stored. Above it, publishers wait',
   ),
   retainMatchesPerSecondMax: perSecond(
-    'Maximum rate of retained messages sent to new subscribers. Above it, they wait',
+    'Maximum rate of retained messages sent to new subscribers. Above it, delivery is delayed',
   ),
   retainMatchBytesPerSecondMax: bytesPerSecond(
-    'Maximum rate of retained message bytes sent to new subscribers. Above it, they wait',
+    'Maximum rate of retained message bytes sent to new subscribers. Above it, delivery is delayed',
   ),
 }

@@ -64,7 +64,7 @@ test('nodes that do not respond are listed by name, and the query still succeeds
     ['n2', 'No answer from node "n2"'],
     ['n3', null],
     ['n4', 'it is dead'],
-    ['n6', 'The node sent an invalid response'],
+    ['n6', 'A node sent an invalid response to a query about its ranges'],
   ])
   expect([ranges, next]).toEqual([[], null])
   await expect(collector.range('dist-1')).rejects.toMatchObject({

@@ -158,7 +158,7 @@ describe('the decoder rejects', () => {
   const cases: [string, string, string][] = [
     ['nothing', '', 'unexpected end of data'],
     ['another version', '02', 'version 2'],
-    ['a message without a group', '0189010203', 'names no group'],
+    ['a message without a group', '0189010203', 'names no Raft group'],
     ['a group without a name', '010900010203', 'a name'],
     ['a group name that is not UTF-8', '010901ff010203', 'not UTF-8'],
     ['an unknown kind', '010b027231010203', 'unknown message kind'],
@@ -169,7 +169,7 @@ describe('the decoder rejects', () => {
     ['data beyond the end', '01010272310102030001010101007f61', 'unexpected end of data'],
     ['an append with an unknown acknowledgement mode', '010102723101020309', 'unknown acknowledgement mode'],
     ['an entry of an unknown type', '010102723101020300010101010300', 'type'],
-    ['a change of an unknown kind', '010102723101020300010101010100010904', 'unknown member change type'],
+    ['a change of an unknown kind', '010102723101020300010101010100010904', 'unknown type of Raft membership change'],
     ['a change with too many members', '0101027231010203000101010101008104', '513 members'],
     ['an invalid boolean', '0103027231010203010105', 'not a boolean'],
     ['unknown bits', '010602723101020304', 'bits'],

@@ -2,7 +2,9 @@ import { assert } from '../../../base/assert.ts'
 
 /** One versioned key-value pair in the state that a node gossips about itself. */
 export interface Entry {
-  /** A key built by {@link memberKey} or {@link plainKey}. */
+  /**
+   * The gossiped entry's key: a service discovery membership ({@link memberKey}) or an ordinary key ({@link plainKey}).
+   */
   readonly key: string
   /** The entry's value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null
@@ -11,8 +13,8 @@ export interface Entry {
 }
 
 /**
- * Returns the key under which a node records its membership in a service discovery group. The value is the member's
- * metadata.
+ * Returns the gossip key under which a node records its membership in a service discovery group. The value is the
+ * member's metadata.
  */
 export function memberKey(agent: string): string {
   return `a${agent}`
@@ -47,10 +49,10 @@ export function entryBytes(entry: Entry): number {
  * 2008.
  */
 export class VersionedMap {
-  /** Insertion order is version order, because an overwritten key is moved to the end. */
+  /** The map's insertion order equals its version order, because an overwritten key is moved to the end. */
   readonly #entries = new Map<string, Entry>()
   #version = 0
-  /** Tombstones up to this version have been purged. */
+  /** Tombstones with a version up to this one have been purged from the gossiped map. */
   purgedVersion = 0
   bytes = 0
 

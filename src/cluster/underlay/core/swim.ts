@@ -26,7 +26,10 @@ export interface SwimSetup {
 
 const EXCHANGES_MAX = 16
 const CONTACTS_MAX = 64
-/** Minimum interval between direct notifications to one member, and between on-demand push/pulls with one address. */
+/**
+ * Minimum interval between direct notifications to one member, and between on-demand push/pulls (full membership
+ * exchanges) with one address.
+ */
 const NOTIFY_INTERVAL_MS = 1_000
 const REJOIN_SYNC_MS = 2_000
 /**
@@ -110,7 +113,10 @@ export class Swim {
     return this.#context.gossip.size
   }
 
-  /** True after this node has left or was refused as a duplicate. It then ignores all input. */
+  /**
+   * True after this node has left the cluster or was refused because another process has its id. It then ignores all
+   * input.
+   */
   get silent(): boolean {
     return this.#silent
   }
@@ -227,15 +233,15 @@ export class Swim {
   #reprobe(member: Member, now: number): void {
     member.reprobeAtMs =
       member.state === 'dead' ? now + this.#context.options.deadProbeIntervalMs : Number.POSITIVE_INFINITY
-    // Skip the ping if a live member now uses the same address.
+    // Skip pinging the dead member if a live member now uses its address.
     if (member.state !== 'dead' || this.#table.isAddressOfLive(member.record.address)) return
     if (this.#leaving === 'no')
       this.#sendAccusation(member, member.record.address, this.#table.accusation(member, this.own.id), now)
   }
 
   /**
-   * Sends a member the accusation against it. The ack is ignored: the useful reply is an `alive` message with a higher
-   * incarnation.
+   * Sends a member the claim that it is suspect or dead. The ack is ignored: the useful reply is an `alive` message
+   * with a higher incarnation.
    */
   #sendAccusation(member: Member, address: Address, accusation: Accusation | null, now: number): void {
     if (accusation === null || now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -420,14 +426,17 @@ export class Swim {
     const member = this.#table.get(id)
     if (member === undefined) return null
     if (changed && member.suspicion !== null && !member.suspicion.confirmed) this.#prober.maybeConfirmSuspicion(id)
-    // The sender still suspects a member that we know is dead, so send it that outcome.
+    // The packet's sender still suspects a member that we know is dead, so tell it that the member is dead.
     if (member.state === 'dead' && overrides(member, { incarnation, state: 'suspect' })) {
       return { type: 'dead', id, incarnation: member.incarnation, by: member.stopped ? id : this.own.id }
     }
     return null
   }
 
-  /** Refutes an accusation and returns our record as a direct reply, which is faster than gossip. */
+  /**
+   * Refutes a claim that this node is suspect or dead, and returns our member record as a direct reply, which is faster
+   * than gossip.
+   */
   #selfAccused(incarnation: number, by: NodeId): Message | null {
     if (this.#leaving !== 'no') return null
     this.own.refute(incarnation, by)
@@ -473,7 +482,9 @@ export class Swim {
     this.#prober.probeNext(id)
   }
 
-  /** Handles a packet that has our node id but comes from another process. See {@link LocalMember}. */
+  /**
+   * Handles a packet that has our node id but comes from another process. {@link LocalMember} tracks such duplicates.
+   */
   #duplicate(packet: Packet, from: Address | null, now: number): void {
     if (packet.generation === this.own.record.generation || from === null || from === this.own.record.address) return
     for (const message of packet.messages) {

@@ -74,8 +74,8 @@ export type Input =
    */
   | { type: 'founded' }
   /**
-   * Reports whether the driver wiped this node's single-node cluster, as a `dissolve` event requested so that the node
-   * can join another cluster. `done` is false if the driver kept it.
+   * Reports whether the driver wiped this node's single-node cluster so that the node can join another one. It is the
+   * response to a `dissolve` event. `done` is false if the driver kept the cluster.
    */
   | { type: 'dissolved'; done: boolean }
 
@@ -171,12 +171,15 @@ export class Underlay {
     return this.#swim?.own.record ?? this.#record
   }
 
-  /** True after this node has left or was refused as a duplicate. It then ignores all input. */
+  /**
+   * True after this node has left the cluster or was refused because another process has its id. It then ignores all
+   * input.
+   */
   get silent(): boolean {
     return this.#refused || this.#swim?.silent === true
   }
 
-  /** The local health score, where 0 is healthy. */
+  /** This node's Lifeguard local health score, where 0 is healthy. */
   get healthScore(): number {
     return this.#swim?.healthScore ?? 0
   }
@@ -240,8 +243,8 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // SWIM was stopped so that this node could wipe its cluster and join another. If the driver kept the cluster
-        // after all, start SWIM again.
+        // Restart SWIM if the driver kept this node's cluster after all. It was stopped so that the node could wipe the
+        // cluster and join another.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:

@@ -62,7 +62,10 @@ const MAP_BYTES_MAX = 16 * 1024 ** 3
  */
 export class LmdbEngine implements Engine {
   readonly persistent = true
-  /** The number of durable batches found to be lost at startup. It is 0 unless `acceptLoss` is set. */
+  /**
+   * The number of write batches that had been synced to disk but were missing at startup. It is 0 unless `acceptLoss`
+   * is set.
+   */
   readonly lost: number
   readonly #environment: RootDatabase
   readonly #trees: readonly Tree[]
@@ -163,7 +166,7 @@ export class LmdbEngine implements Engine {
     return this.#commit.durable
   }
 
-  /** The sequence number of the last readable batch. */
+  /** The sequence number of the last write batch that readers can see. */
   lastWritten(): number {
     return this.#commit.lastWritten
   }

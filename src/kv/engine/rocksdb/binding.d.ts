@@ -23,8 +23,8 @@ declare module 'rocksdb/binding.js' {
     compaction: 'level' | 'universal'
     memtableMemoryBudget: number
     /**
-     * False selects the binding's default: no compression in levels 0 and 1, and ZSTD below. True adds trained ZSTD
-     * dictionaries.
+     * RocksDB compression. False selects the binding's default: none in levels 0 and 1, and ZSTD in deeper levels. True
+     * adds trained ZSTD dictionaries.
      */
     compression: boolean
     cacheSize: number

@@ -17,7 +17,10 @@ const FULL = 1
 const LAST = 4
 /** The maximum number of bytes read from the MANIFEST file at a time. */
 const READ_BYTES = 1024 * 1024
-/** The version edit tags that are used here or have a special encoding. Source: RocksDB 9.7, db/version_edit.h. */
+/**
+ * The tags of RocksDB's MANIFEST records (version edits) that are used here or have a special encoding. Source: RocksDB
+ * 9.7, db/version_edit.h.
+ */
 const TAG = {
   comparator: 1,
   compactCursor: 5,

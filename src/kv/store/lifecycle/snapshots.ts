@@ -53,7 +53,7 @@ export interface SnapshotsOptions {
   limits?: Partial<SnapshotLimits>
 }
 
-/** Default bandwidth limit for all outgoing snapshots together, in bytes per second. */
+/** Default bandwidth limit for all outgoing Raft snapshots together, in bytes per second. */
 const SNAPSHOT_BYTES_PER_SECOND = 64 * 1024 * 1024
 /** Maximum concurrent outgoing snapshots. Further snapshots are queued. */
 const SENDERS_MAX = 2
@@ -112,7 +112,7 @@ export class Snapshots {
     return this.#outgoing.size > 0 || this.#incoming.size > 0 || this.#offers.length > 0
   }
 
-  /** Returns the descriptors of the snapshots being installed. */
+  /** Returns the range descriptors of the snapshots being installed. */
   *arriving(): Iterable<RangeDescriptor> {
     for (const { offer } of this.#incoming.values()) yield offer.descriptor
   }
@@ -264,8 +264,8 @@ export class Snapshots {
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
-    // Add the snapshot's first writes now, so that they directly follow the replaced replica's last writes in the same
-    // batch.
+    // Add the snapshot's first writes to the write batch now, so that they directly follow the last writes of the
+    // replica that it replaces.
     this.#write(name, this.#incoming.get(name)!, this.#options.clock.monotonic(), writeBatch)
   }
 

@@ -28,7 +28,7 @@ export interface Recovery {
   service: ServiceName
   /** The local replica's role before recovery. */
   role: ReplicaDescriptor['role'] | null
-  /** The other stores of the range, whose replicas the recovery drops. */
+  /** The other stores that hold replicas of the range. Recovery removes those replicas from it. */
   others: readonly string[]
   applied: number
   commit: number
@@ -56,8 +56,8 @@ export function planRecovery(engine: Engine, store: string): Recovery[] {
   } finally {
     cursor.close()
   }
-  // A replica that was cleared for a snapshot can be on disk as both initialized and uninitialized, so list each range
-  // once.
+  // List each range only once: a replica that was cleared to receive a snapshot can be on disk as both initialized and
+  // uninitialized.
   return found.filter(({ range }, at) => found.findIndex((other) => other.range === range) === at)
 }
 
@@ -136,7 +136,9 @@ function planOf(engine: Engine, store: string, service: ServiceName, range: stri
       last,
       lastTerm: log.term(last)!,
       changes,
-      refused: merging ? 'a merge is in progress, and completing it needs both ranges' : null,
+      refused: merging
+        ? 'the range is being merged with a neighbour, and completing the merge needs both ranges'
+        : null,
       alone: alone && !merging,
     }
   } catch (error) {

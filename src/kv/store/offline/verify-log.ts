@@ -72,7 +72,7 @@ export function verifyLogs(
 /** Checks that a stored Raft configuration can be decoded and has a voter. */
 export function verifyConfig(value: Uint8Array): void {
   const { voters } = decodeConfig(value).config
-  demand(voters.length > 0, 'The group has no voter')
+  demand(voters.length > 0, 'The stored Raft configuration has no voter')
 }
 
 function readEntry(log: LogRecords, index: number, value: Uint8Array): void {
@@ -86,7 +86,7 @@ function readEntry(log: LogRecords, index: number, value: Uint8Array): void {
 }
 
 function checkLog({ state, last, first }: LogRecords, applied: number): void {
-  demand(state !== null, 'The log has entries but no hard state')
+  demand(state !== null, 'The Raft log has entries but no hard state (term, vote and commit index)')
   const { hardState, compacted } = state
   const end = last ?? compacted
   demand(

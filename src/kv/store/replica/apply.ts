@@ -69,7 +69,10 @@ export class Applier {
   /** Local proposals that are in the Raft log but not known to be committed, by log index. */
   readonly #inFlight = new Map<number, { term: number; proposal: Proposal }>()
   readonly #changes: PendingChanges
-  /** Committed entries that cannot be applied yet, because the first is a merge commit waiting for the right range. */
+  /**
+   * Committed entries that cannot be applied yet, because the first commits a range merge and the local replica of the
+   * absorbed range has not caught up.
+   */
   readonly #backlog: Committed[] = []
   /** Applied entries whose observers and clients have not been notified yet, in log order. */
   readonly #uncompleted: Applied[] = []
@@ -168,7 +171,10 @@ export class Applier {
     }
   }
 
-  /** Applies the newly committed entries in Raft's output, after any earlier entries that were waiting for a merge. */
+  /**
+   * Applies the newly committed entries in Raft's output, after any earlier entries that were held back until a range
+   * merge could be applied.
+   */
   applyCommitted(ready: Ready, writeBatch: WriteBatch): void {
     while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, writeBatch)) this.#backlog.shift()
     let configs = 0
@@ -229,8 +235,8 @@ export class Applier {
   }
 
   /**
-   * Applies a committed log entry. Returns false if the entry commits a merge and the local replica of the right-hand
-   * range has not caught up yet.
+   * Applies a committed log entry. Returns false if the entry commits a range merge and the local replica of the range
+   * being absorbed has not caught up yet.
    */
   #tryApplyCommitted({ entry, config }: Committed, writeBatch: WriteBatch): boolean {
     // Ignore log entries that follow this replica's removal. In particular, a later split must not create a new replica
@@ -245,8 +251,9 @@ export class Applier {
   }
 
   /**
-   * Returns the local right range for a merge commit, 'waits' until that range is fully applied, or null if the entry
-   * has no effect. If the right replica is missing, halts the left range rather than merge without its data.
+   * For a log entry that commits a range merge, returns the local replica of the range being absorbed, 'waits' until
+   * that replica is fully applied, or null if the entry has no effect. If that replica is missing, halts this range
+   * rather than merge without its data.
    */
   #rightOf({ data, index }: LogEntry): FrozenRange | 'waits' | null {
     const merge = decodeEntry(data, (payload) => this.#owner.coprocessor.decode(payload))
@@ -386,10 +393,10 @@ export function sendEarlyAcks(
   index: number,
   completions: Completion[],
 ): void {
-  // Until the leader has committed an entry in its own term, uncommitted entries from earlier terms could include a
-  // split, so nothing is acknowledged early.
+  // Send no early (before disk) acknowledgements until the leader has committed an entry in its own term, because
+  // uncommitted entries from earlier terms could include a range split.
   if (!group.established) return
-  /** For each range client's stream of commands, the highest sequence number in the log entries visited so far. */
+  /** For each client of the range, the highest command sequence number in the log entries visited so far. */
   const before = new Map<string, number>()
   for (const [at, { proposal }] of inFlight) {
     if (at > index || proposal.type === 'admin') return

@@ -23,7 +23,7 @@ export class Queries {
 
   execute(request: QueryRequest<unknown>, nowMs: number, answer: QueryCallback<unknown>): void {
     const error = this.#range.checkQuery(request.epochVersion, request.key, request.linearizable)
-    // A halted range still serves non-linearizable reads from its applied state.
+    // A replica that has halted (stopped applying its log) still serves non-linearizable reads from its applied state.
     if (error !== null && (error.code !== 'RANGE_HALTED' || request.linearizable)) return answer(error, null)
     this.#loadStats.queries++
     let found: unknown

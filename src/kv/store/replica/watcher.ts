@@ -15,7 +15,10 @@ export interface HeldResponse {
   reject(error: BrokerError): void
 }
 
-/** Receives one replica's Raft events, in order and before any later message is processed. */
+/**
+ * An observer of one replica's Raft events. It receives them in order, and before the replica processes any later
+ * message.
+ */
 export interface ReplicaWatcher {
   /**
    * Called when the range's leader may have changed, or this leader has committed its first entry. Read the current
@@ -30,8 +33,8 @@ export interface ReplicaWatcher {
    */
   split?(child: RangeDescriptor): void
   /**
-   * Called when the range `right` has been merged into this range, before {@link applied}. The local replica of `right`
-   * is already closed.
+   * Called when the adjacent range `right` has been merged into this range, before {@link applied}. The local replica
+   * of `right` is already closed.
    */
   merged?(right: RangeDescriptor): void
   /** Called after all log entries up to `index` have been applied and reported to the service's observer. */

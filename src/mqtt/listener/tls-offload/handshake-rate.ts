@@ -16,7 +16,8 @@ export class HandshakeBurstDetector {
   readonly #bucket = new TokenBucket(STEADY_PER_SECOND, 0, 2 * BURST)
 
   /**
-   * Records one new TLS client. A burst of any length ends after ten idle seconds.
+   * Counts one new TLS client towards the handshake rate. However long a surge of handshakes lasted, it is considered
+   * over after ten idle seconds.
    * @param nowMs monotonic time
    */
   arrive(nowMs: number): 'calm' | 'begins' | 'goes-on' {
