@@ -38,7 +38,7 @@ export class ApiAuthenticator {
     this.#log = log
   }
 
-  /** Returns the caller, or throws if authentication fails. */
+  /** Returns the API caller that the request's bearer token identifies, or throws if authentication fails. */
   identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
     if (this.#tokens.length === 0) return anonymousCaller(host, origin)
     const given = /^Bearer +(\S+) *$/i.exec(authorization ?? '')?.[1]

@@ -29,7 +29,7 @@ export class HashPool {
   doneTotal = 0
   refusedTotal = 0
   readonly #options: HashPoolOptions
-  /** Job queues by owner, in round-robin order. No queue is empty. */
+  /** The waiting password hashes, in one queue per owner (tenant), in round-robin order. No queue is empty. */
   readonly #queues = new Map<string, Job[]>()
 
   constructor(options: HashPoolOptions) {
@@ -103,7 +103,10 @@ export class HashPool {
     }
   }
 
-  /** Removes a job from an owner's queue. Taking the first job moves the owner to the end of the round-robin order. */
+  /**
+   * Removes a waiting password hash from its tenant's queue. Taking the first one moves the tenant to the end of the
+   * round-robin order.
+   */
   #take(owner: string, which: 'first' | 'latest'): Job {
     const queue = this.#queues.get(owner)!
     const job = which === 'first' ? queue.shift()! : queue.pop()!

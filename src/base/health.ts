@@ -2,7 +2,10 @@
 export interface Health {
   /** If false, load balancers should send no new connections to this node. */
   ready: boolean
-  /** The node is impaired, but no other node would serve clients better. Implies `ready`. */
+  /**
+   * True if the node has a problem but stays in service, because no other node would serve clients better. Implies
+   * `ready`.
+   */
   degraded: boolean
   /**
    * Set while the node is being drained or is stopping. The node moves its clients to other nodes itself, so a load

@@ -70,7 +70,7 @@ export function writeMessage(target: Buffer, offset: number, message: Message): 
   return at + message.payload.length
 }
 
-/** Reads what {@link writeMessage} wrote between `start` and `end`. The payload is a view into `source`. */
+/** Decodes the stored message in `source` between `start` and `end`. The payload is a view into `source`. */
 export function readMessage(source: Buffer, start = 0, end = source.length): Message {
   if (end - start < HEADER_BYTES || source[start] !== FORMAT) {
     throw new BrokerError('STORAGE_FAILED', `Cannot read a stored message: unknown format ${source[start]}`)

@@ -72,7 +72,8 @@ function exampleMap(spec: MapOption, path: Path, indent: string): string[] {
   const names = Object.keys(spec.default)
   const entry = { table: spec.entries, path, given: {} }
   if (names.length === 0 && !spec.sparse) {
-    // The sample entry is commented out entirely, because an entry without its required values would be invalid.
+    // In the example configuration, a map without default entries gets a sample entry. It is commented out entirely,
+    // because an entry without its required values would be invalid.
     const options = exampleTable({ ...entry, defaults: {} }, '  ').map((line) => line.replace(/^( *)#(\w)/, '$1$2'))
     return comment(`One key for each ${spec.entryName}, such as:`, indent).concat(
       ['name:', ...options].map((line) => `${indent}# ${line}`),

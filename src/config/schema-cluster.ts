@@ -37,7 +37,7 @@ export const CLUSTER_OPTIONS = {
   expect: {
     type: 'integer',
     default: null,
-    absent: 'a node with seeds waits until one of them is in a cluster',
+    absent: 'a node with seeds waits until one of the seeds belongs to a cluster, and then joins it',
     min: 1,
     max: 256,
     unit: 'count',

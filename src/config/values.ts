@@ -46,7 +46,10 @@ function unresolved(error: unknown): ReadValue {
 function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environment): ReadValue {
   const variables = new Set<string>()
   let hidden = false
-  /** Expands the references in one item. Returns undefined if it is `${NAME:-}` and the variable is unset. */
+  /**
+   * Expands the `${...}` references in one item of a configuration value. Returns undefined if the item is `${NAME:-}`
+   * and the variable is unset.
+   */
   const expand = (item: unknown): unknown => {
     if (typeof item !== 'string' || !item.includes('${')) return item
     const result = expandReferences(item, environment)

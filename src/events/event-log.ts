@@ -28,7 +28,10 @@ interface Cause {
   reason: string | undefined
   written: number
   byTenant: Map<string, Window>
-  /** The number of events not logged because their tenants exceeded the {@link TENANTS_MAX} that are tracked. */
+  /**
+   * The number of events left out of the log because log lines were already being counted for the maximum of {@link
+   * TENANTS_MAX} other tenants.
+   */
   suppressedOfOthers: number
 }
 

@@ -39,7 +39,7 @@ const TICK_MS = 250
 const ROUTE_RETRY_TICKS = 20
 /** Load shedding skips connections that buffer fewer bytes than this, because closing them frees too little. */
 const SHED_BYTES_MIN = 16_384
-/** Default time that `stop` waits for sessions to be detached. */
+/** Default time in ms that stopping the MQTT server waits for persistent sessions to be marked offline. */
 const STOP_MS_MAX = 10_000
 /** Number of connections closed concurrently during shutdown. */
 const STOP_SLICE = 500
@@ -67,7 +67,7 @@ export class MqttServer implements MetricSource {
   #endTicks: () => void = () => {}
   #stopping = false
   #stopped = false
-  /** Bytes buffered for all clients, as of the last tick. */
+  /** Bytes buffered for all clients, as measured at the server's last timer tick. */
   #heldBytes = 0
   /**
    * Counts timer ticks, so that the per-tenant memory accounting can tell one pass over the connections from the next.
@@ -78,7 +78,7 @@ export class MqttServer implements MetricSource {
   #overload: string | null = null
   #shed = 0
   #nextConnection = 0
-  /** Tenants whose settings have changed since the last tick. */
+  /** The tenants whose settings have changed and must be applied to their open connections at the next timer tick. */
   readonly #changed = new Set<TenantId>()
   #endWatch: () => void = () => {}
 
@@ -121,8 +121,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and detaches every session. Waits at most `msMax`.
-   * Sessions that are not detached by then are detached by their ranges when this node's leases expire.
+   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and detaches every persistent session from its connection.
+   * Waits at most `msMax`. The session store detaches any remaining sessions itself when this node's leases expire.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     this.#stopping = true
@@ -203,8 +203,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Applies changed tenant settings to open connections. To save memory, a new settings object is reused for the
-   * tenant's next connection if that had the same old settings.
+   * Applies changed tenant settings to open connections. To save memory, consecutive connections of a tenant that
+   * shared one settings object also share the new one.
    */
   #renewSettings(): void {
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()

@@ -168,7 +168,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   return { listeners, health, metrics, admitted: () => waitForAdmission(cluster.underlay, ranges, clock), left, stop }
 }
 
-/** Opens the store and connects it to the cluster. */
+/** Opens this node's store of range replicas and connects it to the cluster. */
 function openRanges(
   config: Config,
   context: ServingContext,
@@ -195,7 +195,10 @@ function openRanges(
   return ranges
 }
 
-/** Starts the dist, inbox and retain services on this node's ranges. */
+/**
+ * Starts the three storage services on this node: subscription routing (dist), persistent sessions (inbox) and retained
+ * messages (retain).
+ */
 function startNodeServices(
   { config, context, plugins, cluster, ranges, clock }: NodeCore,
   clientsLog: Logger,
@@ -259,8 +262,8 @@ async function startHttp(
 }
 
 /**
- * Opens the cluster-synchronized clock that all parts of the node use. Calendar dates, such as a certificate's
- * validity, are checked against `wallClock` instead.
+ * Opens the clock that is synchronized across the cluster, which all parts of the node use. Calendar dates, such as a
+ * certificate's validity, are checked against the machine's own `wallClock` instead.
  */
 function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['stops']): ClusterClock {
   const file = new ClockFile(dataPath, systemClock, log)

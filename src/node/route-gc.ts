@@ -47,9 +47,17 @@ export class NodeRouteGc {
   /** Removes the routes that a node created in `incarnation` or an earlier one. */
   async removeRoutesOf(node: string, incarnation: number): Promise<void> {
     const { dist, log } = this.#parts
-    if (!dist.ready()) throw new BrokerError('UNAVAILABLE', 'Cannot remove routes: the route table is loading')
+    if (!dist.ready())
+      throw new BrokerError(
+        'UNAVAILABLE',
+        'Cannot remove the subscriptions of a node yet: the routing table is still loading',
+      )
     const routes = await dist.fence(node, firstRouteOf(incarnation + 1))
-    if (routes > 0) log.info({ host: node, routes }, `Removed the clean-session subscriptions of fenced node ${node}`)
+    if (routes > 0)
+      log.info(
+        { host: node, routes },
+        `Removed the clean-session subscriptions of node ${node}, which stopped, restarted or lost its lease`,
+      )
   }
 
   /**
@@ -64,7 +72,10 @@ export class NodeRouteGc {
         await table.renew(firstRouteOf(incarnation))
         return resume()
       } catch (error) {
-        log.warn({ err: error }, 'Cannot add the subscriptions of this node to the routing table again: retrying')
+        log.warn(
+          { err: error },
+          "Cannot restore this node's subscriptions in the routing table after its lease expired: retrying",
+        )
       }
       await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))
     }

@@ -17,8 +17,8 @@ import { TopicMatcher } from './store/matcher.ts'
 import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
 
 /**
- * Maximum number of range queries per `match` call. After that many, the call returns an empty page, which lets the
- * caller cancel a long search.
+ * Maximum number of storage queries for one page of a retained message search. After that many, `match` returns an
+ * empty page, which lets the caller cancel a long search.
  */
 const SLICES_MAX = 64
 
@@ -186,5 +186,8 @@ function checkPosition(tenant: TenantId, after: Uint8Array): void {
 }
 
 function unexpected(): BrokerError {
-  return new BrokerError('STORAGE_FAILED', 'Unexpected response type from a retain range')
+  return new BrokerError(
+    'STORAGE_FAILED',
+    'A request for retained messages got a response of the wrong type from storage',
+  )
 }

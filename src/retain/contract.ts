@@ -23,14 +23,17 @@ export interface Retain {
   match(tenant: TenantId, filter: string, page: RetainPageRequest): Promise<RetainPage>
   /** Clears the messages stored more than `olderThanSeconds` ago (all of them if 0), and returns their count. */
   expire(tenant: TenantId, olderThanSeconds: number): Promise<number>
-  /** Returns the tenant's usage, summed over all ranges. */
+  /** Returns the number and size of the tenant's retained messages in the whole cluster. */
   usage(tenant: TenantId): Promise<RetainStats>
   /**
    * Returns the number and size of retained messages. @param led the ranges to count; by default, all ranges on this
    * node
    */
   stats(led?: ReadonlySet<string>): RetainStats
-  /** Like {@link stats}, but per tenant. Tenants without retained messages are omitted. */
+  /**
+   * Returns the number and size of retained messages per tenant, in the ranges `led` or else in all ranges on this
+   * node. Tenants without retained messages are omitted.
+   */
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
 }
 
@@ -52,7 +55,7 @@ export interface RetainSetOptions extends RetainLimits {
 }
 
 export interface RetainPageRequest {
-  /** The opaque `next` of the previous page, or null for the first page. */
+  /** The cursor that the previous page of retained messages returned as `next`, or null for the first page. */
   after: Uint8Array | null
   messagesMax: number
   bytesMax: number

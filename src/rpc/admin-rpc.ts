@@ -66,11 +66,16 @@ export class AdminRpc {
     const handler = this.#handlers.get(request?.ask ?? '')
     if (request === null || handler === undefined) {
       return call.fail(
-        new BrokerError('INVALID_ARGUMENT', 'Cannot handle the request: this version does not support the operation'),
+        new BrokerError(
+          'INVALID_ARGUMENT',
+          "Cannot handle the admin request: this node's version does not support the operation",
+        ),
       )
     }
     if (this.#status === null) {
-      return call.fail(new BrokerError('UNAVAILABLE', 'Cannot handle the request: the node is starting or stopping'))
+      return call.fail(
+        new BrokerError('UNAVAILABLE', 'Cannot handle the admin request: the node is starting or stopping'),
+      )
     }
     runHandler(handler, request).then(
       (answer) => call.answer(answer),
@@ -86,5 +91,7 @@ async function runHandler(handler: AdminHandler, request: AdminRequest): Promise
 /** Converts any error to a BrokerError, so that a request from another node cannot crash this process. */
 function toBrokerError(error: unknown): BrokerError {
   if (error instanceof BrokerError) return error
-  return new BrokerError('UNAVAILABLE', `Cannot handle the request: ${(error as Error).message}`, { cause: error })
+  return new BrokerError('UNAVAILABLE', `Cannot handle the admin request: ${(error as Error).message}`, {
+    cause: error,
+  })
 }

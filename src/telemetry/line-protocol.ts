@@ -37,7 +37,7 @@ export class LineWriter implements MetricSink {
     this.#add(name, fields, sum, labels)
   }
 
-  /** Returns everything written so far, split into request bodies. */
+  /** Returns all metric lines written so far, split into bodies for HTTP requests to InfluxDB. */
   end(): { body: Buffer; lines: number }[] {
     this.#finishBatch()
     return this.#batches

@@ -31,7 +31,10 @@ export interface DrainOptions {
   quorumAtRisk?(): string[]
   /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
-  /** Returns the redirect targets for all clients of a node, or null if no other node can take them. */
+  /**
+   * Returns the addresses of the other nodes to which a draining node's clients can be redirected, or null if no other
+   * node can take them.
+   */
   redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null>
   /** The default number of clients that a draining node disconnects per second. */
   perSecond: number
@@ -40,7 +43,9 @@ export interface DrainOptions {
 
 const DRAIN_REQUEST = 'drain'
 const PER_SECOND_MAX = 100_000
-/** Time limit for leadership transfers. The balancers move any leaderships that remain after it. */
+/**
+ * How long a drain tries to transfer the node's Raft leaderships, in ms. The balancers move any that remain afterwards.
+ */
 const HAND_OVER_MS_MAX = 10_000
 
 type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
@@ -114,7 +119,10 @@ export class Drain {
     }
   }
 
-  /** Validates a drain order. It comes from another node, which may run a different version. */
+  /**
+   * Validates the disconnect rate and redirect targets of a drain request. It comes from another node, which may run a
+   * different version.
+   */
   #parseOrder(order: unknown): Order {
     const { perSecond, to } = order as { perSecond: unknown; to: unknown }
     const rate = perSecond ?? this.#options.perSecond

@@ -16,7 +16,7 @@ export interface RangeAdminOptions {
   names: NodeNames
   store: Pick<Store, 'ranges' | 'split' | 'transfer' | 'change' | 'merge'>
   self: NodeId
-  /** Returns a valid split key near the given key, or null if there is none. */
+  /** Returns a key near the given one at which the range may be split, or null if there is none. */
   splitKeyNear(range: RangeDescriptor, key: Uint8Array): Uint8Array | null
   /** Returns a split key that divides the range's bytes about evenly, or null if there is none. */
   middleOf(range: RangeDescriptor): Promise<Uint8Array | null>
@@ -29,7 +29,10 @@ export interface RangeAdminOptions {
   unreachable?(): Promise<readonly string[]>
   /** Whether the node is being decommissioned. */
   isLeaving?(node: NodeId): boolean
-  /** Stops the balancers from changing the range for a few seconds. */
+  /**
+   * Keeps the automatic balancers from changing the range for a few seconds, so that they do not interfere with a
+   * manual operation.
+   */
   hold(range: string): void
   clock: Clock
   log: Logger
@@ -37,7 +40,7 @@ export interface RangeAdminOptions {
 
 /** A manual operation on a range. Nodes are identified by host id. */
 export type RangeOperation =
-  /** `key` is hexadecimal, or null to split in the middle. */
+  /** Splits the range at `key`, which is hexadecimal, or in the middle if `key` is null. */
   | { type: 'split'; key: string | null }
   | { type: 'transfer'; to: NodeId }
   | { type: 'move'; from: NodeId; to: NodeId }
@@ -54,9 +57,12 @@ const DEADLINE_MS = 60_000
 /** A replica move that takes longer than this continues in the background, and the caller gets `done: false`. */
 const MOVE_WAIT_MS_MAX = 20_000
 const POLL_MS = 100
-/** A replica that lags by at most this many entries counts as caught up. */
+/** A new replica counts as caught up when it is at most this many Raft log entries behind the leader. */
 const CAUGHT_UP = 100
-/** A move is abandoned if the new replica has not caught up in this time. The balancers then clean up the learner. */
+/**
+ * A replica move is abandoned if the new replica has not caught up in this time. The balancers then remove that
+ * replica, which is still a Raft learner.
+ */
 const COPY_MS_MAX = 3_600_000
 
 /** Runs an operator's split, transfer, move or merge on the store that leads the range. */
@@ -68,7 +74,10 @@ export class RangeAdmin {
     options.control.handle(OPERATION_REQUEST, (request) => this.#perform(...parseOperation(request)))
   }
 
-  /** Runs the operation, forwarding it to the range's leader if that is another node. */
+  /**
+   * Runs an operator's split, transfer, move or merge of a range, forwarding it to the range's leader if that is
+   * another node.
+   */
   async act(range: string, act: RangeOperation): Promise<RangeOperationResult> {
     const { collector, control, self } = this.#options
     const { range: found } = await collector.range(range)
@@ -137,13 +146,14 @@ export class RangeAdmin {
 
   async #merge({ id, end }: RangeDescriptor): Promise<RangeOperationResult> {
     const { store, collector } = this.#options
-    if (end === undefined) throw invalidArgument(`Range "${id}" has no right neighbour: it is the last one`)
+    if (end === undefined)
+      throw invalidArgument(`Cannot merge range "${id}": it is the last range, so it has no right neighbour`)
     const service = this.#leaderStats(id).descriptor.service
     const right = await this.#rightOf(service, hexOf(end), collector)
     if (right === null)
       throw new BrokerError(
         'NOT_FOUND',
-        `The right neighbour of range "${id}" is not known to this node yet: try again`,
+        `Cannot merge range "${id}": this node does not know its right neighbour yet; try again`,
       )
     await store.merge(id, right)
     return { done: true, message: `Merged range "${right}" into range "${id}"` }

@@ -85,7 +85,7 @@ export function handleSessionRequests(control: AdminRpc, sessions: OpenSessions 
 
 type Reply<Response> = Response | Promise<Response>
 
-/** Returns one page of subscriptions, sorted by filter. */
+/** Returns one page of a client's subscriptions, sorted by filter. */
 export function pageOfFilters(subscriptions: readonly Subscribed[], after: string, limit: number): FilterPage {
   const remaining = subscriptions.filter(({ filter }) => compareUtf8(filter, after) > 0)
   remaining.sort((a, b) => compareUtf8(a.filter, b.filter))
@@ -99,5 +99,8 @@ function validated(request: AdminRequest): AdminRequest {
   const texts = [tenant, client, after, prefix, filter].every((text) => typeof text === 'string')
   const validLimit = Number.isInteger(limit) && (limit as number) >= 1 && (limit as number) <= PAGE_MAX
   if (texts && validLimit) return request
-  throw new BrokerError('INVALID_ARGUMENT', `Invalid "${request.ask}" request from another node`)
+  throw new BrokerError(
+    'INVALID_ARGUMENT',
+    `Another node sent a "${request.ask}" request with an invalid text field or page size`,
+  )
 }

@@ -10,7 +10,7 @@ import { parseSettings, type SettingsSource } from '../../tenant/index.ts'
  */
 export const TENANT_SECTION = 'tenants'
 export const COMMON_SECTION = 'tenants-common'
-/** The name of the single record in the defaults section. */
+/** The name of the cluster metadata record that holds the default settings for all tenants. */
 const COMMON_NAME = 'settings'
 
 export interface RecordName {
@@ -18,7 +18,10 @@ export interface RecordName {
   name: string
 }
 
-/** Returns the record name for a tenant, or for the defaults if `tenant` is null. */
+/**
+ * Returns the name of the cluster metadata record that holds a tenant's settings, or the defaults for all tenants if
+ * `tenant` is null.
+ */
 export function recordOf(tenant: TenantId | null): RecordName {
   return tenant === null ? { section: COMMON_SECTION, name: COMMON_NAME } : { section: TENANT_SECTION, name: tenant }
 }
@@ -28,7 +31,10 @@ export function encodeSettings(settings: Partial<TenantSettings>): Uint8Array | 
   return Object.keys(settings).length === 0 ? null : new TextEncoder().encode(JSON.stringify(settings))
 }
 
-/** Decodes a settings record. Settings that only a newer version knows are skipped and reported in `errors`. */
+/**
+ * Decodes a stored record of tenant settings. Settings that only a newer version knows are skipped and reported in
+ * `errors`.
+ */
 export function decodeSettings(record: Pick<Setting, 'value'> | null): {
   settings: Partial<TenantSettings>
   errors: string[]

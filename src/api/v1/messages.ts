@@ -73,7 +73,11 @@ export function publishRoutes(
           anyOf: [{ type: 'string' }, { type: 'array', items: { type: 'string' } }],
           description: 'Topic filter. May be repeated.',
         },
-        retained: { type: 'boolean', default: false, description: 'Send the matching retained messages first.' },
+        retained: {
+          type: 'boolean',
+          default: false,
+          description: 'Send the retained messages that match the filter before any live messages.',
+        },
       },
       needs: ['filter'],
       stream: (request, sink) => {

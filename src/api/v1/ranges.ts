@@ -27,8 +27,11 @@ const operationSchema = {
   type: 'object',
   properties: {
     at: { type: 'string', description: 'For split: the key at which to split the range, in hexadecimal, or "middle".' },
-    from: { type: 'string', description: 'For move: name or id of the source node.' },
-    to: { type: 'string', description: 'For transfer and move: name or id of the target node.' },
+    from: { type: 'string', description: 'For a move: name or id of the node that gives up its replica.' },
+    to: {
+      type: 'string',
+      description: 'For a transfer or move: name or id of the node that receives the leadership or the replica.',
+    },
   },
 } as const
 
@@ -41,11 +44,14 @@ const storeSchema: Schema = {
     alive: { type: 'boolean' },
     draining: { type: 'boolean' },
     decommissioning: { type: 'boolean' },
-    full: { type: 'boolean', description: 'The disk is almost full, so the store rejects writes.' },
-    freeBytes: { type: ['integer', 'null'], description: 'Free disk space, or null if not reported.' },
-    sizeBytes: { type: 'integer', description: "Approximate size of the store's replicas." },
-    replicas: { type: 'integer', description: 'Number of replicas on the store.' },
-    leaders: { type: 'integer', description: 'Number of ranges that the store leads.' },
+    full: { type: 'boolean', description: "True if the node's disk is almost full, so that it rejects writes." },
+    freeBytes: {
+      type: ['integer', 'null'],
+      description: "Free space on the node's disk in bytes, or null if not reported.",
+    },
+    sizeBytes: { type: 'integer', description: 'Approximate size in bytes of all range replicas on the node.' },
+    replicas: { type: 'integer', description: 'Number of range replicas on the node.' },
+    leaders: { type: 'integer', description: 'Number of ranges whose Raft leader is on the node.' },
   },
 }
 
@@ -67,7 +73,7 @@ export function rangeRoutes({
       ...ranges,
       method: 'GET',
       path: '/ranges',
-      summary: 'List ranges with their replicas.',
+      summary: 'List the ranges (shards of the stored data) with their replicas.',
       query: {
         service: { type: 'string', enum: ['cluster', ...STATEFUL_ROLES] },
         after: { type: 'string' },
@@ -128,14 +134,14 @@ export function rangeRoutes({
       path: '/balancers',
       role: 'read',
       tag: 'balancers',
-      summary: 'List the balancers, their planned actions and the effective rules.',
+      summary: 'List the balancers that place ranges on nodes, with their planned actions and the rules in effect.',
       handle: () => balancerAdmin.list(),
     },
     {
       ...balancers,
       method: 'PUT',
       path: '/balancers/rules/:name',
-      summary: 'Set a balancer rule for the whole cluster.',
+      summary: 'Set a rule of the range balancers for the whole cluster.',
       body: { type: 'object', required: ['value'], properties: { value: { type: ['string', 'number', 'boolean'] } } },
       handle: (request) => setRule(balancerAdmin, request),
     },
@@ -143,7 +149,7 @@ export function rangeRoutes({
       ...balancers,
       method: 'DELETE',
       path: '/balancers/rules/:name',
-      summary: 'Reset a balancer rule to its configured or default value.',
+      summary: 'Reset a rule of the range balancers to its configured or default value.',
       handle: ({ params }) => balancerAdmin.unset(params.name!),
     },
     ...gateRoutes(gates),
@@ -174,13 +180,16 @@ function parseOperation(type: string, body: unknown, names: NodeNames): RangeOpe
   const { at, to, from } = (body ?? {}) as Record<string, unknown>
   const node = (name: string, value: unknown) => {
     if (typeof value === 'string') return names.find(value)
-    throw new BrokerError('INVALID_ARGUMENT', `The body must be JSON that names a node in "${name}"`)
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      `The request body must be a JSON object whose field "${name}" is the name or id of a node`,
+    )
   }
   switch (type) {
     case 'split':
       if (at === 'middle') return { type, key: null }
       if (typeof at === 'string' && /^([0-9a-f]{2})+$/i.test(at)) return { type, key: at.toLowerCase() }
-      throw new BrokerError('INVALID_ARGUMENT', '"at" must be a key in hexadecimal, or "middle"')
+      throw new BrokerError('INVALID_ARGUMENT', 'The split point "at" must be a key in hexadecimal, or "middle"')
     case 'transfer':
       return { type, to: node('to', to) }
     case 'move':

@@ -22,7 +22,7 @@ const PAGE_DEFAULT = 100
 
 /** The query parameters for paging. */
 export const PAGE = {
-  after: { type: 'string', description: 'The `next` cursor of the previous page.' },
+  after: { type: 'string', description: 'To get the next page, pass the `next` cursor from the previous page.' },
   limit: { type: 'integer', minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT },
 } as const
 const LIST_QUERY = {
@@ -38,7 +38,11 @@ const END_QUERY = {
     maxLength: 256,
     description: 'Server Reference to send to an MQTT 5 client, with reason code 0x9C (Use another server).',
   },
-  permanent: { type: 'boolean', description: 'Send reason code 0x9D (Server moved) instead of 0x9C.' },
+  permanent: {
+    type: 'boolean',
+    description:
+      'Redirect the client permanently, with reason code 0x9D (Server moved) instead of 0x9C (Use another server).',
+  },
 } as const
 const SUBSCRIBE_BODY: Schema = {
   type: 'object',
@@ -62,8 +66,12 @@ const EXPIRE: Schema = {
   type: 'object',
   required: ['idleSeconds'],
   properties: {
-    idleSeconds: { type: 'integer', minimum: 0, description: 'Minimum time since the client disconnected.' },
-    after: { type: 'string', description: 'The `next` cursor of the previous response.' },
+    idleSeconds: {
+      type: 'integer',
+      minimum: 0,
+      description: 'Delete only sessions whose client has been offline for at least this many seconds.',
+    },
+    after: { type: 'string', description: 'To continue, pass the `next` cursor from the previous response.' },
   },
 }
 

@@ -14,9 +14,9 @@ export interface SubFlags extends ClientFlags {
   topic: string[]
   qos: QoS
   verbose?: boolean
-  /** Exit after this many messages. */
+  /** `flockmq sub` exits after printing this many messages. */
   count?: number
-  /** Exit after this many seconds. */
+  /** `flockmq sub` exits after this many seconds. */
   timeout?: number
   /** If false, existing retained messages are not printed. */
   retained: boolean
@@ -75,7 +75,9 @@ async function throughApi(place: TenantEndpoint, flags: SubFlags): Promise<numbe
   return printed
 }
 
-/** Calls `over` on a stop signal or when `--timeout` expires. Returns a function that cancels both. */
+/**
+ * Calls the callback `over` on SIGINT or SIGTERM, or when `--timeout` expires. Returns a function that cancels this.
+ */
 function onStop({ timeout }: SubFlags, over: () => void): () => void {
   const signals = ['SIGINT', 'SIGTERM'] as const
   for (const signal of signals) process.once(signal, over)

@@ -4,7 +4,10 @@ import type { BrokerEvent } from '../../plugin/contract.ts'
 import { EVENTS, type EventType } from '../catalogue.ts'
 import type { SinkOptions } from './options.ts'
 
-/** Selects the events for a sink. Types are resolved once, and tenants and client ids are matched per event. */
+/**
+ * Selects the events that an event sink receives. The configured event types are resolved once, and tenants and client
+ * ids are matched for each event.
+ */
 export class EventFilter {
   readonly types: readonly EventType[]
   readonly #tenants: readonly string[]

@@ -34,7 +34,7 @@ export class TopicSink implements EventPlugin, MetricSource {
     this.types = this.#filter.types
   }
 
-  /** Starts publishing. Events before this call are counted as lost. */
+  /** Starts publishing events to MQTT topics. Events emitted before this call are counted as lost. */
   serve(broker: BrokerAccess): void {
     this.#broker = broker
   }

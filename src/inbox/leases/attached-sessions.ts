@@ -5,11 +5,14 @@ import { nameOf } from '../store/schema.ts'
 
 /** A client connection on this node that is attached to a persistent session, and so has the exclusive use of it. */
 export interface AttachedSession {
-  /** The prefix of the session's storage keys in its inbox range. */
+  /** The prefix of the persistent session's keys in the session store. */
   key: Uint8Array
   /** This node's incarnation at the time when the connection attached to the session. */
   nodeIncarnation: number
-  /** Called when this node may no longer serve the session, for example because its lease has expired. */
+  /**
+   * Called when this node may no longer serve the persistent session, for example because the node's lease on it has
+   * expired.
+   */
   lost: () => void
   /** Stops or resumes all reads and writes of the connection. */
   suspend: (isSuspended: boolean) => void
@@ -89,8 +92,8 @@ export class AttachedSessions {
 
   /**
    * Retries the commands that detach closed connections from their sessions and are not committed yet. Commands from
-   * earlier incarnations of this node are dropped, because a range detaches all sessions of an incarnation when it
-   * fences it.
+   * earlier incarnations of this node are dropped, because the session store detaches all sessions of an incarnation
+   * when its lease is revoked.
    */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return
@@ -101,9 +104,9 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the uncommitted detach commands of one session. They must be applied before the client attaches again.
-   * Otherwise the range would treat the old connection as still open and taken over, and publish a will that the client
-   * had cancelled by disconnecting cleanly.
+   * Retries the uncommitted commands that detach closed connections from one persistent session. They must be applied
+   * before the client connects again. Otherwise the session store would treat the old connection as still open and
+   * taken over, and publish a will that the client had cancelled by disconnecting cleanly.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
     for (const owed of this.#pendingDetaches.get(name) ?? []) {

@@ -243,7 +243,7 @@ function writeNumbers(writer: BinaryWriter, numbers: readonly number[]): void {
   for (const number of numbers) writer.varint(number)
 }
 
-/** Writes `value + 1`, or 0 for null. */
+/** Writes an optional number as a varint: 0 for null, otherwise `value + 1`. */
 function writeOptional(writer: BinaryWriter, value: number | null): void {
   writer.varint(value === null ? 0 : value + 1)
 }
@@ -257,7 +257,7 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   const commands: Command[] = []
   for (let left = reader.varint(); left > 0; left--) {
     const type = TYPES[reader.u8()]
-    if (type === undefined) throw damaged('a command has an unknown type')
+    if (type === undefined) throw damaged('a command in the log entry has an unknown type code')
     commands.push(readCommand(reader, type, reader.bytes(), messages))
   }
   reader.end()
@@ -391,7 +391,7 @@ function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Me
 
 function readMessageAt(reader: RecordReader, messages: readonly Message[]): Message {
   const message = messages[reader.varint()]
-  if (message === undefined) throw damaged('a command refers to a missing message')
+  if (message === undefined) throw damaged('a command refers to a message that is not in its log entry')
   return message
 }
 

@@ -1,4 +1,7 @@
-/** Assigns the entries of a shared group's queue to its members: see `group.ts`. */
+/**
+ * Decides which member of a shared subscription receives each message of the subscription's stored queue. `group.ts`
+ * describes the data model.
+ */
 
 import {
   ASSIGN_MAX,
@@ -17,7 +20,7 @@ import type { QueueState } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** Assigns waiting entries to the members of a shared group, after a message was appended to its queue. */
+/** Assigns the waiting messages of a shared subscription to its members, after a message was appended to its queue. */
 export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
   const group = inbox.group.get()
   const online = group === null ? [] : onlineMembers(group)

@@ -1,8 +1,8 @@
 import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 
 /**
- * Picks a publisher's member by rendezvous hashing, so a member that joins or leaves moves only its own share of the
- * publishers.
+ * Picks the shared subscription member that receives a publisher's messages. It uses rendezvous hashing, so a member
+ * that joins or leaves affects only the publishers that it gains or loses.
  * @param members must not be empty
  */
 export function rendezvous<Member extends { inbox: string }>(publisher: string, members: readonly Member[]): Member {

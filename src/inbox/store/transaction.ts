@@ -46,8 +46,9 @@ const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbe
 const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
 /**
- * Caches one stored record of an inbox, such as its session or will, during a batch of commands. The record is decoded
- * on first access and written once at the end of the batch. A null value means that it does not exist.
+ * Caches one stored record of a persistent session, such as its metadata or will, during a batch of commands. The
+ * record is decoded on first access and written once at the end of the batch. A null value means that it does not
+ * exist.
  */
 class Slot<Value extends object> {
   readonly #key: Buffer
@@ -87,7 +88,10 @@ class Slot<Value extends object> {
   }
 }
 
-/** The state of one inbox, including the changes that the current batch has made so far. */
+/**
+ * The stored state of one persistent session or shared subscription queue, including the changes that the current batch
+ * of commands has made so far.
+ */
 export class InboxState {
   readonly key: Uint8Array
   readonly name: string
@@ -118,8 +122,8 @@ export class InboxState {
   }
 
   /**
-   * True if this inbox is the queue of a shared subscription instead of a client's session. Such an inbox has a name
-   * that starts with `GROUP_MARK`.
+   * True if this is the queue of a shared subscription instead of a client's session. The name of such a queue starts
+   * with `GROUP_MARK`.
    */
   get isGroup(): boolean {
     return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1
@@ -173,17 +177,18 @@ export class InboxState {
 }
 
 /**
- * The transaction that applies one batch. Reads see the stored data plus the writes of the batch's earlier commands.
- * Commands for the same inbox share its records, which are decoded and encoded once per batch.
+ * The transaction that applies one batch of commands to the session store. Reads see the stored data plus the writes of
+ * the batch's earlier commands. Commands for the same session share its records, which are decoded and encoded once per
+ * batch.
  */
 export class InboxTxn {
   readonly reader: Reader
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /** The usage counters of the tenant whose inbox was most recently accessed through {@link inbox}. */
+  /** The usage counters of the tenant whose stored session was accessed last through {@link inbox}. */
   count = noCount('' as TenantId)
-  /** The key prefix of the most recently accessed tenant. */
+  /** The storage key prefix of the tenant whose session was accessed last in this transaction. */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
@@ -216,7 +221,7 @@ export class InboxTxn {
     return inbox
   }
 
-  /** Returns the session if the command comes from its owner, otherwise null. */
+  /** Returns the stored session if the command comes from the connection that currently owns it, otherwise null. */
   owned(inbox: InboxState, fence: Fenced): Session | null {
     const session = inbox.session.get()
     if (session === null || session.incarnation !== fence.incarnation) return null
@@ -229,7 +234,7 @@ export class InboxTxn {
     return written === undefined ? this.reader.get(key) : (written ?? undefined)
   }
 
-  /** Whether this batch has put or deleted the key. */
+  /** Whether the current batch of commands has written or deleted this storage key. */
   hasWritten(key: Uint8Array): boolean {
     return this.#plain.has(nameOf(key))
   }
@@ -279,7 +284,10 @@ export class InboxTxn {
     return true
   }
 
-  /** After PUBREC, replaces the entry's payload with a marker that PUBREL is due. Returns false if nothing changed. */
+  /**
+   * After PUBREC, replaces the stored payload of a queued QoS 2 message with a marker that PUBREL is due. Returns false
+   * if nothing changed.
+   */
   releaseEntry(inbox: InboxState, queue: QueueState, sequence: number): boolean {
     const value = this.entry(inbox, queue.incarnation, sequence)
     if (value === undefined || isReleased(value)) return false
@@ -337,8 +345,8 @@ export class InboxTxn {
   }
 
   /**
-   * Ends the transaction and returns its storage writes and side effects. The changed records of each inbox (session,
-   * will and so on) are encoded now, and come last in the writes.
+   * Ends the transaction and returns its storage writes and side effects. The changed records of each persistent
+   * session (metadata, will and so on) are encoded now, and come last in the writes.
    */
   finish(): { writes: Write[]; effects: Effect[] } {
     for (const inbox of this.#inboxes.values()) inbox.commit(this.#writes)
@@ -372,7 +380,7 @@ export class InboxTxn {
   }
 }
 
-/** Length of the sequence number at the end of a key. */
+/** Length in bytes of the sequence number at the end of a session store key. */
 const NUMBER_BYTES = 8
 
 function noCount(tenant: TenantId): CountEffect {

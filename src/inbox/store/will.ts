@@ -11,7 +11,7 @@ export type WillMoment =
   | 'disconnected'
   /** The connection ended without a normal DISCONNECT (0x00). This includes DISCONNECT with Will Message (0x04). */
   | 'lost'
-  /** The node that held the client's connection has died or was fenced (its lease on the session ended). */
+  /** The node of the client's connection has died, or its lease on the session has ended. */
   | 'abandoned'
   /** A new connection takes over the session while the will's own connection is still attached. */
   | 'taken-over'
@@ -34,7 +34,7 @@ export interface WillCase {
   delaySeconds: number
   /** The session's current Session Expiry Interval. */
   expirySeconds: number
-  /** The Clean Start flag of the attaching connection. False if no connection is attaching. */
+  /** The Clean Start flag of the new connection to the session. False if the event is not a new connection. */
   cleanStart: boolean
 }
 
@@ -93,8 +93,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // If the connection was lost, the node that held it has just checked the will against the ACL. A null user skips a
-  // second check.
+  // `user` is the identity whose publish permission the will is checked against. It is null, which skips the check, if
+  // the connection was lost, because the connection's node has just made that check.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -151,8 +151,8 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
     numbers.firing = numbers.firing.filter((each) => each !== number)
-    // If the client id has no session and no will in flight, delete its publish counter. A later session starts
-    // counting at a higher number.
+    // If the client id has no session and no will being published, delete its counter for deduplicating publishes. That
+    // is safe, because a later session starts counting at a higher number.
     const idle = numbers.firing.length === 0 && inbox.session.get() === null
     inbox.numbers.set(idle ? null : numbers)
   }

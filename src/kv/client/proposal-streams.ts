@@ -11,13 +11,18 @@ import type { RangeCache } from './range-cache.ts'
  * order.
  */
 export class ProposalStreams<Command, Response> {
-  /** The command streams that accept new commands, by range id. */
+  /** For each range id, the ordered stream through which this client proposes new commands to that range. */
   readonly #open = new Map<string, ProposalStream<Command, Response>>()
-  /** The streams that only finish sending commands moved by a split or merge, oldest first. */
+  /**
+   * The command streams that take no new commands and only finish sending those that a range split or merge moved,
+   * oldest first.
+   */
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
 
-  /** Returns the stream to which new commands for a range are added, or undefined if there is none yet. */
+  /**
+   * Returns the ordered stream through which new commands are proposed to a range, or undefined if there is none yet.
+   */
   of(range: string): ProposalStream<Command, Response> | undefined {
     return this.#open.get(range)
   }
@@ -43,7 +48,10 @@ export class ProposalStreams<Command, Response> {
     return false
   }
 
-  /** Returns the command streams of the same range that may not send until this one has drained. */
+  /**
+   * Returns the newer command streams of the same range, which may not send until the given stream has delivered all
+   * its commands.
+   */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
     const { id } = stream.descriptor
@@ -51,8 +59,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Closes the streams that have delivered all their commands after a split or merge. Returns true if there were any,
-   * because newer streams may then send.
+   * Closes the command streams left over from a range split or merge that have delivered all their commands. Returns
+   * true if there were any, because newer streams may then send.
    */
   settle(): boolean {
     if (!this.#draining.some((stream) => stream.length === 0)) return false
@@ -81,8 +89,8 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // Commands were moved to these ranges. Close each range's current command stream, so that new commands go into a
-    // new stream and are sent after the moved ones.
+    // A split or merge has moved pending commands to the ranges in `arrived`. Close each one's current command stream,
+    // so that new commands go into a new stream and are sent after the moved ones.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

@@ -4,7 +4,9 @@ import type { RangeView } from '../balance/index.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 
-/** A leader's report on its range: the fields of {@link RangeView} that the leader knows. */
+/**
+ * What a range's Raft leader gossips about the range: its descriptor, size, load, possible split keys and replica lag.
+ */
 export interface RangeLeaderReport
   extends Pick<
     RangeView,
@@ -91,7 +93,8 @@ function attempt<Report>(bytes: Uint8Array, read: (reader: BinaryReader) => Repo
 
 function count(reader: BinaryReader): number {
   const items = reader.varint()
-  if (items > ITEMS_MAX) throw new BrokerError('INVALID_ARGUMENT', `${items} items exceed the limit of ${ITEMS_MAX}`)
+  if (items > ITEMS_MAX)
+    throw new BrokerError('INVALID_ARGUMENT', `A store's report lists ${items} items, but the limit is ${ITEMS_MAX}`)
   return items
 }
 

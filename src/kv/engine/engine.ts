@@ -24,7 +24,7 @@ export interface Engine {
    * {@link Batch.sync}, durable. A rejection means that the disk failed, and the engine accepts no further batches.
    */
   write(batch: Batch): Promise<void>
-  /** The sequence number of the last durable batch; 0 before the first. */
+  /** The sequence number of the last write batch that was synced to disk; 0 before the first. */
   durable(): number
   /** Returns counters for metrics, and the free space and backlog for admission control. */
   stats(): EngineStats
@@ -100,7 +100,7 @@ export interface EngineStats {
  * requests with OVERLOADED before the engine stalls.
  */
 export interface EnginePressure {
-  /** The highest number of level 0 files in any family. RocksDB slows writes at 20 and stops them at 36. */
+  /** The highest number of level 0 files in any column family. RocksDB slows writes at 20 and stops them at 36. */
   level0Files: number
   /** The total size in bytes of RocksDB's level 0 files in all column families. */
   level0Bytes: number

@@ -11,10 +11,16 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
  */
 export class MatchLeader {
   readonly #grants: LeaseGrants
-  /** The highest log index that each lease holder has reported as applied, across all restarts of that holder. */
+  /**
+   * For each replica that holds a lease to route publishes, the highest log index that it has reported as applied,
+   * across its restarts.
+   */
   readonly #applied = new Map<string, number>()
 
-  /** @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist */
+  /**
+   * Creates the leader's record of the leases that it grants to replicas.
+   * @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist
+   */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
     this.#grants = new LeaseGrants(electedMs, options)
   }
@@ -32,13 +38,16 @@ export class MatchLeader {
     this.#grants.clockStalled(nowMs)
   }
 
-  /** Call this after a range merge, so that the leader waits for the absorbed range's leases to expire. */
+  /**
+   * Call this after a range merge, so that the leader acknowledges no subscription change until the leases granted by
+   * the absorbed range have expired.
+   */
   adopt(nowMs: number): void {
     this.#grants.adopt(nowMs)
   }
 
   /**
-   * Handles a lease request.
+   * Grants or refuses a replica's request for a lease to route publishes from its local copy of the subscriptions.
    * @param commit the leader's commit index
    */
   handleRequest(request: LeaseRequest, commit: number, nowMs: number): LeaseResponse {
@@ -50,9 +59,9 @@ export class MatchLeader {
   }
 
   /**
-   * Records the log index that a lease holder has applied. A higher index reported before the holder restarted is
-   * harmless: a new lease is valid only from the commit index at its grant, which includes everything applied before
-   * the restart.
+   * Records the log index that a replica with a lease has applied. A higher index reported before that replica
+   * restarted is harmless: a new lease is valid only from the commit index at its grant, which includes everything
+   * applied before the restart.
    */
   applied({ holder, applied }: AppliedReport): void {
     if (this.#grants.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
@@ -60,7 +69,8 @@ export class MatchLeader {
   }
 
   /**
-   * Returns the highest index up to which committed route mutations may be acknowledged: -1 for none, Infinity for all.
+   * Returns the highest log index up to which subscription changes may be acknowledged, because every replica that
+   * holds a lease to route publishes has applied them: -1 for none, Infinity for all.
    */
   releasable(nowMs: number): number {
     if (this.#grants.mayHaveEarlierLeases(nowMs)) return -1
@@ -75,14 +85,17 @@ export class MatchLeader {
   }
 
   /**
-   * Returns the next time at which a lease expires and so may allow more route changes to be acknowledged, or null if
-   * there is none.
+   * Returns the next time at which a replica's lease to route publishes expires, or null if there is none. Subscription
+   * changes that wait for that replica can then be acknowledged.
    */
   nextMs(nowMs: number): number | null {
     return this.#grants.nextMs(nowMs)
   }
 
-  /** True while any lease is outstanding. The Raft group must not quiesce meanwhile. */
+  /**
+   * True while any replica holds an unexpired lease from this leader. The Raft group must not quiesce (stop its
+   * heartbeats) meanwhile.
+   */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null
   }

@@ -74,11 +74,11 @@ function writeTexts(writer: BinaryWriter, texts: readonly string[]): void {
   for (const text of texts) writer.text(text)
 }
 
-/** Decodes what {@link encodeCommands} wrote. Throws STORAGE_FAILED if the bytes are corrupt. */
+/** Decodes a Raft log entry into commands for the cluster metadata. Throws STORAGE_FAILED if the bytes are corrupt. */
 export function decodeCommands(entry: Uint8Array): MetaCommand[] {
   const reader = createEntryReader(entry)
   const version = reader.u8()
-  if (version !== BATCH_VERSION) throw damaged(`a batch has the unknown version ${version}`)
+  if (version !== BATCH_VERSION) throw damaged(`a command batch has the unsupported format version ${version}`)
   const commands: MetaCommand[] = []
   for (let left = reader.varint(); left > 0; left--) commands.push(readCommand(reader))
   reader.end()
@@ -109,7 +109,7 @@ function readCommand(reader: BinaryReader): MetaCommand {
     case 'gone':
       return { type, host: host() }
     case undefined:
-      throw damaged(`a batch has the unknown operation ${op}`)
+      throw damaged(`a command has the unknown operation code ${op}`)
     default:
       return unreachable(type)
   }

@@ -22,7 +22,7 @@ export interface Origin {
 
 /** A cluster-wide value, such as a tenant setting or a balancer rule. */
 export interface Setting {
-  /** The kind of setting, such as `tenants` or `balancer`. It must not contain U+0000. */
+  /** The group that the setting belongs to, such as `tenants` or `balancer`. It must not contain U+0000. */
   section: string
   name: string
   value: Uint8Array
@@ -36,7 +36,8 @@ export interface MetaMember {
   /** The node's latest registered incarnation number. Requests from all earlier incarnations are rejected (fenced). */
   incarnation: number
   /**
-   * True if the node's latest incarnation is fenced, so that its requests are rejected until it registers a new one.
+   * True if the node's latest incarnation has been revoked (fenced), so that its requests are rejected until it
+   * registers a new one.
    */
   fenced: boolean
   /** The feature gates that the node's release supports. */
@@ -88,9 +89,9 @@ export type MetaCommand =
   | { type: 'created'; service: string; store: NodeId }
   /** Changes several settings atomically. */
   | { type: 'set'; changes: readonly SettingChange[] }
-  /** Registers a new incarnation of a node, which fences all earlier ones. */
+  /** Registers a new incarnation of a node. Requests from all its earlier incarnations are then rejected. */
   | { type: 'register'; host: NodeId; incarnation: number; features: readonly string[] }
-  /** Fences the given incarnation of a node and all earlier ones, so that their requests are rejected. */
+  /** Revokes the given incarnation of a node and all earlier ones, so that their requests are rejected from now on. */
   | { type: 'fence'; host: NodeId; incarnation: number }
   /** Starts decommissioning a node, so that its replicas move away. `leaving: false` cancels it. */
   | { type: 'leave'; host: NodeId; leaving: boolean }
@@ -120,8 +121,8 @@ export type MetaResponse =
 
 export type MetaQuery =
   /**
-   * Requests a page of the cluster metadata, unless the revision is still `unless`, which the caller already has.
-   * `from` is where the previous page ended, or null for the first page.
+   * Requests a page of the cluster metadata. `unless` is the revision that the caller already has: if it is still
+   * current, no page is returned. `from` is where the previous page ended, or null for the first page.
    */
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }

@@ -62,7 +62,7 @@ export class Progress {
   next: number
   /** The leader's tick count at the time of the follower's last response. */
   lastResponseTick: number
-  /** The last tick at which the follower was late in persisting entries. */
+  /** The leader's tick count when this follower was last slow to persist log entries. */
   lateTick = Number.NEGATIVE_INFINITY
   /** The last ReadIndex round that the follower acknowledged. */
   round = 0
@@ -91,7 +91,7 @@ export class Progress {
     this.inflights = inflights
   }
 
-  /** Whether another append may be sent. */
+  /** Whether flow control lets the leader send this follower another append. */
   canSend(): boolean {
     if (this.state === 'replicate') return !this.inflights.isFull()
     return this.state === 'probe' && !this.waiting
@@ -113,7 +113,7 @@ export class Progress {
     )
   }
 
-  /** Handles an acknowledgement up to `index`. Returns true if `match` advanced. */
+  /** Handles a follower's acknowledgement of the log up to `index`. Returns true if its match index advanced. */
   accepted(index: number, firstIndex: number): boolean {
     const advanced = index > this.match
     if (advanced) this.match = index

@@ -6,14 +6,14 @@ import type { RaftState } from './state.ts'
 /** A follower is late if persisting an entry takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
 /**
- * A follower's disk counts as fast if, for this many election timeouts, it has persisted every entry in time (see
- * `LATE_SHARE`).
+ * A follower's disk counts as fast if the follower has not been late in persisting any log entry for this many election
+ * timeouts. `LATE_SHARE` defines what is late.
  */
 const FAST_TIMEOUTS = 2
 
 /**
- * The leader's log replication to its followers. Appends are sent when a Ready is taken, so that all proposals since
- * the last Ready share them.
+ * The leader's log replication to its followers. Appends are sent only when the driver collects Raft's output (a
+ * Ready), so that all proposals since the last Ready travel in the same appends.
  *
  * Source: Raft paper, 5.3; thesis, 10.2.1 (pipelining, and writing to the leader's disk in parallel).
  */
@@ -108,7 +108,10 @@ export class Replication {
     for (const peer of this.peers.values()) if (peer.match < due) peer.lateTick = this.#tick
   }
 
-  /** Marks all peers as active, because they were not expected to respond while the group was quiesced. */
+  /**
+   * Marks all peers as recently active when an idle Raft group wakes up, because they were not expected to respond
+   * while heartbeats were off.
+   */
   wake(): void {
     for (const peer of this.peers.values()) peer.lastResponseTick = this.#tick
   }
@@ -171,7 +174,7 @@ export class Replication {
     for (const [id, peer] of this.peers) this.#fill(id, peer, deferCommitBroadcast)
   }
 
-  /** Whether a follower can be sent a newer commit index than it has. */
+  /** Whether the leader could send some follower a newer commit index than that follower has been sent. */
   needsCommitBroadcast(): boolean {
     for (const peer of this.peers.values()) {
       if (this.#needsCommitUpdate(peer) && this.#replica.log.term(peer.next - 1) !== null) return true
@@ -206,7 +209,7 @@ export class Replication {
     if (probes || sendsCommit || peer.due) this.#append(id, peer)
   }
 
-  /** Sends one append. Returns false if none could be sent. */
+  /** Sends one AppendEntries message to a follower. Returns false if none could be sent. */
   #append(id: ReplicaId, peer: Progress): boolean {
     const { log, out, term, id: from, limits } = this.#replica
     const previousIndex = peer.next - 1

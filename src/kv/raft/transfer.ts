@@ -33,7 +33,7 @@ export class Transfer {
    * then be blocked indefinitely.
    */
   start(to: ReplicaId, context: number | null = null): void {
-    if (this.#to !== to) this.stop('a transfer to another replica was requested')
+    if (this.#to !== to) this.stop('a leadership transfer to another replica was requested')
     if (context !== null) this.#contexts.push(context)
     if (this.#to === to) return
     this.#to = to

@@ -38,7 +38,7 @@ export function hashWrites(hash: number, writes: readonly Write[]): number {
   return h >>> 0
 }
 
-/** Returns the hash of a merged range, given the hashes of its two halves. */
+/** Returns the write checksum of a merged range, given the checksums of the two ranges that were merged. */
 export function joinHashes(left: number, right: number): number {
   return murmurStep(left, right) >>> 0
 }
@@ -58,7 +58,10 @@ function hashBytes(hash: number, bytes: Uint8Array): number {
   return h
 }
 
-/** Returns a DataView of `bytes` that is valid until the next call. */
+/**
+ * Returns a DataView of `bytes` for hashing. Small inputs are copied to a reused buffer, so the view is valid only
+ * until the next call.
+ */
 function viewOf(bytes: Uint8Array): DataView {
   if (bytes.length > copy.length) return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   copy.set(bytes)

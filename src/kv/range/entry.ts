@@ -16,7 +16,7 @@ export type Entry<Command> = CommandsEntry<Command> | SplitEntry | MergeEntry
 export type MergeEntry = MergeBeginEntry | MergeCommitEntry | MergeDecisionEntry | FreezeEntry | ThawEntry
 
 interface EntryHead {
-  /** Version of the coprocessor logic that must be used to apply the entry. */
+  /** The version of the service's state machine logic (its coprocessor) with which this log entry must be applied. */
   logic: number
   /** Timestamp in ms since 1970: the later of the leader's clock and the previous entry's timestamp. */
   nowMs: number
@@ -30,7 +30,7 @@ interface EntryHead {
 export interface CommandsEntry<Command> extends EntryHead {
   type: 'commands'
   runs: readonly Run[]
-  /** The commands of all client batches in this log entry, concatenated in order. */
+  /** The commands in this log entry, from all the client batches that it combines, in order. */
   commands: readonly Command[]
 }
 
@@ -41,7 +41,7 @@ export interface SplitEntry extends EntryHead {
   child: string
 }
 
-/** Starts an attempt to merge the right neighbour into this range. */
+/** The log entry that starts merging the adjacent range with the next higher keys into this range. */
 export interface MergeBeginEntry extends EntryHead {
   type: 'merge-begin'
   right: string
@@ -82,7 +82,10 @@ export interface FreezeEntry extends EntryHead {
   confVersion: number
 }
 
-/** Unfreezes the range after a cancelled merge and increments its boundary version. */
+/**
+ * The log entry that unfreezes the right-hand range after a cancelled merge, and increments the version of its key
+ * boundaries.
+ */
 export interface ThawEntry extends EntryHead {
   type: 'thaw'
 }
@@ -109,8 +112,8 @@ export interface Run {
    */
   answered: number
   /**
-   * The sequence numbers between `previous` and `first` whose commands are pending on another range after a split.
-   * Those commands may still arrive at this range after a merge.
+   * The gaps in the client's command numbering between `previous` and `first` whose commands were sent to another range
+   * after a split and are still pending. Those commands may still arrive at this range after a merge.
    */
   apart?: Intervals
 }
@@ -127,7 +130,7 @@ const KINDS = [
   'thaw',
 ] as const
 
-/** Whether an encoded entry is a `merge-commit`. Reads only the type byte. */
+/** Whether an encoded log entry is the one that completes a range merge (`merge-commit`). Reads only the type byte. */
 export function isMergeCommit(bytes: Uint8Array): boolean {
   return KINDS[bytes[1] ?? 0] === 'merge-commit'
 }
@@ -173,7 +176,10 @@ export function decodeEntry<Command>(
   const format = reader.u8()
   const type = KINDS[reader.u8()]
   if (format !== FORMAT || type === undefined) {
-    throw new BrokerError('STORAGE_FAILED', `Cannot read a range entry: unsupported format ${format} or entry type`)
+    throw new BrokerError(
+      'STORAGE_FAILED',
+      `Cannot read a Raft log entry: this version does not support its format (${format}) or its entry type`,
+    )
   }
   const head = { logic: reader.varint(), nowMs: reader.varint(), epochVersion: reader.varint() }
   if (type !== 'commands') {

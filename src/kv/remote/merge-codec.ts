@@ -3,7 +3,9 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { encodeDescriptor } from '../range/schema.ts'
 import type { MergeRequest, MergeResponse } from '../store/transport/packet.ts'
 
-/** The states of a merge response, in wire order. */
+/**
+ * The outcomes of a request to freeze or unfreeze a range for a merge. An outcome is sent as its index in this list.
+ */
 const STATES = ['frozen', 'thawed', 'refused'] as const
 const NAME_BYTES_MAX = 255
 const REASON_BYTES_MAX = 4_096
@@ -21,7 +23,7 @@ export function encodeMergeRequest(bytes: BinaryWriter, { left, version, stores,
 export function decodeMergeRequest(cursor: BinaryReader, range: string): MergeRequest {
   const head = { range, left: cursor.name(NAME_BYTES_MAX), version: cursor.varint(), thaw: cursor.flag() }
   const count = cursor.varint()
-  if (count > STORES_MAX) throw cursor.malformed(`it names ${count} stores`)
+  if (count > STORES_MAX) throw cursor.malformed(`it lists ${count} stores, but the limit is ${STORES_MAX}`)
   return { type: 'merge-ask', ...head, stores: Array.from({ length: count }, () => cursor.name(NAME_BYTES_MAX)) }
 }
 

@@ -41,10 +41,11 @@ export function decodeConnect(buffer: Buffer, first: number, body: number, end: 
     return refusal(REASON.UNSUPPORTED_PROTOCOL_VERSION, message, answerTo(name, level))
   }
   if (version > 3 && (first & 0x0f) !== 0) reader.malformed('fixed header flags are not 0') // [MQTT-2.1.3-1]
-  if (version === 5 && !isMinimalLength(buffer, first, body, end)) reader.malformed('remaining length is not minimal')
+  if (version === 5 && !isMinimalLength(buffer, first, body, end))
+    reader.malformed('remaining length is not encoded in the fewest possible bytes')
   const packet = readConnect(reader, version, (level & BRIDGE_BIT) !== 0)
   if (reader.left > 0) reader.malformed('bytes follow the last field')
-  return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // For a malformed CONNECT, only MQTT 5 sends a CONNACK before it closes the connection [MQTT-3.1.4-1].
+  return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // [MQTT-3.1.4-1]
 }
 
 /**
@@ -95,10 +96,10 @@ function checkFlags(reader: ByteReader, flags: number, version: ProtocolVersion)
   if ((flags & WILL_FLAG) !== 0) {
     if (willQos === WILL_QOS) reader.malformed('will QoS is 3') // [MQTT-3.1.2-12]
   } else if (version > 3 && (willQos !== 0 || (flags & WILL_RETAIN_FLAG) !== 0)) {
-    reader.malformed('will QoS or will retain is set without a will') // [MQTT-3.1.2-11] [MQTT-3.1.2-13]
+    reader.malformed('the Will QoS or Will Retain flag is set, but the Will Flag is not') // [MQTT-3.1.2-11] [MQTT-3.1.2-13]
   }
   if (version < 5 && (flags & PASSWORD_FLAG) !== 0 && (flags & USER_NAME_FLAG) === 0) {
-    reader.malformed('there is a password without a user name') // [MQTT-3.1.2-22] of 3.1.1
+    reader.malformed('there is a password without a user name') // [MQTT-3.1.2-22]
   }
 }
 
@@ -114,7 +115,7 @@ function readWill(reader: ByteReader, flags: number, version: ProtocolVersion): 
   const properties = version === 5 ? readProperties<WillProperties>(reader, WILL) : {}
   const rawProperties = rawWillProperties(reader, start, reader.at)
   const topic = reader.string('will topic')
-  if (reader.failure === 0 && !isValidTopicName(topic)) reader.malformed('will topic is not a topic name')
+  if (reader.failure === 0 && !isValidTopicName(topic)) reader.malformed('the will topic is not a valid topic name')
   const payload = reader.binary('will payload')
   const qos = ((flags & WILL_QOS) >> 3) as QoS
   return { topic, payload, qos, retain: (flags & WILL_RETAIN_FLAG) !== 0, properties, rawProperties }
@@ -130,7 +131,7 @@ function rawWillProperties(reader: ByteReader, start: number, end: number): Uint
 /** MQTT 5.0 3.1.2.11.10: authentication data without a method is a protocol error. */
 function checkAuthentication(reader: ByteReader, properties: ConnectProperties): void {
   if (properties.authenticationData !== undefined && properties.authenticationMethod === undefined) {
-    reader.fail(REASON.PROTOCOL_ERROR, 'there is authentication data without a method')
+    reader.fail(REASON.PROTOCOL_ERROR, 'authentication data is present without an authentication method')
   }
 }
 
@@ -141,11 +142,11 @@ export function decodeConnack(reader: ByteReader, version: ProtocolVersion): Con
   if (version > 3 && flags > 1) reader.malformed('reserved acknowledge flags are set') // [MQTT-3.2.2-1]
   const reasonCode = version === 5 ? code : reasonOfReturnCode(code)
   if (reasonCode === null || (version === 5 && !isReasonAllowed(PACKET.CONNACK, code, true))) {
-    reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not for CONNACK`) // [MQTT-3.2.2-8]
+    reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not allowed in a CONNACK`) // [MQTT-3.2.2-8]
   }
   const sessionPresent = version > 3 && flags === 1
   if (sessionPresent && code !== 0) {
-    reader.fail(REASON.PROTOCOL_ERROR, 'Session Present is set in a refusal') // [MQTT-3.2.2-6]
+    reader.fail(REASON.PROTOCOL_ERROR, 'Session Present is set in a CONNACK that refuses the connection') // [MQTT-3.2.2-6]
   }
   const properties = version === 5 ? readProperties<Connack['properties']>(reader, PACKET.CONNACK) : {}
   return finish(reader) ?? { type: 'connack', sessionPresent, reasonCode: reasonCode ?? code, properties }

@@ -22,11 +22,11 @@ export class PublishOut {
   dup = false
   /** The packet id, from 1 to 65,535. Ignored for QoS 0. */
   packetId = 0
-  /** False if the client already knows the topic by `topicAlias`. */
+  /** Whether the PUBLISH includes the topic name. False if the client already knows the topic by `topicAlias`. */
   sendTopic = true
   /** The topic alias, or 0 for none. Like the other properties, it is ignored for MQTT 3.x. */
   topicAlias = 0
-  /** The remaining expiry interval, or NO_EXPIRY (-1). */
+  /** The remaining message expiry interval in seconds, or NO_EXPIRY (-1). */
   messageExpirySeconds = NO_EXPIRY
   subscriptionIds: readonly number[] = NO_IDENTIFIERS
 
@@ -66,13 +66,16 @@ export class PublishOut {
   }
 }
 
-/** Bytes that {@link writePublish} will write. */
+/** Returns the size in bytes of the PUBLISH packet that {@link writePublish} will encode. */
 export function publishSize(out: PublishOut): number {
   const length = remainingLength(out, out.version < 5 ? 0 : propertyLength(out))
   return 1 + varintSize(length) + length
 }
 
-/** Writes the packet at `offset`; returns the offset after it. `target` must have {@link publishSize} bytes left. */
+/**
+ * Writes the PUBLISH packet at `offset`, and returns the offset after it. `target` must have {@link publishSize} bytes
+ * left.
+ */
 export function writePublish(target: Buffer, offset: number, out: PublishOut): number {
   const properties = out.version < 5 ? 0 : propertyLength(out)
   const length = remainingLength(out, properties)

@@ -23,7 +23,7 @@ import { BRIDGE_BIT, PACKET, type ProtocolVersion } from './packet-type.ts'
 import { WILL, writeProperties } from './properties.ts'
 import { connackReturnCode, REASON } from './reason.ts'
 
-/** 3.x SUBACK: the subscription failed. */
+/** The SUBACK return code for a failed subscription in MQTT 3.x. */
 const FAILURE = 0x80
 /** The 3.x CONNACK return code used for a reason that has no code of its own. */
 const SERVER_UNAVAILABLE_3 = 3
@@ -38,9 +38,9 @@ export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
 }
 
 /**
- * Like {@link encodePacket}, but within the receiver's maximum packet size. It omits the reason string first and then
- * the user properties ([MQTT-3.2.2-19], [MQTT-3.2.2-20] and the same rules for other packets). Returns null if the
- * packet is still too large. PUBLISH, CONNECT, SUBSCRIBE and UNSUBSCRIBE are never shortened.
+ * Encodes a packet so that it fits the receiver's maximum packet size. If necessary, it omits the reason string first
+ * and then the user properties ([MQTT-3.2.2-19], [MQTT-3.2.2-20] and the same rules for other packets). Returns null if
+ * the packet is still too large. PUBLISH, CONNECT, SUBSCRIBE and UNSUBSCRIBE are never shortened.
  */
 export function encodeWithin(packet: Packet, version: ProtocolVersion, packetBytesMax: number): Buffer | null {
   const full = encodePacket(packet, version)

@@ -86,7 +86,7 @@ export class ReadScheduler {
     if (this.#waiting.count + this.#opening.count === 0) return
     const sinceMs = Math.max(this.#startMs, this.#openedAtMs)
     this.begin()
-    // A connection that is deferred again goes to the back of the queue.
+    // A connection that has to wait for parsing time again goes to the back of the queue.
     for (let left = this.#waiting.count; left > 0 && !this.exhausted(); left--) this.#waiting.take().resume()
     if (this.#opening.count > 0) this.#openSome(sinceMs)
   }

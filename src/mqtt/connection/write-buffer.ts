@@ -112,7 +112,7 @@ export class WriteBuffer {
   append(source: Buffer, start: number, end: number): void {
     const size = end - start
     const at = this.reserve(size)
-    // Below about 24 bytes, a loop is faster than the native copy.
+    // For copying fewer than about 24 bytes, a loop is faster than the native copy.
     if (size < 24) {
       const target = this.buffer!
       for (let i = 0; i < size; i++) target[at + i] = source[start + i]!
@@ -156,7 +156,7 @@ export class WriteBuffer {
     if (this.unsentBytes === 0 || !this.#shouldCoalesce()) this.flushAll()
   }
 
-  /** Holds output back until the matching {@link uncork}, or until 64 KiB have accumulated. */
+  /** Holds the connection's output back until the matching {@link uncork}, or until 64 KiB have accumulated. */
   cork(): void {
     this.#corks++
   }
@@ -166,7 +166,10 @@ export class WriteBuffer {
     this.flush()
   }
 
-  /** Writes the buffered bytes without corking or coalescing, for example when the connection closes. */
+  /**
+   * Writes the buffered bytes to the socket immediately, even if output is being held back for batching. Used, for
+   * example, when the connection closes.
+   */
   flushAll(): void {
     if (this.pendingBytes === 0 || this.#suspended) return
     const bytes = this.pendingBytes
@@ -218,7 +221,10 @@ export class WriteBuffer {
     this.#drop()
   }
 
-  /** True if a small write should be coalesced because the client is not reading. {@link drained} flushes it later. */
+  /**
+   * True if a small write should stay buffered, to be combined with later ones, because the client is not reading.
+   * {@link drained} flushes it later.
+   */
   #shouldCoalesce(): boolean {
     if (this.#closed || this.pendingBytes >= COALESCED_BYTES_MIN || this.pendingBytes === 0) return false
     this.#readUnsent()

@@ -1,5 +1,6 @@
 /**
- * Parses a batch from another node. The format is described in batch-writer.ts. Never throws, whatever the input.
+ * Parses a batch of messages that another node has forwarded, in the format described in batch-writer.ts. Never throws,
+ * whatever the input.
  *
  * Hot path: it exposes offsets into the batch and allocates nothing per message (bench/micro/deliver.ts).
  */
@@ -15,7 +16,7 @@ const VERSIONS: readonly number[] = [3, 4, 5]
 
 export class BatchReader {
   batch: Buffer = NOTHING
-  /** The incarnation of the node that sent the batch. */
+  /** The incarnation of the node that forwarded this batch of messages. */
   incarnation = 0
   /**
    * The start and end offsets in `batch` of the current record's content: a topic description, a message payload or raw
@@ -23,28 +24,32 @@ export class BatchReader {
    */
   start = 0
   end = 0
-  /** Index of the record's topic within this batch. */
+  /** The topic of the current record, as an index into the topics that this batch of forwarded messages defines. */
   topic = 0
   timestamp = 0
-  /** True if this record sets `publisherStart` and `publisherEnd`. Otherwise it has the previous record's publisher. */
+  /**
+   * True if the current message record names its publisher's client id, at `publisherStart` to `publisherEnd`.
+   * Otherwise it has the same publisher as the previous record.
+   */
   newPublisher = false
   publisherStart = 0
   publisherEnd = 0
-  // The following fields describe the current record if it is a single message.
+  // The following fields describe the current record of a forwarded batch if it holds a single message.
   qos: QoS = 0
   retain = false
   force = false
   expirySeconds = NO_EXPIRY
   propertiesStart = 0
   propertiesEnd = 0
-  // The following fields describe the current record if it is a run of raw QoS 0 PUBLISH packets.
+  // The following fields describe the current record of a forwarded batch if it holds consecutive raw QoS 0 PUBLISH
+  // packets.
   version: ProtocolVersion = 4
   count = 0
   #at = 0
   #bad = false
   #topics = 0
 
-  /** Starts reading a batch. Returns false if its header is invalid or has an unknown format. */
+  /** Starts reading a batch of forwarded messages. Returns false if its header is invalid or has an unknown format. */
   begin(batch: Buffer): boolean {
     this.batch = batch
     this.#topics = 0

@@ -14,8 +14,8 @@ interface PendingDeletion {
 }
 
 /**
- * Retries the Clean Start deletion for clients that were accepted while their inbox range had no quorum. A session that
- * has been attached again since then is kept.
+ * Retries deleting the old sessions of clients that connected with Clean Start while the session store had no quorum. A
+ * session that a client has connected to since then is kept.
  */
 export class DeferredCleanStarts {
   readonly #inbox: Inbox

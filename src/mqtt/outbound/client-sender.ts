@@ -139,14 +139,14 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#retained?.wake()
   }
 
-  /** The stream of retained messages for this client. Null until {@link expectRetained} is first called. */
+  /** The sender of this client's retained messages. Null until the first SUBSCRIBE calls {@link expectRetained}. */
   get retained(): RetainedStream | null {
     return this.#retained
   }
 
   /**
-   * Returns the client's stream of retained messages, after notifying it that a SUBSCRIBE is in progress. The caller
-   * must call the stream's `settled` method when the SUBSCRIBE is finished.
+   * Returns the sender of the client's retained messages, after notifying it that a SUBSCRIBE is in progress. The
+   * caller must call its `settled` method when the SUBSCRIBE is finished.
    */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {

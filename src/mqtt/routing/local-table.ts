@@ -14,8 +14,8 @@ export function firstRouteOf(nodeIncarnation: number): number {
 }
 
 /**
- * Number of routes that are added concurrently when this node registers all of its routes again, after the cluster has
- * fenced it as dead.
+ * Number of routing table entries that this node adds concurrently when it restores its subscriptions, after the
+ * cluster declared it dead and removed them.
  */
 const RENEW_SLICE = 1_000
 /**
@@ -24,7 +24,10 @@ const RENEW_SLICE = 1_000
  */
 const REMOVALS_MAX = 500
 
-/** Reports whether any listener wants an event for each message. The event bus implements this interface. */
+/**
+ * Reports whether any event listener wants an event for every delivered message. The event bus implements this
+ * interface.
+ */
 export interface MessageWatch {
   readonly messages: boolean
 }
@@ -32,7 +35,10 @@ export interface MessageWatch {
 const NO_LISTENER: MessageWatch = { messages: false }
 
 export interface LocalTableOptions {
-  /** Reports whether per-message events have a listener. By default they have none. */
+  /**
+   * Reports whether anything listens to the events emitted for individual messages. If omitted, no such events are
+   * emitted.
+   */
   events?: MessageWatch
   /** The tenants' quotas. By default none apply. */
   quotas?: QuotaIndex
@@ -40,19 +46,22 @@ export interface LocalTableOptions {
 
 export type RouteDone = (error: Error | null) => void
 
-/** One shared group's members on this node. */
+/** The clients on this node that are members of one shared subscription. */
 export interface LocalGroup {
   readonly ordered: boolean
   readonly members: LocalTarget[]
   /**
-   * Members of an ordered group that are suspended for not acknowledging. Other members get their messages, if there
-   * are any.
+   * The members of an ordered shared subscription that are suspended because they stopped acknowledging messages. Their
+   * messages go to the other members, if there are any.
    */
   readonly suspended: Set<Subscriber>
-  /** Index of the group member at which the next round-robin search starts. */
+  /** Index of the shared subscription member at which the next round-robin search starts. */
   next: number
   readonly route: RouteState
-  /** The tenant's quota on bytes delivered per second. Deliveries to this group's members count against it. */
+  /**
+   * The tenant's quota on bytes delivered per second. Deliveries to the members of this shared subscription count
+   * against it.
+   */
   readonly rate: RateQuota
 }
 
@@ -60,16 +69,17 @@ interface TenantTable {
   filters: Map<string, { subscribers: Map<Subscriber, SubscriptionOptions>; route: RouteState }>
   groups: Map<string, LocalGroup>
   subscriptions: number
-  /** How many of the subscriptions are shared. */
+  /** Number of the tenant's subscriptions on this node that are shared subscriptions. */
   members: number
 }
 
 /**
- * The clean-session subscriptions on this node: the subscribers of each filter, and the node's route for it.
+ * The clean-session subscriptions on this node: the subscribers of each filter, and the node's route for it in the
+ * cluster's routing table.
  *
  * A filter has one route, however many local subscribers it has. The callback of {@link subscribe} waits until every
- * match replica has applied the route. That includes a second subscriber who arrives while the first one's route is
- * pending.
+ * replica that routes publishes has applied the route. That includes a second subscriber who arrives while the first
+ * one's route is pending.
  */
 export class LocalTable {
   readonly #tenants = new Map<TenantId, TenantTable>()
@@ -77,11 +87,14 @@ export class LocalTable {
   readonly #node: string
   /** The version given to this node's last route change. It increases with every change. */
   #incarnation: number
-  /** This node's routes with a version below this one were added by an earlier incarnation and are stale. */
+  /**
+   * The first route version of this node's current incarnation. Its entries in the routing table with a lower version
+   * are stale.
+   */
   oldestRoute: number
   /**
-   * Route removals and member count updates that are deferred or have failed. They are retried periodically and after
-   * each successful change.
+   * Updates of the cluster's routing table that are deferred or have failed: route removals, and member counts of
+   * shared subscriptions. They are retried periodically and after each successful change.
    */
   readonly #deferred = new Map<string, NodeRouteName>()
   /**
@@ -192,7 +205,7 @@ export class LocalTable {
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(key.tenant)
   }
 
-  /** Suspends or reinstates a member of an ordered group. See {@link LocalGroup.suspended}. */
+  /** Suspends a member of an ordered shared subscription, so that other members get its messages, or reinstates it. */
   setSuspended(key: GroupName, client: Subscriber, isSuspended: boolean): void {
     const group = this.group(key.tenant, key.group, key.filter, key.ordered)
     if (group === undefined || group.suspended.has(client) === isSuspended) return
@@ -201,7 +214,10 @@ export class LocalTable {
     this.#updateInBackground(groupRoute(key, activeMemberCount(group)))
   }
 
-  /** Registers all of this node's routes again, with versions starting at `first`. Rejects if one of them fails. */
+  /**
+   * Adds all of this node's subscription filters to the cluster's routing table again, with route versions starting at
+   * `first`. Rejects if one of them fails.
+   */
   async renew(first: number): Promise<void> {
     this.#incarnation = Math.max(this.#incarnation, first)
     const again: ((done: RouteDone) => void)[] = []
@@ -237,8 +253,8 @@ export class LocalTable {
   }
 
   /**
-   * Retries one route removal or member count update that was deferred or has failed. Each success starts the next
-   * retry.
+   * Retries one deferred or failed update of the routing table: a route removal, or a shared subscription's member
+   * count. Each success starts the next retry.
    */
   retryDeferred(): void {
     while (this.#deferred.size > 0) {
@@ -275,7 +291,10 @@ export class LocalTable {
     return table
   }
 
-  /** Removes a route or updates a group's member count in the background. A failure is retried later. */
+  /**
+   * Removes a route from the routing table, or updates a shared subscription's member count there, in the background. A
+   * failure is retried later.
+   */
   #updateInBackground(route: NodeRouteName): void {
     if (this.#removalsInFlight >= REMOVALS_MAX) {
       this.#deferred.set(routeName(route), route)
@@ -340,7 +359,10 @@ class RouteState {
   #waiting: { generation: number; done: RouteDone }[] = []
   #started = 0
 
-  /** Marks the route as not registered. The next call of {@link wait} then sends a new request to add it. */
+  /**
+   * Marks the route as missing from the cluster's routing table. The next call of {@link wait} then sends a new request
+   * to add it.
+   */
   begin(): void {
     this.#generation++
   }
@@ -371,7 +393,10 @@ function groupKey(group: string, filter: string, ordered: boolean): string {
   return `${ordered ? 'o' : 's'}/${group}/${filter}`
 }
 
-/** The inverse of `groupKey`. Group names cannot contain `/`. */
+/**
+ * Parses a key made by `groupKey` back into a shared subscription's group name, filter and ordering. Group names cannot
+ * contain `/`.
+ */
 function nameOfGroup(tenant: TenantId, key: string): GroupName {
   const cut = key.indexOf('/', 2)
   return { tenant, ordered: key[0] === 'o', group: key.slice(2, cut), filter: key.slice(cut + 1) }

@@ -50,11 +50,17 @@ export interface OutboundOptions {
   clientReceiveMaximum: number
   clientPacketBytesMax: number
   clientTopicAliasMax: number
-  /** True if the session's queue is in the inbox service. Packet ids below 32,768 are then reserved for that queue. */
+  /**
+   * True if the session is persistent, with a queue in the session store. Packet ids below 32,768 are then reserved for
+   * that queue.
+   */
   persistent: boolean
   /** True if the session existed before this connection. */
   resumed?: boolean
-  /** Maximum buffered output. Above it, QoS 0 is dropped and QoS 1 and 2 are queued. */
+  /**
+   * Maximum output buffered for the client, in bytes. Above it, QoS 0 messages are dropped and QoS 1 and 2 messages are
+   * queued.
+   */
   waitingBytesMax: number
   /** Maximum bytes of QoS 1 and 2 messages queued in memory for a clean session. */
   queueBytesMax: number
@@ -66,7 +72,7 @@ export interface OutboundOptions {
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
   /** Says whether any listener wants an event for each message. If absent, the `sent` callback is never called. */
   watch?: { readonly messages: boolean }
-  /** Called for each written message while per-message events have a listener. */
+  /** Called for each message written to the client, but only while something listens to per-message events. */
   sent?: (packet: SentPacket) => void
 }
 
@@ -100,7 +106,7 @@ interface Outstanding {
   feed: Feed
   sequence: number
   state: number
-  /** True if the packet id was allocated by this connection and is not stored. */
+  /** True if the packet id was allocated by this connection in memory, rather than stored with a queued message. */
   taken: boolean
   /** True while the client's PUBREC for this message has arrived and is still being persisted. */
   received: boolean
@@ -135,9 +141,12 @@ export class Outbound {
   /** Counts of QoS 1 and 2 messages: those in flight, and those fully acknowledged. */
   inFlight = 0
   acknowledged = 0
-  /** Highest sequence number sent from the session's own queue, or 0 if none. */
+  /**
+   * The highest queue position (sequence number) of the persistent session's stored messages that has been sent to the
+   * client, or 0 if none.
+   */
   sentUpTo = 0
-  /** Called when sending is possible again after {@link sendMessage} returned false. */
+  /** Called when flow control allows sending again, after {@link sendMessage} returned false. */
   onRoom: (() => void) | null = null
   #resuming = false
   /**
@@ -369,8 +378,8 @@ export class Outbound {
     entry.received = true
     entry.feed.received(entry.sequence, id, (error) => {
       entry.received = false
-      // PUBREL must not be sent unless the PUBREC is committed. After a failure, the exchange is repeated when the
-      // session resumes.
+      // PUBREL must not be sent until the session store has committed the receipt of the PUBREC. If that fails, the QoS
+      // 2 exchange is repeated when the session resumes.
       if (error !== null || this.#entries.get(id) !== entry) return
       entry.state = AWAITS_PUBCOMP
       this.#sendPubrel(id)
@@ -460,7 +469,7 @@ export class Outbound {
     const options = this.#options
     const template = publication.template(options.version, qos > 0)
     const size = template.end - template.start
-    // [MQTT-3.1.2-25]
+    // A message above the client's Maximum Packet Size is discarded as if it had been sent [MQTT-3.1.2-25].
     if (size > options.clientPacketBytesMax) return options.dropped(1, 'too-large', publication.topic, qos)
     const output = options.target
     const at = output.reserve(size)
@@ -483,8 +492,8 @@ export class Outbound {
   }
 
   /**
-   * Encodes and sends a packet specific to this client. An `id` of 0 allocates a packet id. Returns the packet size, or
-   * 0 if it was too large and was dropped.
+   * Encodes a PUBLISH for this client alone, instead of copying a shared one, and sends it. An `id` of 0 allocates a
+   * packet id. Returns the packet size, or 0 if it was too large and was dropped.
    */
   #sendIndividual(
     publication: Publication,

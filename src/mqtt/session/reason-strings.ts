@@ -11,7 +11,7 @@ const FIELD_BYTES_MAX = 65_535
  */
 export function boundedReason(text: string): string {
   const bounded = text.length > REASON_CHARACTERS_MAX ? text.slice(0, lastWhole(text, REASON_CHARACTERS_MAX)) : text
-  return bounded.includes('\0') ? bounded.replaceAll('\0', '\ufffd') : bounded // [MQTT-1.5.4-2]
+  return bounded.includes('\0') ? bounded.replaceAll('\0', '\ufffd') : bounded // An MQTT string must not contain U+0000 [MQTT-1.5.4-2].
 }
 
 /**
@@ -22,7 +22,7 @@ export function isSendable(text: string): boolean {
   return Buffer.byteLength(text) <= FIELD_BYTES_MAX && !text.includes('\0')
 }
 
-/** True if authentication data fits in a binary field. */
+/** True if MQTT 5 authentication data is within the size limit of a binary field, 65,535 bytes. */
 export function isSendableData(data: Uint8Array | null): boolean {
   return data === null || data.length <= FIELD_BYTES_MAX
 }

@@ -35,8 +35,8 @@ export interface ExpireCommand {
 }
 
 /**
- * The response to a command on retained messages. `usage` is what the tenant currently stores in this range, and may be
- * incomplete while the usage index is being rebuilt.
+ * The response to a command on retained messages. `usage` is what the tenant currently stores in this range. It may be
+ * too low while the per-tenant totals are being recounted.
  */
 export type RetainResponse =
   | { type: 'set'; result: RetainResult | 'quota-topics' | 'quota-bytes'; usage: Usage }
@@ -98,7 +98,7 @@ function float(value: number): Uint8Array {
 }
 
 function readFloat(bytes: Uint8Array): number {
-  if (bytes.length !== 8) throw damaged('a timestamp is not 8 bytes long')
+  if (bytes.length !== 8) throw damaged('a timestamp field does not have the required length of 8 bytes')
   return Buffer.from(bytes).readDoubleBE()
 }
 
@@ -107,11 +107,14 @@ function writeLimit(writer: BinaryWriter, limit: number): void {
   writer.varint(limit === Infinity ? 0 : limit + 1)
 }
 
-/** Decodes the output of {@link encodeCommands}. Throws STORAGE_FAILED if the bytes are not a valid batch. */
+/**
+ * Decodes a Raft log entry into commands on retained messages. Throws STORAGE_FAILED if the bytes are not a valid
+ * batch.
+ */
 export function decodeCommands(entry: Uint8Array): RetainCommand[] {
   const reader = createEntryReader(entry)
   const version = reader.u8()
-  if (version !== BATCH_VERSION) throw damaged(`a batch has version ${version}`)
+  if (version !== BATCH_VERSION) throw damaged(`a command batch has the unsupported format version ${version}`)
   const commands: RetainCommand[] = []
   for (let left = reader.varint(); left > 0; left--) commands.push(readCommand(reader))
   reader.end()
@@ -137,7 +140,7 @@ function readCommand(reader: BinaryReader): RetainCommand {
     case 'rebuild':
       return { type }
     case undefined:
-      throw damaged(`a batch has operation ${op}`)
+      throw damaged(`a command has the unknown operation code ${op}`)
     default:
       return unreachable(type)
   }
@@ -148,7 +151,10 @@ function readLimit(reader: BinaryReader): number {
   return limit === 0 ? Infinity : limit - 1
 }
 
-/** Approximate bytes of a command, for the limits of batches and queues. */
+/**
+ * Returns the approximate size in bytes of a command on retained messages, which counts against the size limits of
+ * batches and queues.
+ */
 export function commandBytes(command: RetainCommand): number {
   switch (command.type) {
     case 'set':
@@ -161,13 +167,16 @@ export function commandBytes(command: RetainCommand): number {
   }
 }
 
-/** Validates the limits in the client, because the range applies commands without checking them. */
+/**
+ * Throws unless a tenant's retained message quotas are non-negative integers or Infinity. The sender must check them,
+ * because replicas apply commands without validation.
+ */
 export function checkLimits({ topicsMax, bytesMax }: RetainLimits): void {
   for (const limit of [topicsMax, bytesMax]) {
     if (limit === Infinity || (Number.isSafeInteger(limit) && limit >= 0)) continue
     throw new BrokerError(
       'INVALID_ARGUMENT',
-      `Cannot retain a message: the limit ${limit} is not a non-negative integer`,
+      `Cannot retain a message: the tenant's retained message quota is ${limit}, but must be a non-negative integer`,
     )
   }
 }

@@ -43,7 +43,7 @@ function isService(definition: AnyDefinition): definition is ServiceDefinition {
 
 function descriptorOf(definitions: readonly AnyDefinition[]): Buffer {
   for (const each of definitions) if (!isService(each)) return each.fileDescriptorProtos[0]!
-  throw new Error('A file in proto/ defines no message')
+  throw new Error('Cannot serve gRPC reflection: a file in proto/ defines no message type')
 }
 
 /** Finds the proto/ directory at the package root, above build/ and src/. */

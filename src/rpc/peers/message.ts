@@ -10,7 +10,7 @@ export const TYPE = {
   /** A request that expects a response. The header field `extra` holds the time until its deadline, in ms. */
   request: 2,
   answer: 3,
-  /** A failed request or stream. The payload is the error. */
+  /** Reports that an RPC request or response stream has failed. The payload is the error. */
   fail: 4,
   /** Cancels the request or stream with the id in the header. */
   cancel: 5,
@@ -29,7 +29,7 @@ export const TYPE = {
 
 export type MessageType = (typeof TYPE)[keyof typeof TYPE]
 
-/** Header size by message type. 0 marks an invalid type. */
+/** The size in bytes of an RPC message's header, indexed by message type. 0 marks an invalid type. */
 const HEADER_BYTES: readonly number[] = [0, 6, 14, 10, 10, 10, 14, 10, 14, 10, 10]
 
 /**
@@ -69,9 +69,9 @@ export class BodyReader {
   channel = 0
   id = 0
   extra = 0
-  /** The current message's payload, as a view into the body. */
+  /** The payload of the RPC message that was just read, as a view into the frame's body. */
   payload: Buffer = EMPTY
-  /** Size of the current message, including its header. */
+  /** Size in bytes of the RPC message that was just read, including its header. */
   size = 0
   #body: Buffer = EMPTY
   #at = 0
@@ -81,7 +81,10 @@ export class BodyReader {
     this.#at = 0
   }
 
-  /** Advances to the next message. Returns false at the end, and null if the rest of the body is malformed. */
+  /**
+   * Advances to the next RPC message in the frame. Returns false at the end, and null if the rest of the frame's body
+   * is malformed.
+   */
   next(): boolean | null {
     const body = this.#body
     const at = this.#at

@@ -36,9 +36,9 @@ export class TenantQuotaUsage {
    */
   limitedTotals: readonly TotalName[] = []
   limitedRates: readonly RateName[] = []
-  /** The number of consecutive periodic scans in which the tenant had no activity. */
+  /** The number of consecutive periodic quota checks that found no activity of the tenant. */
   idle = 0
-  /** Paused publishers, in arrival order. */
+  /** The publishers that are paused because the tenant exceeds a rate quota, in arrival order. */
   readonly #held = new Set<PausedPublisher>()
   #memoryBytes = 0
   #memoryRound = 0
@@ -50,7 +50,10 @@ export class TenantQuotaUsage {
     this.rates = record(RATES, (name) => new RateQuota(allows(name)))
   }
 
-  /** Charges usage that can no longer be refused. If it exceeds the quota, the tenant's publishers are paused. */
+  /**
+   * Counts work that has already been done against a rate quota. If that exceeds the quota, the tenant's publishers are
+   * paused.
+   */
   charge(rate: RateQuota, amount: number): void {
     rate.used += amount
     rate.tokens -= amount
@@ -59,15 +62,15 @@ export class TenantQuotaUsage {
     this.slowed = true
   }
 
-  /** Charges published messages and their packet bytes. */
+  /** Counts published messages and their packet bytes against the tenant's inbound rate quotas. */
   receive(count: number, bytes: number): void {
     this.charge(this.rates.inboundMessagesPerSecond, count)
     this.charge(this.rates.inboundBytesPerSecond, bytes)
   }
 
   /**
-   * Returns the first of these rate quotas that is exhausted, or null. It is for callers that cannot be paused and must
-   * be refused instead.
+   * Returns the first exhausted rate quota among `names`, or null. It is for requests that cannot be paused and must be
+   * refused instead.
    */
   spent(names: readonly RateName[]): RateName | null {
     for (const name of names) {
@@ -84,7 +87,7 @@ export class TenantQuotaUsage {
     this.#held.add(who)
   }
 
-  /** Removes a paused publisher that has disconnected. */
+  /** Removes a disconnected client from the publishers that are paused until the tenant is within its quotas. */
   release(who: PausedPublisher): void {
     this.#held.delete(who)
   }
@@ -122,8 +125,8 @@ export class TenantQuotaUsage {
       1,
       Math.floor(Math.min(messagesMax / BATCHES_PER_SECOND, bytesMax / BATCHES_PER_SECOND / PACKET_BYTES)),
     )
-    // A rate quota whose limit was just removed stays in the list while requests are waiting on it. Otherwise those
-    // requests would never be resumed.
+    // A rate quota whose limit was just removed stays among the periodically checked quotas while requests are waiting
+    // on it. Otherwise those requests would never be resumed.
     this.#limited = RATES.map((name) => this.rates[name]).filter(
       ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
     )
@@ -161,7 +164,10 @@ export class TenantQuotaUsage {
     this.slowed ||= PUBLISH_RATES.some((name) => this.rates[name].denied)
   }
 
-  /** Resumes paused publishers in order. Each uses quota immediately, which may keep the next one paused. */
+  /**
+   * Resumes the publishers that were paused by a rate quota, in order. Each one uses quota immediately, so the quota
+   * may run out before the next one resumes.
+   */
   #resumePublishers(): void {
     this.slowed = PUBLISH_RATES.some((name) => this.rates[name].tokens < 0 || this.rates[name].denied)
     for (const next of this.#held) {
@@ -183,7 +189,7 @@ const sharedUsage = new TenantQuotaUsage(
   () => () => true,
 )
 
-/** A quota index that enforces no limits. All tenants share one usage object. */
+/** A tenant quota lookup that enforces no limits: it returns the same unlimited usage object for every tenant. */
 export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
 
 /** The rate quotas that apply to publishing. A tenant's publishers are paused while it exceeds any of them. */

@@ -8,10 +8,10 @@ export interface Hint {
   readonly key: string
   /** The entry's value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null
-  /** The writer's hybrid logical timestamp. */
+  /** The hybrid logical timestamp at which this map entry was written. */
   readonly timestamp: number
   readonly by: NodeId
-  /** The entry's time to live, counted from its timestamp. At most {@link HINT_TTL_MS_MAX}. */
+  /** The map entry's time to live in ms, counted from its timestamp. At most {@link HINT_TTL_MS_MAX}. */
   readonly ttlMs: number
 }
 

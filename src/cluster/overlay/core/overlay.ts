@@ -72,7 +72,7 @@ export class OverlayCore {
     return found
   }
 
-  /** Returns the value that a node has published under a key, or null. */
+  /** Returns the value that a node has published through gossip under a key, or null. */
   get(host: NodeId, key: string): Uint8Array | null {
     for (const source of this.#entries.sources()) {
       if (source.host === host) return source.entries.get(plainKey(key))?.value ?? null
@@ -80,7 +80,7 @@ export class OverlayCore {
     return null
   }
 
-  /** Returns the entries of all nodes whose key starts with `prefix`. */
+  /** Returns the key-value pairs that any node has published through gossip under a key that starts with `prefix`. */
   keys(prefix: string): KeyView[] {
     const found: KeyView[] = []
     for (const { host, entries } of this.#entries.sources()) {
@@ -105,14 +105,14 @@ export class OverlayCore {
     return found
   }
 
-  /** Number of other nodes whose entries are replicated here. */
+  /** Number of other nodes whose gossiped key-value entries this node has a copy of. */
   get hosts(): number {
     return this.#entries.hostsCount
   }
 
   /**
-   * The number and size of all nodes' entries, and the number of entries in the shared last-writer-wins map. Tombstones
-   * are included.
+   * The number and size in bytes of the key-value entries that all nodes gossip, and the number of entries in the
+   * shared last-writer-wins map. Tombstones are included.
    */
   get sizes(): { entries: number; bytes: number; hints: number } {
     const sizes = { entries: 0, bytes: 0, hints: this.#hints.map.size }
@@ -142,7 +142,7 @@ export class OverlayCore {
     }
   }
 
-  /** Returns when the next tick is due. */
+  /** Returns the time at which the gossip state machine needs its next `tick` input. */
   deadlineMs(): number {
     const { own } = this.#entries
     return Math.min(this.#syncAtMs, this.#gossipAtMs, own.deadlineMs(), this.#hints.deadlineMs())

@@ -59,7 +59,7 @@ export class Outbox {
     return true
   }
 
-  /** Starts a TCP exchange and returns its id. */
+  /** Starts a SWIM message exchange over TCP, such as a push/pull, and returns its id. */
   exchange(to: Address, timeoutMs: number, messages: readonly (Message | Uint8Array)[], answered = true): number {
     // Take the exchange id from the counters, which outlive this SWIM instance, so that ids stay unique after the node
     // joins another cluster.

@@ -5,7 +5,7 @@ import type { Endpoint } from './addresses.ts'
 
 /** Size of the UDP receive buffer, which holds datagrams while the process is stalled. The kernel may grant less. */
 const RECEIVE_BYTES = 1_048_576
-/** Attempts to find a port that is free for both TCP and UDP, if the configured port is 0. */
+/** Maximum number of attempts to find a port that is free for both TCP and UDP, if the configured port is 0. */
 const ATTEMPTS_MAX = 20
 
 /** A UDP socket and a TCP server on the same port. */

@@ -100,7 +100,10 @@ export class RocksBatchWriter implements BatchWriter {
     this.#commit(true)
   }
 
-  /** Returns the stored keys that each deleteRange of a batch covers, or null if one covers too many. */
+  /**
+   * Returns the stored keys that each deleteRange of a write batch covers, so that they can be deleted one by one.
+   * Returns null if one covers more than {@link POINT_DELETES_MAX} keys.
+   */
   #expand(group: Uint8Array, from: number, to: number): Uint8Array[][] | null {
     const ranges: Uint8Array[][] = []
     for (const write of writesOf(group, from + BATCH_HEADER_BYTES, to)) {
@@ -210,7 +213,7 @@ export class RocksBatchWriter implements BatchWriter {
 const NO_RANGES: Uint8Array[][] = []
 
 /**
- * Yields the keys within a deleteRange that earlier writes of the same group have put.
+ * Yields the keys within a deleteRange that earlier writes of the same group commit have put.
  * @param from the offset of the first batch to search
  * @param to the offset of the deleteRange
  */

@@ -47,7 +47,10 @@ export interface RocksOptions {
   /** A disk write that takes longer than this is reported as hung by {@link RocksEngine.health}. Default 10,000 ms. */
   hangMs?: number
   clock?: Clock
-  /** How many bytes of possibly unreferenced deduplicated values trigger their garbage collection. Default 64 MiB. */
+  /**
+   * Values that many keys share are stored only once. Their garbage collection starts when this many bytes of them may
+   * be unreferenced. Default 64 MiB.
+   */
   sharedSlackBytes?: number
   /**
    * Scans are prefetched only if a family's files exceed this size, because smaller ones fit in the page cache. Default
@@ -59,7 +62,7 @@ export interface RocksOptions {
 /** The default values of the RocksDB engine's options. */
 const READ_CACHE_BYTES = 32 * 1024 * 1024
 const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
-/** The size of the cache of deduplicated values. */
+/** The size in bytes of the cache for deduplicated values, which are stored once and referenced by many keys. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
 /**
  * How long a read blocks before it checks again whether the storage thread has finished a batch that it writes in
@@ -70,7 +73,10 @@ const STEP_WAIT_MS = 1_000
 /** The RocksDB engine: one database and a writer thread. Reads run on the caller's thread. */
 export class RocksEngine implements Engine {
   readonly persistent = true
-  /** The number of durable batches found to be lost at startup. It is 0 unless `acceptLoss` is set. */
+  /**
+   * The number of write batches that had been synced to disk but were missing at startup. It is 0 unless `acceptLoss`
+   * is set.
+   */
   readonly lost: number
   readonly #binding: typeof Binding
   readonly #database: Database
@@ -81,7 +87,10 @@ export class RocksEngine implements Engine {
   readonly #usage: Usage
   readonly #cache: ReadCache
   readonly #commit: GroupCommit
-  /** Recently read deduplicated values. They are immutable, so this cache needs no invalidation. */
+  /**
+   * A cache of recently read deduplicated values, which are stored once and referenced by many keys. They are
+   * immutable, so it needs no invalidation.
+   */
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
   readonly #valueGc: ValueGc
   readonly #writeback: Writeback
@@ -213,12 +222,15 @@ export class RocksEngine implements Engine {
     return this.#commit.durable
   }
 
-  /** Returns the size of the deduplicated values, and whether a garbage collection is running. */
+  /**
+   * Returns the total size of the values that are stored once and shared by many keys, and whether their garbage
+   * collection is running.
+   */
   shared(): { bytes: number; sweeping: boolean } {
     return { bytes: this.#valueGc.bytes, sweeping: this.#valueGc.running }
   }
 
-  /** The sequence number of the last readable batch. */
+  /** The sequence number of the last write batch that is visible to reads. */
   lastWritten(): number {
     return this.#commit.lastWritten
   }
@@ -275,7 +287,8 @@ export class RocksEngine implements Engine {
     if (known !== undefined) return known
     const options = { column: this.#columns[INTERNAL_FAMILY]!, valueEncoding: 'buffer' } as const
     const value = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
-    if (value === undefined) throw readFailed(new Error('a deduplicated value is missing'))
+    if (value === undefined)
+      throw readFailed(new Error('a key refers to a deduplicated value that is missing from the database'))
     this.#sharedValues.keep(key, value)
     return value
   }
@@ -291,7 +304,7 @@ export class RocksEngine implements Engine {
    * read.
    */
   #readConsistent<Result>(read: () => Result): Result {
-    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the engine is closed')
+    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read from the database: it has already been closed')
     for (;;) {
       const version = Atomics.load(this.#shared, STATE_VERSION)
       if (version % 2 !== 0) {

@@ -10,7 +10,9 @@ export interface TuningOptions {
    * observed at the default).
    */
   memtableBytes?: number
-  /** The block cache of all families, including indexes and filters. Default 64 MiB. */
+  /**
+   * The size in bytes of RocksDB's block cache for all column families, including indexes and filters. Default 64 MiB.
+   */
   cacheBytes?: number
   /** The size of the engine's own cache of recently read values, in front of RocksDB. Default 32 MiB. */
   readCacheBytes?: number
@@ -24,7 +26,10 @@ export interface TuningOptions {
 const MEBIBYTE = 1024 * 1024
 const MEMTABLE_BYTES = 52 * MEBIBYTE
 const BLOCK_BYTES = 8 * 1024
-/** Memtables per family, including full ones that await a flush. The binding fixes this number. */
+/**
+ * The maximum number of RocksDB memtables per column family, including full ones that await a flush. The Node.js
+ * binding does not allow changing it.
+ */
 const MEMTABLES = 6
 /** The number of full memtables that are flushed together. */
 const MEMTABLES_FLUSHED = 2
@@ -32,10 +37,10 @@ const MEMTABLES_FLUSHED = 2
 const MEMTABLES_PER_BUDGET = 4
 
 /**
- * Each family's share of the memtables and the block cache. Heavy writes need memtables, and random reads need cache.
- * Inboxes are written at random keys, and larger memtables reduce their compaction. The Raft log's share lets most
- * entries be truncated before they are flushed. The engine's internal family gets one small key per write and is
- * flushed once in a few thousand writes.
+ * Each RocksDB column family's share of the memtables and the block cache. Heavy writes need memtables, and random
+ * reads need cache. Persistent sessions' queues are written at random keys, and larger memtables reduce their
+ * compaction. The Raft log's share lets most entries be truncated before they are flushed. The engine's internal family
+ * gets one small key per write and is flushed once in a few thousand writes.
  */
 const SHARES: Record<Family | typeof INTERNAL_FAMILY, { memtable: number; cache: number }> = {
   raft: { memtable: 0.22, cache: 0.12 },

@@ -14,8 +14,9 @@ interface InitializedReplica {
 }
 
 /**
- * Returns the local replicas whose ranges have been merged into the range `by`. A replica is left out if the local
- * replica of its left neighbour may still need it to apply the merge, unless that neighbour is in `replaced`.
+ * Returns this node's replicas of the ranges that have been merged into the range `by`, and are therefore obsolete. A
+ * replica is left out if this node's replica of the preceding range may still need it to apply the merge, unless that
+ * one is in `replaced`.
  *
  * A merge is detected from the descriptors alone. A range keeps its start key for life, and the boundary version at any
  * key only increases. So a range no longer exists if another range with a higher version covers its start key.

@@ -8,15 +8,15 @@ import { cutAt } from '../../range/boundary.ts'
  */
 const KEYS_KEPT = 64
 const COMMANDS_PER_KEY = 32
-/** Minimum sample size for suggesting a split key. */
+/** Minimum number of sampled command keys needed to suggest a key at which to split a busy range. */
 const KEYS_MIN = 16
 
 /** Counts a range's requests and samples their keys, for load-based splitting. */
 export class LoadStats {
-  /** Commands accepted since the replica was opened. */
+  /** The number of write commands that this range replica has accepted since it was opened. */
   commands = 0
   queries = 0
-  /** The number of commands rejected since the replica was opened. */
+  /** The number of write commands that this range replica has rejected since it was opened. */
   refused = 0
   readonly #keys: Uint8Array[] = []
   #at = 0

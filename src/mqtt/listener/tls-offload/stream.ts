@@ -1,6 +1,7 @@
 /**
- * One connection within a multiplexed channel, exposed as a transport. Each direction has a flow control window, as in
- * HTTP/2 (RFC 9113 5.2), so a slow reader blocks only its own writer and its buffer is bounded.
+ * One client connection, multiplexed over the pipe between the node and its TLS child process and exposed as a
+ * transport. Each direction has a flow control window, as in HTTP/2 (RFC 9113 5.2), so a slow reader blocks only its
+ * own writer and its buffer is bounded.
  */
 import type { Clock } from '../../../base/clock.ts'
 import { Fifo } from '../../../base/fifo.ts'
@@ -11,9 +12,12 @@ export const KIND = {
   DATA: 0,
   /** A flow control frame. Its payload (u32 LE) is the number of additional bytes that the other side may send. */
   CREDIT: 1,
-  /** No more data follows. The payload is an error code, if there was an error. */
+  /**
+   * Ends one client connection on the pipe to the TLS child process: no more data follows. The payload is an error
+   * code, if there was an error.
+   */
   END: 2,
-  /** Closes the stream immediately and discards pending data. */
+  /** Aborts one client connection on the pipe to the TLS child process, and discards its pending data. */
   RESET: 3,
   /** A control message between the node and the TLS child process, as opposed to client data. */
   CONTROL: 4,
@@ -27,11 +31,17 @@ export const WINDOW_BYTES = 128 * 1024
  */
 const FRAME_COST_BYTES = 128
 
-/** The interface through which a stream sends frames over the pipe that all streams share. */
+/**
+ * The interface through which a multiplexed connection sends frames over the shared pipe between the node and its TLS
+ * child process.
+ */
 export interface Carrier {
   readonly clock: Clock
   defer(callback: () => void): void
-  /** Copies `source[start, end)` into a frame. */
+  /**
+   * Sends `source[start, end)` as one frame over the pipe between the node and its TLS child process. The bytes are
+   * copied.
+   */
   put(id: number, kind: number, source?: Buffer, start?: number, end?: number): void
   /**
    * Whether the pipe between the node and its TLS child process has buffer space. If not, {@link Stream.pump} is called
@@ -70,7 +80,7 @@ export class Stream implements Transport {
   #paused = false
   #own: 'open' | 'ending' | 'ended' | 'closed' = 'open'
   #other: 'open' | 'ending' | 'ended' = 'open'
-  /** The error code that accompanies the end of the stream, from either side. Empty if there is none. */
+  /** The error code with which either side ended this multiplexed connection. Empty if there is none. */
   #code = ''
   #cancelLinger = nothing
 
@@ -111,7 +121,10 @@ export class Stream implements Transport {
     this.finish(null)
   }
 
-  /** Ends the stream after its pending output is sent. Unlike {@link end}, it sets no timeout for that. */
+  /**
+   * Ends this multiplexed connection after its pending output is sent, however long that takes. {@link end} does the
+   * same with a timeout.
+   */
   finish(error: NodeJS.ErrnoException | null): void {
     if (this.#own !== 'open') return
     this.#own = 'ending'
@@ -148,7 +161,9 @@ export class Stream implements Transport {
     } else this.close(null)
   }
 
-  /** Sends pending output, as far as the window and the pipe allow. */
+  /**
+   * Sends this connection's pending output, as far as its flow control window and the space in the shared pipe allow.
+   */
   pump(): void {
     const waited = this.writableBytes > 0
     for (let first = this.#unsent.peek(); first !== undefined; first = this.#unsent.peek()) {
@@ -167,7 +182,7 @@ export class Stream implements Transport {
     }
   }
 
-  /** Closes the stream locally, without notifying the other end. */
+  /** Closes this multiplexed connection locally, without notifying the process at the other end of the pipe. */
   close(error: Error | null): void {
     if (this.#own === 'closed') return
     this.#own = 'closed'

@@ -35,8 +35,8 @@ export interface InitiatorOptions extends LinkOptions {
 }
 
 /**
- * The inputs of the link's dialling side. `connection` is the number that {@link InitiatorReady.dial} assigned, and
- * inputs for earlier connections are ignored.
+ * The inputs to the state machine of an outgoing RPC link. `connection` is the number that {@link InitiatorReady.dial}
+ * assigned to a connection attempt, and inputs for earlier connections are ignored.
  */
 export type InitiatorInput =
   | { type: 'frame'; frame: OutFrame }
@@ -48,7 +48,10 @@ export type InitiatorInput =
    */
   | { type: 'consumed'; bytes: number }
   | { type: 'tick' }
-  /** The peer may be reachable again or may have restarted, so reconnect or ping without waiting. */
+  /**
+   * Signals that the peer may be reachable again or may have restarted. The link then reconnects or pings without
+   * waiting for its timer.
+   */
   | { type: 'hint' }
   /**
    * Reports that the peer's process has restarted. `lastIncarnation` is an upper bound on the incarnation numbers that
@@ -56,8 +59,8 @@ export type InitiatorInput =
    */
   | { type: 'restarted'; lastIncarnation: number }
   /**
-   * Reports that a caller has abandoned a request. If the link is stalled, its connection is reset. The frames in
-   * flight are then resent with the `late` flag, which lets the peer drop abandoned requests.
+   * Reports that a caller has abandoned an RPC request. If the link to the peer is stalled, its connection is reset.
+   * The frames in flight are then resent with the `late` flag, which lets the peer drop abandoned requests.
    */
   | { type: 'resetIfStalled' }
   /** Ends the link, because the peer was removed or this node is closing. */
@@ -70,7 +73,10 @@ export type InitiatorInput =
 export interface InitiatorReady {
   /** The number of a connection that the driver must close, or null. Later inputs for that connection are ignored. */
   hangUp: number | null
-  /** If set, the driver opens a new connection and identifies it by this number. */
+  /**
+   * If not null, the driver must open a new connection to the peer, and label that connection's later inputs with this
+   * number.
+   */
   dial: number | null
   /** Packets to write to the current connection. */
   writes: readonly Buffer[]
@@ -80,13 +86,13 @@ export interface InitiatorReady {
    */
   bodies: readonly Buffer[]
   /**
-   * Set if the link's session was lost. Holds the unacknowledged frames, which may or may not have reached the peer.
-   * Later frames use a new session.
+   * Set if the RPC link's session, which tracks frames across reconnects, was lost. Holds the unacknowledged frames,
+   * which may or may not have reached the peer. Later frames use a new session.
    */
   lost: { reason: DiscardReason; frames: readonly OutFrame[] } | null
   /** The result of comparing the peer's clock with the local one, or null if this step made no comparison. */
   clock: ClockVerdict | null
-  /** The new link state, or null if unchanged. */
+  /** The new state of the RPC link to the peer, or null if it has not changed. */
   state: LinkState | null
 }
 
@@ -94,7 +100,7 @@ type Phase = 'none' | 'dialling' | 'hello' | 'proof' | 'open'
 
 interface Session {
   id: number
-  /** True once the peer has accepted the session. No frame is sent before that. */
+  /** True once the peer has accepted this RPC link session in the handshake. No frame is sent before that. */
   established: boolean
   flow: Flow
 }
@@ -154,9 +160,9 @@ export class Initiator {
   }
 
   /**
-   * Applies one input to the state machine.
+   * Applies one input to the state machine of an outgoing RPC link.
    * @param wallMs the wall clock in ms since 1970, or 0 to skip the clock comparison with the peer
-   * @param time the current cluster time, if this node has a cluster clock
+   * @param time a reading of the clock that is synchronized across the cluster, if this node has one
    */
   step(input: InitiatorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     if (this.#closed) return
