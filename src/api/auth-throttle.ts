@@ -2,7 +2,7 @@ import { isIPv6 } from 'node:net'
 import type { Clock } from '../base/clock.ts'
 import { TokenBucket } from '../base/token-bucket.ts'
 
-/** Failed attempts that an address may make in a burst. */
+/** Number of failed authentication attempts that an address may make in quick succession before it is throttled. */
 const BURST = 10
 /** Further failed authentication attempts that an address may make per second. */
 const ATTEMPTS_PER_SECOND = 1
@@ -10,7 +10,8 @@ const ATTEMPTS_PER_SECOND = 1
 const ADDRESSES_MAX = 10_000
 
 /**
- * Throttles token guessing per address. After a burst of failures, only one token per second is checked, valid or not.
+ * Throttles the guessing of API tokens per client address. Once an address has used up its allowed failures, only one
+ * token per second is checked, valid or not.
  */
 export class AuthThrottle {
   readonly #clock: Clock

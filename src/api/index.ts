@@ -31,16 +31,16 @@ export interface ApiOptions {
    * on a loopback address.
    */
   tokens: readonly ApiToken[]
-  /** Paths of PEM files. If both are null, the server speaks plain HTTP. */
+  /** Paths of the PEM files with the HTTPS certificate and key. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
-  /** If true, serves only the health probes and metrics, and rejects everything under /api. */
+  /** If true, the HTTP server serves only the health probes and metrics, and rejects everything under /api. */
   probesOnly?: boolean
   clock: Clock
   log: Logger
   /** A rate-limited logger for failed TLS handshakes. Default: `log`. */
   handshakeLog?: Logger
   health(): Health
-  /** The routes under /api/v1. */
+  /** The handlers of the HTTP routes under /api/v1. */
   routes: readonly ApiRoute[]
   metrics: readonly MetricSource[]
 }

@@ -68,7 +68,8 @@ function setInYaml(text: string, tenant: string, name: string, hash: string): st
   if (entry) entry.set('password', hash)
   else
     users.add(document.createNode(isPlain(tenant, name) ? { name, password: hash } : { name, tenant, password: hash }))
-  // "users: []" is in flow style, which would put all users on one long line.
+  // Switch the list to YAML block style: an initial "users: []" is in flow style, which would put all users on one long
+  // line.
   if (users.items.length > 0) users.flow = false
   return document.toString({ lineWidth: 0 })
 }
@@ -114,7 +115,7 @@ function setInLines(text: string, tenant: string, name: string, hash: string | n
   return `${lines.join('\n')}\n`
 }
 
-/** Serializes this process's edits to each file. */
+/** The last pending edit of each users file, so that this process edits a file one change at a time. */
 const editing = new Map<string, Promise<void>>()
 
 async function edit(file: string, change: (text: string) => string | Promise<string>): Promise<void> {

@@ -4,7 +4,10 @@ import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 
-/** A value refers to a variable, file or home directory that is not available. The message never holds a secret. */
+/**
+ * Thrown when a configuration value refers to an environment variable, file or home directory that is not available.
+ * The message never holds a secret.
+ */
 export class UnresolvedReference extends Error {
   override name = 'UnresolvedReference'
 }
@@ -13,7 +16,7 @@ export interface Expanded {
   text: string
   /** The environment variables that were substituted into the value. */
   variables: string[]
-  /** True if a part came from a file, so that the result must be treated as a secret. */
+  /** True if part of the configuration value came from a file, so that the value must be treated as a secret. */
   fromFile: boolean
 }
 
@@ -30,7 +33,8 @@ export function expandReferences(text: string, environment: Environment): Expand
   const result: Expanded = { text: '', variables: [], fromFile: false }
 
   function expand(input: string, depth: number): string {
-    if (depth > NESTING_MAX) throw new UnresolvedReference(`references are nested more than ${NESTING_MAX} deep`)
+    if (depth > NESTING_MAX)
+      throw new UnresolvedReference(`variable or file references are nested more than ${NESTING_MAX} deep`)
     let output = ''
     let position = 0
     for (let start = input.indexOf('${'); start >= 0; start = input.indexOf('${', position)) {

@@ -108,7 +108,8 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     if (plugins.auth === 'jwt' || plugins.auth === 'http') {
       unused.push([under(key, 'tls.userFromCert'), `with plugins.auth: ${plugins.auth}, which names the user itself`])
     }
-    // An auth webhook or plugin module receives the client certificate and may use it, so neither causes this warning.
+    // An auth webhook or plugin module receives the client certificate and may use it, so no warning about the
+    // certificate is given for either.
     const ignoresCertificate = ['none', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
     if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([

@@ -7,12 +7,15 @@ import { leasesCover } from '../kv/lease/index.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { FIRST_KEY, LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
-/** The match leases held by this node's `dist` replicas. */
+/**
+ * The leases held by this node's replicas of the subscription ranges (`dist`). A valid lease confirms that the replica
+ * is up to date, so publishes may be matched against it.
+ */
 export type RouteLeases = Pick<MatchLeases, 'watch' | 'now' | 'spans' | 'onChange' | 'want'>
 
 export interface MatchBarrierOptions {
   leases: RouteLeases
-  /** Whether all routes of the range have been loaded into the route table. */
+  /** Whether all subscriptions stored in the range have been loaded into the in-memory routing table. */
   isLoaded(range: string): boolean
   clock: Clock
   /** Runs a callback after the current task. */
@@ -20,18 +23,18 @@ export interface MatchBarrierOptions {
 }
 
 /**
- * Maximum wait for a match lease. Long enough to elect a leader that grants leases, and shorter than a publisher's
- * timeout.
+ * Maximum time in ms that a publish waits for a lease confirming that the local copy of the subscriptions is current.
+ * Long enough to elect a leader that grants leases, and shorter than a publisher's timeout.
  */
 const WAIT_MS = 4_500
 /**
- * Interval in ms at which waiting publishes are checked again. A lease change triggers a check by itself, but the end
- * of loading a range's routes does not and must be polled.
+ * Interval in ms at which publishes that wait for an up-to-date copy of the subscriptions are checked again. A lease
+ * change triggers a check by itself, but the end of loading a range's subscriptions does not and must be polled.
  */
 const POLL_MS = 50
 const WAITING_MAX = 10_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** Maximum number of cached per-tenant lease expiry times. */
+/** Maximum number of tenants for which the expiry time of the leases on their subscription ranges is cached. */
 const TENANTS_MAX = 10_000
 
 interface Waiting {
@@ -42,33 +45,42 @@ interface Waiting {
 }
 
 /**
- * Holds back QoS 1 and 2 publishes until this node's route table (its copy of the subscriptions) is known to be up to
- * date. That requires match leases on all ranges that store the tenant's routes, those routes being loaded, and no
- * active {@link suspend}.
+ * Holds back QoS 1 and 2 publishes until this node's copy of the subscriptions is known to be up to date. That requires
+ * a match lease (a time-limited guarantee that a replica is current) on every range that stores the tenant's
+ * subscriptions, those subscriptions being loaded, and no active {@link suspend}.
  *
  * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
  */
 export class MatchBarrier {
   /** Total number of publishes that had to wait for the route table to be confirmed up to date. */
   waited = 0
-  /** Total number of waiting publishes that were rejected. */
+  /**
+   * Total number of publishes that were rejected because this node could not confirm that its copy of the subscriptions
+   * is up to date.
+   */
   refused = 0
   readonly #options: MatchBarrierOptions
-  /** The monotonic time in ms until which this node holds leases on all route ranges. */
+  /**
+   * The monotonic time in ms until which leases confirm that this node's replicas of all subscription ranges are up to
+   * date.
+   */
   #untilMs = Number.NEGATIVE_INFINITY
   /**
-   * The time at which the leases on each tenant's routes expire. Used while this node holds leases on only some of the
-   * route ranges.
+   * For each tenant, the time until which leases confirm that the local copy of its subscriptions is up to date. Used
+   * while this node holds leases on only some of the subscription ranges.
    */
   readonly #tenants = new Map<TenantId, number>()
   readonly #waiting = new Fifo<Waiting>()
   readonly #waitingOf = new Map<TenantId, number>()
   #waitingBytes = 0
-  /** Number of active suspensions. While it is above zero, QoS 1 and 2 publishes wait even if the leases are valid. */
+  /**
+   * Number of {@link suspend} calls that have not been resumed yet. While it is above zero, QoS 1 and 2 publishes are
+   * not routed, even if this node's copy of the subscriptions is up to date.
+   */
   #suspensions = 0
   /**
-   * True during start-up: until this node first holds match leases on all ranges that store routes, or a publish first
-   * times out waiting for them.
+   * True during start-up: until leases first confirm that all local replicas of the subscriptions are up to date, or a
+   * publish first times out waiting for that.
    */
   #starting = true
   #scheduled = false
@@ -88,7 +100,8 @@ export class MatchBarrier {
   }
 
   /**
-   * Whether the tenant's publishes may be matched now. False while earlier ones are waiting, so that none is overtaken.
+   * Whether the subscribers of the tenant's publishes may be looked up now. False while earlier publishes are waiting,
+   * so that none is overtaken.
    */
   hasMatchLease(tenant: TenantId): boolean {
     const nowMs = this.#options.leases.now()
@@ -100,7 +113,10 @@ export class MatchBarrier {
     return this.#starting
   }
 
-  /** Suspends QoS 1 and 2 matching. Returns a function that resumes it. */
+  /**
+   * Makes QoS 1 and 2 publishes wait before their subscribers are looked up. Returns a function that lets them
+   * continue.
+   */
   suspend(): () => void {
     this.#suspensions++
     this.#clearCachedExpiry()
@@ -114,7 +130,7 @@ export class MatchBarrier {
     this.waited++
     if (this.#waiting.length >= WAITING_MAX || this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
       this.refused++
-      return done(refusal(tenant, 'too many publishes are waiting for one'))
+      return done(refusal(tenant, 'too many publishes are waiting for that lease'))
     }
     this.#waitingBytes += bytes
     this.#waiting.push({ tenant, bytes, untilMs: this.#options.leases.now() + WAIT_MS, done })
@@ -126,8 +142,8 @@ export class MatchBarrier {
   #holds(tenant: TenantId, nowMs: number): boolean {
     if (this.#suspensions > 0) return false
     if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#checkLeases(tenant, nowMs)) return true
-    // No valid match lease was found. Request one and check again immediately, because a range with a single voter
-    // grants its own lease synchronously.
+    // No valid lease confirms that the local subscriptions are up to date. Request one and check again immediately,
+    // because a range with a single voter grants its own lease synchronously.
     this.#options.leases.want()
     return this.#checkLeases(tenant, nowMs)
   }
@@ -165,11 +181,15 @@ export class MatchBarrier {
     })
   }
 
-  /** Releases, in order, the waiting publishes that can be matched now, and rejects those that have timed out. */
+  /**
+   * Releases, in order, the waiting publishes whose subscribers may now be looked up, and rejects those that have timed
+   * out.
+   */
   #releaseWaiting(): void {
     for (let left = this.#waiting.length; left > 0; left--) {
       const waiting = this.#waiting.shift()!
-      // Read the clock for each publish, because the lease may expire while earlier ones are processed.
+      // Read the clock for each waiting publish, because the lease on the local copy of the subscriptions may expire
+      // while earlier publishes are processed.
       const nowMs = this.#options.leases.now()
       const hasLease = this.#holds(waiting.tenant, nowMs)
       if (hasLease || nowMs >= waiting.untilMs) this.#end(waiting, hasLease)
@@ -189,11 +209,14 @@ export class MatchBarrier {
     else this.#waitingOf.set(tenant, others)
     if (!hasLease) this.refused++
     this.#starting = false
-    done(hasLease ? null : refusal(tenant, `none was granted within ${WAIT_MS} ms`))
+    done(hasLease ? null : refusal(tenant, `no lease was granted within ${WAIT_MS} ms`))
   }
 }
 
-/** Returns the time until which leases cover the keys from `start` to `end`, or null if there is a gap. */
+/**
+ * Returns the time until which this node's leases on subscription ranges cover all keys from `start` to `end`, or null
+ * if some of those keys have no lease.
+ */
 function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array): number | null {
   const spans = held.filter((span) => {
     const isBefore = span.end !== undefined && compareBytes(span.end, start) <= 0
@@ -211,6 +234,6 @@ function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array
 }
 
 function refusal(tenant: TenantId, reason: string): BrokerError {
-  const message = `Cannot route a publish of tenant "${tenant}": this node has no match lease to confirm that its copy of the subscriptions is current, and ${reason}`
+  const message = `Cannot route a publish of tenant "${tenant}": this node has no lease to confirm that its copy of the subscriptions is current, and ${reason}`
   return new BrokerError('NO_QUORUM', `${message}; try again, or publish to another node`)
 }

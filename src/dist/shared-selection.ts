@@ -5,12 +5,16 @@ import type { GroupMember } from './contract.ts'
 export interface PickOptions {
   /** True for `$oshare`: every message of one publisher goes to the same member. */
   ordered: boolean
-  /** Identifies the publisher. Used only for ordered groups. */
+  /**
+   * Identifies the publisher. Used only for ordered shared subscriptions (`$oshare`), which send all messages of one
+   * publisher to the same member.
+   */
   publisherKey: string
   random: Random
   localNode: string
   /**
-   * Returns how many more of the group's messages the node can accept (none if 0 or less). Not used for ordered groups.
+   * Returns how many more messages of the shared subscription the node can accept (none if 0 or less). Not used for
+   * ordered groups.
    */
   creditOf: (node: string) => number
 }
@@ -22,12 +26,11 @@ export interface PickOptions {
 const INBOX_WEIGHT = 1
 
 /**
- * Selects the member of a shared group that receives a message, or null if no member has credit.
- *
- * Unordered groups pick at random, weighted by member count. The candidates are the group's inbox and the local node,
- * or all nodes with credit if the local node has none. Ordered groups use rendezvous hashing of the publisher and
- * ignore credit, because switching members would reorder messages. A member that joins or leaves moves only the
- * publishers that it gains or loses.
+ * Selects the member of a shared subscription that receives a message, or null if no member has flow control credit.
+ * Unordered groups pick at random, weighted by member count. The candidates are the group's persistent queue and the
+ * local node, or all nodes with credit if the local node has none.
+ * Ordered groups use rendezvous hashing of the publisher and ignore credit, because switching members would reorder
+ * messages. A member that joins or leaves moves only the publishers that it gains or loses.
  */
 export function pickMember(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
   if (!options.ordered) return pickByCredit(members, options)

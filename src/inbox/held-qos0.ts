@@ -1,10 +1,13 @@
 import { Fifo } from '../base/fifo.ts'
 import type { FeedEntry } from './contract.ts'
 
-/** Approximate memory of a held message, without its payload. */
+/** Approximate bytes of memory of a waiting QoS 0 message, without its payload. */
 const ENTRY_BYTES = 300
 
-/** QoS 0 messages of one feed that wait for earlier queue entries to be pushed. They are released in arrival order. */
+/**
+ * Holds one client's QoS 0 messages until the earlier messages in its stored queue have been sent to it. They are
+ * released in arrival order.
+ */
 export class HeldQos0 {
   readonly #held = new Fifo<{ entry: FeedEntry; after: number }>()
   readonly #bytesMax: number

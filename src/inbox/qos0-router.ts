@@ -36,7 +36,7 @@ export interface Qos0RouterOptions {
   forwarder: Qos0Forwarder | null
   feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
   isOpen: (gate: string) => boolean
-  /** Counts a message from another node that could not be delivered. */
+  /** Counts a QoS 0 message that another node forwarded here and that could not be delivered. */
   dropped: (key: InboxKey) => void
 }
 
@@ -47,9 +47,7 @@ const HOPS_MAX = 2
  * are dropped.
  */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/**
- * Approximate bytes of memory that a QoS 0 message takes for each inbox that it waits for, not counting the payload.
- */
+/** Approximate bytes of memory that a waiting QoS 0 message takes per target session, not counting the payload. */
 const MESSAGE_BYTES = 250
 
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
@@ -75,15 +73,15 @@ interface WaitingMessage {
 }
 
 /**
- * The write of a QoS 1 or 2 message to an inbox, delayed so that it does not overtake earlier QoS 0 messages for that
- * inbox.
+ * The write of a QoS 1 or 2 message to a session's queue, delayed so that it does not overtake earlier QoS 0 messages
+ * for that session.
  */
 interface WaitingInsert {
   type: 'insert'
   publisher: string
   /**
-   * Proposes the delayed QoS 1 or 2 queue insert to Raft, or fails it with the given error. Null once it has been
-   * called.
+   * Proposes the delayed write of a QoS 1 or 2 message to a session's queue, or fails that write with the given error.
+   * Null once it has been called.
    */
   start: ((error: Error | null) => void) | null
 }
@@ -97,8 +95,8 @@ interface WaitingInbox extends Lookup {
    */
   covered: number
   /**
-   * Number of this inbox's waiting QoS 0 messages that other nodes forwarded here. While there are any, newly forwarded
-   * messages must wait too, to keep the order.
+   * Number of waiting QoS 0 messages for this session that other nodes forwarded here. While there are any, newly
+   * forwarded messages must wait too, to keep the order.
    */
   forwarded: number
 }
@@ -109,8 +107,8 @@ export class Qos0Router implements InsertLog {
   readonly #inboxes = new Map<string, WaitingInbox>()
   readonly #bytes = new Map<TenantId, number>()
   /**
-   * Writes of QoS 1 and 2 messages to inboxes that wait behind QoS 0 messages, indexed by the publisher's tenant and
-   * client id.
+   * Writes of QoS 1 and 2 messages to session queues that wait behind QoS 0 messages, indexed by the publisher's tenant
+   * and client id.
    */
   readonly #inserts = new Map<string, Set<WaitingInsert>>()
   readonly #generations = new Fifo<Generation>()
@@ -123,14 +121,17 @@ export class Qos0Router implements InsertLog {
     this.#locator = new Locator(options.ranges, options.defer, () => this.#flush())
   }
 
-  /** Delivers a QoS 0 message to one inbox. Returns the result, or null if `done` will be called with it later. */
+  /**
+   * Delivers a QoS 0 message to one persistent session or shared subscription queue. Returns the result, or null if
+   * `done` will be called with it later.
+   */
   deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
     const { observer, scheduler, feedOf } = this.#options
     if (observer.isOnlyReplica && scheduler.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
       const feed = feedOf(tenant, target.inbox)
       if (feed?.isOpen && !this.#inboxes.has(feed.name) && deliverToFeed(feed, insert.message, target, 0)) return 'ok'
     }
-    // All target inboxes share one copy of the payload, so each is charged only its fraction of that memory.
+    // All target sessions share one copy of the payload, so each is charged only its fraction of that memory.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
     return this.#enqueue({ tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }) ? null : 'dropped'
@@ -154,8 +155,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Called when a message could not be stored. Fails the same publisher's later QoS 1 and 2 messages that still wait
-   * here, because they must not be stored before the publisher has resent the failed one.
+   * Called when a message could not be stored in a session's queue. Fails the same publisher's later QoS 1 and 2
+   * messages that are still waiting, because they must not be stored before the publisher has resent the failed one.
    */
   failed(tenant: TenantId, message: Message, error: Error): void {
     const publisher = publisherKey(tenant, message)
@@ -164,7 +165,10 @@ export class Qos0Router implements InsertLog {
     for (const insert of inserts) this.#start(insert, error)
   }
 
-  /** Handles a message that another node forwarded because the session, or a member of the group, is connected here. */
+  /**
+   * Handles a QoS 0 message that another node forwarded because the target session, or a member of the target shared
+   * subscription, is connected to this node.
+   */
   received({ name, incarnation, hops, message, retain, subscriptionIds, position }: ForwardedQos0): void {
     const key = parseStart(Buffer.from(name, 'latin1'))
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
@@ -195,8 +199,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Queues a QoS 0 message until its session's node has been looked up. Returns false if the tenant's waiting messages
-   * exceed the memory limit.
+   * Queues a QoS 0 message until the node to which its target session is connected has been looked up. Returns false if
+   * the tenant's waiting messages exceed the memory limit.
    */
   #enqueue({ tenant, command, hops, bytes, sentTo, done }: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
@@ -230,8 +234,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // Some of these QoS 0 messages may have to be stored in the session's queue. Wait until those writes commit before
-    // the next lookup of the session's node, so that later messages cannot overtake them.
+    // Some of the QoS 0 messages just handled may have to be stored in the session's queue. Wait until those writes
+    // commit before looking up the session's node again, so that later messages cannot overtake them.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)
@@ -343,7 +347,10 @@ export class Qos0Router implements InsertLog {
     return candidates[this.#turn++ % candidates.length]
   }
 
-  /** Delivers a QoS 0 message to a client on this node. Returns false if no local feed accepts it. */
+  /**
+   * Delivers a QoS 0 message to a client on this node. Returns false if no local connection that reads the target queue
+   * accepts it.
+   */
   #deliverLocally(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
     const { feeds, groups } = this.#options.observer
     const feed = feeds.get(name)

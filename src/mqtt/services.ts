@@ -34,7 +34,7 @@ export interface MqttServices {
   inbox: Inbox
   retain: Retain
   routes: SessionRoutes
-  /** The cluster-wide client registry. Absent on a single node. */
+  /** The cluster-wide registry of which node each client is connected to. Absent on a single node. */
   clients?: ClusterClients
   auth: GuardedAuth
   balancer: BalancerPlugin
@@ -67,7 +67,7 @@ export interface MqttServices {
 }
 
 export interface ConnectionLimits {
-  /** Maximum packet size that applies until the tenant is known. */
+  /** Maximum packet size in bytes for a connection whose tenant is not known yet. */
   packetBytesMax: number
   connectTimeoutMs: number
   /** Maximum bytes of unsent output per client. */

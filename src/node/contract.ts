@@ -22,7 +22,7 @@ export interface NodeContext {
   refuse?: (error: Error) => void
 }
 
-/** The context of a running node, whose log level can be changed. */
+/** The context that a running node gives its modules. Its log level can be changed at run time. */
 export interface ServingContext extends NodeContext {
   log: LeveledLogger
 }

@@ -1,8 +1,8 @@
 import type { Engine } from '../kv/engine/engine.ts'
 
 /**
- * The lowest key of tenant data in the `inbox` service. Lower keys hold node records and session deadlines, which are
- * not user data.
+ * The lowest key of tenant data in the persistent session store (`inbox`). Lower keys hold node records and session
+ * deadlines, which are not user data.
  */
 const FIRST_TENANT = Uint8Array.of(1)
 const FAMILIES = [

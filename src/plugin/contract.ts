@@ -35,7 +35,8 @@ export interface AuthPlugin {
    */
   mayPublishWill?(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean
   /**
-   * Increment this whenever permissions may have changed, such as after a file reload. It invalidates cached decisions.
+   * A counter that the plugin increments whenever permissions may have changed, such as after a file reload. A change
+   * invalidates cached authorization decisions.
    */
   readonly generation: number
   start?(): Promise<void>
@@ -103,7 +104,8 @@ export interface Permissions {
   readonly atHand?: boolean
   /**
    * True once the client's credentials are no longer valid, for example because its user was deleted. The broker reads
-   * it when {@link AuthPlugin.generation} changes, and then closes the connection (MQTT 5: 0x87).
+   * it when the plugin signals changed permissions ({@link AuthPlugin.generation}), and then closes the connection
+   * (MQTT 5: 0x87).
    */
   readonly revoked?: boolean
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision>
@@ -203,19 +205,21 @@ export interface BrokerAccess {
   /** Publishes a QoS 0 message. Resolves with the number of receivers. */
   publish(tenant: TenantId, topic: string, payload: Uint8Array): Promise<number>
   /**
-   * Subscribes or unsubscribes a receiver of a sub-broker plugin. Of two changes to the same route, the one with the
-   * higher `incarnation` wins.
+   * Subscribes or unsubscribes a receiver of a sub-broker plugin, which delivers to targets other than MQTT clients. Of
+   * two changes to the same subscription, the one with the higher `incarnation` wins.
    */
   route(route: ReceiverRoute & { op: 'add' | 'remove' }): Promise<void>
 }
 
-/** A route that sends messages matching `filter` to `receiver`, a name that only the sub-broker interprets. */
+/**
+ * A plugin's subscription: it sends messages that match `filter` to `receiver`, a name that only the plugin interprets.
+ */
 export interface ReceiverRoute {
   tenant: TenantId
   filter: string
   broker: string
   receiver: string
-  /** A version number that orders changes to the same route. The default is higher than any used so far. */
+  /** A version number that orders changes to the same subscription. The default is higher than any used so far. */
   incarnation?: number
 }
 
@@ -233,7 +237,7 @@ export interface SubBrokerPlugin {
    * counted.
    */
   readonly acknowledges: boolean
-  /** Called once the broker is running and routes can be added. If it fails, it is retried later. */
+  /** Called once the broker is running and the plugin can add subscriptions. If it fails, it is retried later. */
   start(receivers: Receivers): void | Promise<void>
   /**
    * Returns one result per delivery, in order. Calls never overlap: messages that arrive meanwhile form the next batch.
@@ -243,7 +247,8 @@ export interface SubBrokerPlugin {
 }
 
 /**
- * Manages the subscriptions (routes) of one sub-broker plugin. They survive restarts, and adding one twice is harmless.
+ * Manages the subscriptions of one sub-broker plugin, which delivers to targets other than MQTT clients. They survive
+ * restarts, and adding one twice is harmless.
  */
 export interface Receivers {
   add(tenant: string, filter: string, receiver: string): Promise<void>
@@ -252,14 +257,17 @@ export interface Receivers {
 
 export interface Delivery {
   tenant: TenantId
-  /** The filter and the receiver of the route that matched. */
+  /** The topic filter and the receiver of the subscription that matched the message. */
   filter: string
   receiver: string
   /** The message to deliver. The object is shared with other receivers: do not modify it. */
   message: Message
 }
 
-/** `no-receiver` means that the receiver no longer exists. The broker then removes its route. */
+/**
+ * The outcome of delivering one message to a plugin's receiver. `no-receiver` means that the receiver no longer exists,
+ * so the broker removes its subscription.
+ */
 export type DeliveryResult = 'ok' | 'no-receiver' | 'overloaded' | 'failed'
 
 /** Sets the MQTT 5 user properties of published messages. It runs synchronously for every message. */

@@ -56,7 +56,9 @@ test('reports damage by key, and exits with an error code', async () => {
   await engine.close()
   const { code, stdout } = await runCli(['check', data])
   expect(code).toBe(1)
-  expect(stdout).toContain('  DAMAGED inbox inbox-1 default\\x00c\\x00\\x02: Cannot read a record of an inbox')
+  expect(stdout).toContain(
+    '  DAMAGED inbox inbox-1 default\\x00c\\x00\\x02: Cannot read a stored record of a persistent session',
+  )
   expect(stdout).toMatch(/\n\d damaged\n$/)
   const json = JSON.parse((await runCli(['check', data, '--json'])).stdout)
   expect(json.damage).toContainEqual({

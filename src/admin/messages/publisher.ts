@@ -78,7 +78,7 @@ export class ApiPublisher {
     }
   }
 
-  /** Publishes the messages in order. A failed message does not stop the others. */
+  /** Publishes a batch of messages from the HTTP API in order. A failed message does not stop the others. */
   publishAll(tenant: TenantId, messages: readonly MessageInput[]): Promise<BatchPublishResult[]> {
     return Promise.all(messages.map((given) => this.publish(tenant, given).catch(outcomeOf)))
   }

@@ -21,7 +21,7 @@ export interface SessionQuery {
   limit: number
   /** Lists only online or only offline sessions. Null lists both. */
   state: 'online' | 'offline' | null
-  /** Node name or id, or null for all nodes. */
+  /** Lists only the sessions on the node with this name or id. Null lists those of all nodes. */
   node: string | null
 }
 
@@ -32,7 +32,7 @@ interface OfClient {
 
 export interface SessionEnd {
   client: string
-  /** Whether a connection was closed. */
+  /** Whether the request to end the session closed a client connection. */
   disconnected: boolean
   /** Whether a persistent session was deleted, with its queue and subscriptions. */
   removed: boolean

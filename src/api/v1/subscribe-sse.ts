@@ -8,11 +8,11 @@ import { InternalSubscriber, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import type { EventSink } from '../index.ts'
 
-/** Maximum topic filters per stream. */
+/** Maximum number of topic filters in one HTTP subscription. */
 const FILTERS_MAX = 64
 /**
- * Maximum messages per second on one stream. A message above 4 KiB counts once per 4 KiB. This rate costs about 5 % of
- * a core. A consumer that needs every message should use MQTT.
+ * Maximum messages per second on one HTTP subscription. A message above 4 KiB counts once per 4 KiB. This rate costs
+ * about 5 % of a core. A consumer that needs every message should use MQTT.
  */
 const PER_SECOND_MAX = 5_000
 const COST_UNIT_BYTES = 4096
@@ -31,10 +31,10 @@ export interface LiveParts {
   elsewhere: (() => readonly { name: string }[]) | null
 }
 
-/** The parameters of a message stream. */
+/** The parameters of an HTTP subscription, which streams messages as server-sent events. */
 export interface LiveRequest {
   filters: readonly string[]
-  /** Whether to send the matching retained messages first. */
+  /** Whether a new HTTP subscription first receives the retained messages that match its filters. */
   retained: boolean
 }
 
@@ -106,7 +106,7 @@ export class LiveMessages {
   }
 }
 
-/** One stream's subscriber in the local subscription table, with its rate limit. */
+/** The entry of one HTTP subscription in the node's table of subscribers, with its rate limit. */
 class Reader {
   readonly watcher = new InternalSubscriber((message) => this.#onMessage(message))
   gone = false
@@ -165,7 +165,7 @@ function checkFilters(filters: readonly string[]): void {
   if (filters.length > FILTERS_MAX) throw cannot(`${filters.length} filters exceed the limit of ${FILTERS_MAX}`)
   for (const filter of filters) {
     if (!isValidTopicFilter(filter)) throw cannot(`${quote(filter)} is not a valid topic filter`)
-    if (isShared(filter)) throw cannot(`${quote(filter)} is a shared subscription, which a stream cannot join`)
+    if (isShared(filter)) throw cannot(`${quote(filter)} is a shared subscription, which needs an MQTT client`)
   }
 }
 

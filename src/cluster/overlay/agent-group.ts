@@ -5,7 +5,7 @@ import type { Agent, AgentEvent, AgentMember } from './contract.ts'
 import type { EntryEvent, MemberView, Write } from './core/index.ts'
 import { encodeMetadata } from './metadata.ts'
 
-/** The operations of the gossip overlay that a service discovery group (an agent) needs. */
+/** The operations of the gossip layer that a named group of nodes needs for service discovery. */
 export interface AgentComponents {
   readonly self: NodeId
   members(agent: string): MemberView[]
@@ -17,8 +17,8 @@ export interface AgentComponents {
 type MemberEvent = Extract<EntryEvent, { agent: string }>
 
 /**
- * The local view of one agent, which is a named group of nodes used for service discovery. It caches the member list,
- * so that `members()` is cheap.
+ * The local view of one gossip group: a named set of nodes, used for service discovery. It caches the member list, so
+ * that `members()` is cheap.
  */
 export class AgentGroup implements Agent {
   readonly name: string
@@ -49,7 +49,7 @@ export class AgentGroup implements Agent {
     if (!this.joined) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
-        `Cannot update the metadata in agent "${this.name}": this node has not joined it`,
+        `Cannot update this node's metadata in gossip group "${this.name}": the node has not joined the group`,
       )
     }
     this.join(metadata)
@@ -64,7 +64,7 @@ export class AgentGroup implements Agent {
     return () => this.#watchers.delete(watcher)
   }
 
-  /** Applies a change of this group's membership and notifies the watchers. */
+  /** Applies a change of this gossip group's membership and notifies the watchers. */
   applyEvent(event: MemberEvent): void {
     const { host } = event
     const others = this.#members.filter((member) => member.host !== host)

@@ -19,7 +19,7 @@ export class Records {
   #chunks: Int32Array[] = []
   /** The lowest record id that has never been allocated. */
   #fresh = 1
-  /** Head of the free list, which is linked through the first field of each record. */
+  /** The id of the first free record. Each free record holds the id of the next one in its first field. */
   #free = 0
   #count = 0
 
@@ -163,7 +163,7 @@ export class HashIndex {
     this.#setHead(added, moved)
   }
 
-  /** The reverse of {@link #split}. */
+  /** Removes the last hash bucket and moves its records back to the bucket that it was split from. */
   #merge(): void {
     const removed = --this.#buckets
     const into = removed & (this.#mask >>> 1)

@@ -7,15 +7,14 @@ import { TopicTrie } from './topic-trie.ts'
 
 interface TenantTopics {
   readonly entries: Map<string, CachedTopic>
-  /** The tenant's root node in the trie of cached topics. */
+  /** The tenant's root node in the trie of topics whose subscribers are cached. */
   readonly root: number
 }
 
 /**
- * Caches match results by topic, with one byte limit for all tenants.
- *
- * An entry is removed when a matching route changes, or when the CLOCK algorithm evicts it to free space. Either way
- * its `alive` flag turns false, so callers that kept the entry know that it is stale.
+ * Caches each topic's matching subscribers, with one byte limit for all tenants. An entry is removed when a matching
+ * subscription changes, or when the CLOCK algorithm evicts it to free space. Either way its `alive` flag turns false,
+ * so callers that kept the entry know that it is stale.
  *
  * Hot path: {@link find} runs once per PUBLISH (bench/micro/match.ts).
  */
@@ -125,8 +124,9 @@ export class MatchCache {
   }
 
   /**
-   * Removes every entry whose topic matches `filter`, and returns their count. If the search is too expensive, all of
-   * the tenant's entries are removed instead; rebuilding them costs no more than building them did.
+   * Removes the tenant's cached subscriber lookups for all topics that match `filter`, and returns their count. If the
+   * search is too expensive, all of the tenant's entries are removed instead; rebuilding them costs no more than
+   * building them did.
    */
   invalidate(tenant: TenantId, filter: string): number {
     const topics = this.#tenants.get(tenant)
@@ -150,7 +150,7 @@ export class MatchCache {
     return count
   }
 
-  /** Empties the match cache. */
+  /** Empties the cache of each topic's matching subscribers. */
   clear(): void {
     for (const entry of this.#ring) if (entry !== null) this.#remove(entry)
   }

@@ -4,7 +4,10 @@ import { unpackOptions } from '../subscription-options.ts'
 import { KIND_GROUP_INBOX, KIND_GROUP_NODE, KIND_INBOX, KIND_NODE, type RouteLists } from './routes.ts'
 import type { RouteTrie } from './trie.ts'
 
-/** Memory of an entry without receivers, including its cache bookkeeping. Measured with bench/micro/match.ts. */
+/**
+ * Bytes of memory of a cached topic without subscribers, including the cache's bookkeeping. Measured with
+ * bench/micro/match.ts.
+ */
 const ENTRY_BYTES = 450
 const NODE_BYTES = 120
 const FILTER_BYTES = 40
@@ -20,7 +23,7 @@ const NO_INBOXES: MatchedInbox[] = []
 const NO_GROUPS: MatchedGroup[] = []
 const NO_PLUGINS: MatchedPlugin[] = []
 
-/** A {@link TopicEntry} with its cache bookkeeping. */
+/** A cached topic with its matching subscribers, plus the fields that the cache needs to find and evict it. */
 export class CachedTopic implements TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
@@ -35,9 +38,9 @@ export class CachedTopic implements TopicEntry {
    * this entry.
    */
   used = false
-  /** The entry's index in the cache's eviction ring, or -1 if the entry is not cached. */
+  /** The entry's index in the circular list that cache eviction scans, or -1 if the entry is not cached. */
   slot = -1
-  /** The terminal node of this topic in the cache's topic trie. */
+  /** The trie node at which this cache entry's topic ends, in the trie of cached topics. */
   end = 0
   /** Approximate memory of the entry and its cache bookkeeping, in bytes. */
   bytes: number
@@ -71,8 +74,8 @@ type MergedInbox = {
 }
 
 /**
- * Builds the match result of a topic from the route lists that matched it, merging overlapping subscriptions.
- *
+ * Builds a topic's subscriber list from the subscriptions of all filters that matched it, merging overlapping
+ * subscriptions.
  * @param count the number of valid elements in `trie.matched`
  */
 export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, count: number): CachedTopic {
@@ -99,8 +102,8 @@ class RouteMerger {
   bytes = 0
   readonly #routes: RouteLists
   /**
-   * The inboxes that earlier filters matched, by name, used to merge an inbox's overlapping subscriptions. It stays
-   * null until a later filter needs it, because one filter never lists an inbox twice.
+   * The persistent sessions that earlier filters matched, by name, used to merge a session's overlapping subscriptions.
+   * It stays null until a later filter needs it, because one filter never lists a session twice.
    */
   #byInbox: Map<string, MergedInbox> | null = null
 
@@ -108,14 +111,17 @@ class RouteMerger {
     this.#routes = routes
   }
 
-  /** Adds the receivers of all routes of one matching filter to the match result. */
+  /** Adds all subscribers of one matching topic filter to the topic's receiver list. */
   read(head: number, filter: string): void {
     const inboxesBefore = this.inboxes.length
     if (inboxesBefore > 0 && this.#byInbox === null) {
       this.#byInbox = new Map()
       for (const inbox of this.inboxes) this.#byInbox.set(inbox.inbox, inbox)
     }
-    /** Maps each shared subscription group's numeric key to that group's element in the match result. */
+    /**
+     * Maps the numeric key of each shared subscription group to the group's element in the subscriber list that is
+     * being built.
+     */
     let byGroup: Map<number, MergedGroup> | null = null
     this.bytes += filter.length + FILTER_BYTES
     for (let id = head; id !== 0; id = this.#routes.next(id)) {
@@ -147,8 +153,8 @@ class RouteMerger {
   }
 
   /**
-   * Adds a matching node to the result. The list has at most one element per cluster node, so a linear search is faster
-   * than a map.
+   * Adds a cluster node that has matching subscribers to the topic's receiver list. The list has at most one element
+   * per node, so a linear search is faster than a map.
    */
   #addNode(node: string, filter: string): void {
     this.bytes += NODE_BYTES
@@ -169,8 +175,8 @@ class RouteMerger {
     const known = this.#byInbox?.get(inbox)
     if (known === undefined) this.inboxes.push(newInbox(inbox, incarnation, subscription))
     else if (known.incarnation === incarnation) mergeInto(known, subscription)
-    // The inbox's routes collected so far belong to an earlier session of the same client. Discard them, because only
-    // the newest session's subscriptions count.
+    // The subscriptions collected so far for this client id belong to an earlier persistent session. Discard them,
+    // because only the newest session's subscriptions count.
     else if (known.incarnation < incarnation) Object.assign(known, newInbox(inbox, incarnation, subscription))
   }
 

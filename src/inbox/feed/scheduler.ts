@@ -19,19 +19,19 @@ export interface FeedSchedulerOptions {
   /** Reports the number of a session's queued messages that expired before they were sent. */
   expired: (key: InboxKey, count: number) => void
   /**
-   * Reports the number of QoS 0 messages that were dropped because they were still waiting in memory when their
-   * session's feed closed.
+   * Reports the number of QoS 0 messages that were dropped because they were still waiting in memory when delivery to
+   * their client stopped.
    */
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
   /**
-   * Adds `count`, which may be negative, to the number of shared subscription feeds that are still closing: they have
-   * stopped locally, but their close command is not committed yet.
+   * Adds `count`, which may be negative, to the number of shared subscription consumers that are still closing: they
+   * have stopped locally, but their close command is not committed yet.
    */
   countClosing: (count: number) => void
-  /** Whether the connection has an open feed for the group. */
+  /** Whether the connection is consuming from the queue of the given shared subscription. */
   isMember: (group: string, connection: string) => boolean
-  /** Whether this node has a replica of the range that holds the inbox with this key. */
+  /** Whether this node has a replica of the range that stores the given session's queue. */
   covers: (key: Uint8Array) => boolean
   /**
    * Fetches queue updates from other nodes, for sessions whose range has no replica on this node. Null on a standalone
@@ -45,8 +45,7 @@ const TRIM_MS = 100
 /** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
 /**
- * Memory limit in bytes, shared by all feeds of the node, for queue entries that are buffered until their client can
- * accept more messages.
+ * Memory limit in bytes, for the whole node, for queued messages that are buffered until their client can accept more.
  */
 const AHEAD_BYTES = 32 * 1024 * 1024
 
@@ -74,7 +73,7 @@ export class FeedScheduler {
     return this.#options.node
   }
 
-  /** Number of feeds that get their updates from another node. */
+  /** Number of feeds (senders of queued messages to clients) that get their queue's updates from another node. */
   get watching(): number {
     return this.#options.watches?.count ?? 0
   }
@@ -87,7 +86,10 @@ export class FeedScheduler {
     return this.#options.clock.now()
   }
 
-  /** Subscribes the feed to updates, from a local replica if there is one and otherwise from the range leader. */
+  /**
+   * Subscribes a feed (the sender of one stored queue's messages to a client) to its queue's updates, from a local
+   * replica if there is one and otherwise from the range leader.
+   */
   listen(feed: WatchingFeed): void {
     const { watches, covers } = this.#options
     if (watches !== null && !covers(feed.key)) return watches.add(feed)
@@ -103,7 +105,10 @@ export class FeedScheduler {
     this.#options.watches?.limit({ feed, upTo })
   }
 
-  /** Runs the feed at the end of the event loop turn, once, however often it is woken. */
+  /**
+   * Schedules a feed (the sender of one stored queue's messages to a client) for the end of the event loop turn. It
+   * runs once, however often it is scheduled.
+   */
   wake(feed: RunningFeed): void {
     this.#woken.add(feed)
     if (this.#runScheduled) return
@@ -114,7 +119,10 @@ export class FeedScheduler {
     })
   }
 
-  /** Immediately runs the feeds that are scheduled for the end of the event loop turn. */
+  /**
+   * Immediately runs the feeds (senders of queued messages to clients) that are scheduled for the end of the event loop
+   * turn.
+   */
   runWoken(): void {
     if (this.#woken.size === 0) return
     const { lease, clock } = this.#options
@@ -125,7 +133,10 @@ export class FeedScheduler {
     for (const feed of woken) feed.run()
   }
 
-  /** Marks a feed as ready to run without scheduling a callback. The caller must call {@link runWoken} afterwards. */
+  /**
+   * Marks a feed (the sender of one stored queue's messages to a client) as ready to run, without scheduling a
+   * callback. The caller must call {@link runWoken} afterwards.
+   */
   touch(feed: RunningFeed): void {
     this.#woken.add(feed)
   }

@@ -12,11 +12,14 @@ export interface InboxLeaseGrantorOptions {
   clock: Clock
   defer: (callback: () => void) => void
   log: Logger
-  /** Removes the subscription routes of a node that was fenced, up to the given incarnation. See `WillPublisher`. */
+  /**
+   * Removes from the routing table the subscriptions of a node that was fenced (lost its lease), up to the given
+   * incarnation of that node. See `WillPublisher`.
+   */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /**
-   * Whether the feature gate `fast-takeover` is open, which allows a silent node to be fenced early while a client
-   * waits for its session.
+   * Whether the feature gate `fast-takeover` is open. It allows an unresponsive node's lease to be revoked early when a
+   * client is waiting to take over a session from that node.
    */
   fastTakeover: () => boolean
 }
@@ -27,11 +30,11 @@ interface Leadership {
   readonly takeovers: Takeovers
   ready: boolean
   version: number
-  /** The commands to fence a node that this leader has proposed and that have not completed yet. */
+  /** The pending Raft commands by which this leader fences nodes, that is, revokes their leases. */
   readonly proposed: Set<string>
   /**
-   * The fenced nodes whose subscription routes have yet to be removed, each with its highest fenced incarnation. Only
-   * the leader of the first `inbox` range does this cleanup.
+   * The nodes that lost their lease (were fenced) and whose subscriptions are still in the routing table, each with its
+   * highest fenced incarnation. Only the leader of the first session range (`inbox`) does this cleanup.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
@@ -41,15 +44,21 @@ interface Replica {
   led: Leadership | null
 }
 
-/** After an event loop stall of this length, lease requests may be waiting unread, so the fencing timers restart. */
+/**
+ * After an event loop stall of this many ms, other nodes' lease renewals may be waiting unread, so the timers that
+ * expire their leases restart.
+ */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
 const FIRST_KEY = new Uint8Array(0)
 
-/** Grants node leases for the `inbox` ranges that this node leads, and fences nodes whose leases have expired. */
+/**
+ * Grants leases to the nodes that serve persistent sessions, for the session ranges (`inbox`) that this node leads. A
+ * node whose lease has expired is fenced: its further requests are rejected.
+ */
 export class InboxLeaseGrantor {
   fences = 0
-  /** Number of sessions that were detached because their node was fenced. */
+  /** Number of persistent sessions that were marked offline because their node was fenced (lost its lease). */
   sessions = 0
   readonly #options: InboxLeaseGrantorOptions
   readonly #replicas = new Map<string, Replica>()
@@ -63,8 +72,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * The callback through which the store registers each local `inbox` replica. It returns the handlers for that
-   * replica's leader changes, splits and merges.
+   * The callback through which the store registers each local replica of a session range (`inbox`). It returns the
+   * handlers for that replica's leader changes, splits and merges.
    */
   readonly watch: WatchReplicas = (watched) => {
     const replica: Replica = { watched, led: null }
@@ -80,7 +89,10 @@ export class InboxLeaseGrantor {
     }
   }
 
-  /** Called after the leases were re-evaluated because a range's leadership, boundaries or node records changed. */
+  /**
+   * Called after this node has re-evaluated the leases that it grants to nodes, because a range's leadership,
+   * boundaries or node records changed.
+   */
   onChange: () => void = () => {}
 
   start(ranges: InboxRanges): void {
@@ -92,7 +104,7 @@ export class InboxLeaseGrantor {
     this.#ranges = null
   }
 
-  /** Returns the descriptors of the local replicas. */
+  /** Returns the descriptors of the session ranges (`inbox`) that have a replica on this node. */
   localRanges(): RangeDescriptor[] {
     return [...this.#replicas.values()].map(({ watched }) => watched.range.latest)
   }
@@ -109,7 +121,10 @@ export class InboxLeaseGrantor {
     }
   }
 
-  /** Restarts the fencing timers after a stall or a suspend, during which lease requests may have gone unread. */
+  /**
+   * Restarts the timers that expire other nodes' leases. Called after this process was stalled or suspended, when their
+   * renewals may have gone unread.
+   */
   restartTimers(): void {
     const nowMs = this.#options.clock.monotonic()
     for (const { led } of this.#replicas.values()) {
@@ -118,7 +133,10 @@ export class InboxLeaseGrantor {
     }
   }
 
-  /** Handles a node's lease request. There is no response if this node does not lead the range. */
+  /**
+   * Handles a node's request for the lease under which it serves a range's persistent sessions. There is no response if
+   * this node does not lead the range.
+   */
   handleRequest(range: string, request: LeaseRequest, reply: (response: LeaseResponse) => void): void {
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
@@ -132,7 +150,8 @@ export class InboxLeaseGrantor {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
       this.#syncReplica(replica, nowMs)
-      // Grant no lease if leadership has changed, or if the range is about to be merged into another.
+      // Grant the node no lease if this replica's leadership has changed, or if its range is about to be merged into
+      // another range.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       led.machine.confirmed(requestedMs)
       reply(led.machine.handleRequest(request, nowMs))
@@ -141,14 +160,14 @@ export class InboxLeaseGrantor {
 
   /**
    * Called when a client is waiting to take over a session that is attached to another node. If that node is
-   * unresponsive, it may then be fenced before its lease would normally expire.
+   * unresponsive, its lease may then be revoked before it would normally expire.
    */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
     if (!this.#options.fastTakeover()) return
     this.#replicas.get(range)?.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
   }
 
-  /** Handles a committed change to a node's fencing state in a range. */
+  /** Handles a committed command that changes whether a node is fenced (barred from serving a range's sessions). */
   applied(range: string, effect: NodeEffect): void {
     const led = this.#replicas.get(range)?.led
     if (!led?.ready) return
@@ -177,7 +196,9 @@ export class InboxLeaseGrantor {
     })
   }
 
-  /** Updates the lease state of one replica after a change in its leadership or boundaries. */
+  /**
+   * Updates the state from which a replica grants leases to nodes, after its leadership or key boundaries have changed.
+   */
   #syncReplica(replica: Replica, nowMs: number): void {
     const { group, range } = replica.watched
     if (!group.leads || range.halted !== null) {
@@ -203,8 +224,8 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // After a merge, this leader does not know which node leases the absorbed range's leader had granted. It
-      // therefore adopts every node with attached sessions as a lease holder.
+      // After two ranges merge, this leader does not know which leases the absorbed range's leader had granted to
+      // nodes. It therefore assumes that every node with attached sessions holds one.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -225,8 +246,9 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // Propose the fence command directly on this replica, so that it fails if leadership changes. The range client
-      // would retry it at the new leader, which may have renewed the node's lease by then.
+      // Propose the command that fences a node (revokes its lease) directly on this replica, so that it fails if
+      // leadership changes. The range client would retry it at the new leader, which may have renewed the node's lease
+      // by then.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {

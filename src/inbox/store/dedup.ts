@@ -1,22 +1,22 @@
-/** Deduplicates numbered publishes: wills, and QoS 2 messages from persistent sessions. */
+/** Deduplicates the publishes that carry a sequence number: wills, and QoS 2 messages from persistent sessions. */
 import type { Dedup } from '../contract.ts'
 import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './records.ts'
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * How many recent publish numbers are kept for deduplication if the publisher does not report which numbers it will
- * never resend.
+ * How many sequence numbers of a publisher's recent messages are kept for deduplication, if the publisher does not
+ * report which ones it will never resend.
  */
 const SEEN_MAX = 1_024
 /**
- * Maximum publishers for which one inbox keeps deduplication state. At this limit, the least recently seen ones are
- * evicted.
+ * Maximum number of publishers for which one session's queue keeps deduplication state. At this limit, the least
+ * recently seen ones are evicted.
  */
 export const PUBLISHERS_MAX = 1_024
 /**
- * Upper bound on the publish numbers kept per publisher for deduplication. A client cannot have more QoS 2 publishes in
- * flight than it has packet ids.
+ * Maximum number of message sequence numbers kept per publisher for deduplication. A client cannot have more QoS 2
+ * publishes in flight than it has packet ids.
  */
 const OUTSTANDING_MAX = 65_535
 

@@ -29,8 +29,8 @@ import type { InboxTxn } from './transaction.ts'
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
 /**
- * Maximum clean-session members of one shared group's queue. All members are stored in one record, which every batch
- * rewrites.
+ * Maximum number of clean sessions that may consume from one shared subscription's queue. All members are stored in one
+ * record, which every batch of commands rewrites.
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
 /**
@@ -70,7 +70,8 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   const at = opened?.group.members.findIndex((each) => each.inbox === command.member) ?? -1
   if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
   const member = opened.group.members[at]!
-  // Ignore the request to leave if a newer session of the same client id has joined the group since.
+  // Ignore a member's request to leave the shared subscription if a newer session of the same client id has joined
+  // since.
   if (command.incarnation !== null && member.incarnation > command.incarnation) {
     return { type: 'left', endedIncarnation: null }
   }
@@ -78,7 +79,10 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   return { type: 'left', endedIncarnation: removeMember(txn, opened, member) }
 }
 
-/** Removes a member from a shared group. Returns the group's incarnation if that deletes the group, otherwise null. */
+/**
+ * Removes a member from a shared subscription group. If that deletes the group, returns its incarnation (which tells it
+ * from later groups of the same name), otherwise null.
+ */
 function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
   returnEntries(txn, opened, member)
   for (const { sequence } of assignedTo(txn, opened, member)) endEntry(txn, opened, member, sequence)
@@ -87,8 +91,8 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
 }
 
 /**
- * Assigns waiting entries, or deletes the group's queue if no member needs it any more. Returns the group's incarnation
- * if it was deleted, otherwise null.
+ * Assigns the waiting messages of a shared subscription's queue to members, or deletes the queue if no member needs it
+ * any more. Returns the group's incarnation number if it was deleted, otherwise null.
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members } = opened.group
@@ -112,7 +116,7 @@ function endGroup(txn: InboxTxn, { inbox, queue }: GroupContext): number {
 }
 
 /**
- * Opens or reopens the feed through which a shared group's member receives messages. Returns the queue entries that are
+ * Starts or restarts delivery from a shared subscription's queue to one member. Returns the queue entries that are
  * already assigned to the member, and starts assigning new ones to it.
  */
 export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response {

@@ -6,12 +6,15 @@ import { isEnabled, type Rules } from './rules.ts'
 import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
 
-/** One balancing policy. It is a pure function, so all stores with the same view compute the same proposals. */
+/**
+ * One policy for placing or balancing ranges. It is a pure function, so all stores with the same view of the cluster
+ * propose the same changes.
+ */
 interface Balancer {
   readonly name: BalancerName
   /**
-   * Returns this balancer's proposals for `ranges`, which are the ranges for which no earlier balancer has made a
-   * proposal.
+   * Returns this balancer's proposed changes to `ranges`. The caller passes only the ranges that no balancer of higher
+   * precedence wants to change.
    */
   propose(view: ClusterView, ranges: RangeView[]): Proposal[]
 }

@@ -43,7 +43,7 @@ export interface StoreView {
   full: boolean
 }
 
-/** The state of a range, as reported by its leader. */
+/** The state of a range, as its leader reports it for balancing. */
 export interface RangeView {
   descriptor: RangeDescriptor
   /** The store that leads the range. Null while the range has no leader, in which case no change is proposed for it. */
@@ -82,23 +82,29 @@ export type Action =
   | { type: 'change'; changes: readonly ReplicaChange[] }
   | { type: 'transfer'; to: string }
   | { type: 'split'; key: Uint8Array }
-  /** Merges the right-hand neighbour into this range. */
+  /** A proposal to merge the range that follows in key order into this range. */
   | { type: 'merge'; right: string }
 
 export interface Proposal {
   balancer: BalancerName
   range: string
   service: ServiceName
-  /** The store that executes the proposal, which is the range's leader. */
+  /** The store that executes the proposed change to the range, which is the range's leader. */
   store: string
-  /** The range's epoch at planning time. The proposal is rejected if it has changed since. */
+  /**
+   * The range's epoch (the version of its boundaries and replica set) when the change was planned. The change is
+   * rejected if the epoch differs by then.
+   */
   epoch: Epoch
   action: Action
-  /** The reason for the proposal, as text for operators. */
+  /** The reason for the proposed change to a range, as text for operators. */
   reason: string
 }
 
-/** The balancers in order of precedence. The first one that has a proposal for a range wins. */
+/**
+ * The balancers (policies that propose changes to ranges) in order of precedence. The first one that has a proposal for
+ * a range wins.
+ */
 export const BALANCERS = [
   'drain',
   'replacement',

@@ -12,7 +12,7 @@ export class RangeCache {
   /** Non-overlapping descriptors, sorted by start key. */
   #ranges: RangeDescriptor[] = []
 
-  /** Adds descriptors to the cache. Returns true if it changed. */
+  /** Adds range descriptors to the cache. Returns true if the cache changed. */
   update(descriptors: readonly RangeDescriptor[]): boolean {
     let changed = false
     for (const descriptor of descriptors) if (this.#learn(descriptor)) changed = true

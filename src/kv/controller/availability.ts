@@ -17,13 +17,13 @@ export interface NodeView {
   diskFull: boolean
   /** The live nodes that this node cannot connect to. */
   failedLinks: ReadonlySet<string>
-  /** Ranges whose replica on this node has halted. */
+  /** The ids of the ranges whose replica on this node has halted after an error. */
   halted: ReadonlySet<string>
 }
 
 export interface RangeState {
   descriptor: RangeDescriptor
-  /** The node that advertises itself as the leader, if any. */
+  /** The node that advertises itself as the range's leader, if any. */
   leader: string | null
   /** The range has had no leader for longer than an election takes. */
   stuck: boolean
@@ -33,7 +33,7 @@ export interface AvailabilityView {
   self: string
   /** The nodes that gossip knows, including this one. A node that is missing here counts as down. */
   nodes: ReadonlyMap<string, NodeView>
-  /** The nodes that are registered in the meta range. */
+  /** The nodes that are registered in the cluster metadata. */
   members: readonly string[]
   ranges: readonly RangeState[]
   /** The services whose key space has a gap: keys that belong to no range that this node knows of. */
@@ -76,7 +76,7 @@ export class Availability {
   readonly #view: AvailabilityView
   readonly #self: NodeView
   readonly #ranges: RatedRange[]
-  /** The ranges that clients depend on: all but the meta range. */
+  /** The ranges that clients depend on: all except the one that stores cluster metadata. */
   readonly #dataRanges: RatedRange[]
 
   constructor(view: AvailabilityView) {
@@ -171,7 +171,10 @@ export class Availability {
     })
   }
 
-  /** Returns how many voters the range has beyond its quorum once `stopped` are gone, or -1 if it has no quorum. */
+  /**
+   * Returns how many more voters a range could lose and keep its quorum once the nodes in `stopped` are down, or -1 if
+   * it would have no quorum.
+   */
   #margin({ descriptor, voters, leaders }: RatedRange, stopped: ReadonlySet<string>): number {
     const working = this.#working(descriptor.id, voters).filter(({ id }) => !stopped.has(id))
     const followers = leaders.map((leader) => working.filter((node) => isConnected(leader, node)).length)
@@ -179,8 +182,8 @@ export class Availability {
   }
 
   #access(node: NodeView, { descriptor, leaders }: RatedRange): number {
-    // A node needs a working local replica of each route (`dist`) range, because publishes are matched locally. For
-    // other ranges, it only needs to reach the leader.
+    // A node needs a working local replica of each range that stores subscriptions (`dist`), because it looks up a
+    // publish's subscribers locally. For other ranges, it only needs to reach the leader.
     if (descriptor.service === 'dist' && node.halted.has(descriptor.id)) return ACCESS.none
     const reached = leaders.filter((leader) => isConnected(node, leader))
     if (reached.length === 0) return ACCESS.none

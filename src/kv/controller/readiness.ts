@@ -67,7 +67,7 @@ export class Readiness implements MetricSource {
     this.#options = options
   }
 
-  /** Adds a local condition. The node is not ready while `check` returns a reason. */
+  /** Adds a readiness check. The node is not ready while `check` returns a reason. */
   require(check: () => HealthReason[]): void {
     this.#checks.push(check)
   }

@@ -2,7 +2,9 @@ import { MATCHING, ROLES } from '../../cluster/roles.ts'
 import { checkRules, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
 
-/** The section of the meta range's settings that holds the balancer rules, each as text under the rule's name. */
+/**
+ * The section of the cluster-wide settings that holds the range balancing rules, each as text under the rule's name.
+ */
 export const BALANCER_SECTION = 'balancer'
 
 /** The configured number of voters for each service. */
@@ -15,24 +17,25 @@ export interface Replication {
 const decoder = new TextDecoder()
 
 /**
- * Returns this node's configured rules, overridden by those that operators have set. Throws CONFIG_INVALID if they
- * conflict.
+ * Returns this node's configured range balancing rules, overridden by those that operators have set. Throws
+ * CONFIG_INVALID if they conflict.
  */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
   return rulesFromTexts(replication, textsOf(state))
 }
 
 /**
- * Builds the balancer rules from their texts. @param replication the configured voter counts, or null to ignore the
- * configuration
+ * Parses the rules for placing and balancing ranges from their text form.
+ * @param replication the configured voter counts, or null to ignore the configuration
  */
 export function rulesFromTexts(replication: Replication | null, texts: readonly RuleText[]): Rules {
   const configured = replication === null ? [] : configuredTexts(replication)
   const own: RuleText[] = [
-    // Every node has a replica of the meta range, so that it can read the cluster metadata from memory.
+    // Every node has a replica of the range that stores the cluster metadata, so that it can read the metadata from
+    // memory.
     ['services.cluster.learnersOn', ROLES.join()],
-    // Every node that matches publishes has a replica of the routes, because messages are matched where they are
-    // received. Inboxes need no local replica, because their leader pushes messages.
+    // Every node that routes publishes has a replica of the subscriptions, because subscribers are looked up where a
+    // message is received. Session queues need no local replica, because their leader pushes messages.
     ['services.dist.learnersOn', MATCHING],
   ]
   const rules = rulesFrom([...configured, ...own, ...texts])

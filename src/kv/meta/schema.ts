@@ -163,7 +163,7 @@ function readOrigin(service: string, reader: BinaryReader): Origin {
 
 function readSetting(path: string, reader: BinaryReader): Setting {
   const cut = path.indexOf('\0')
-  if (cut < 0) throw damaged('a setting has no section')
+  if (cut < 0) throw damaged('the key of a stored setting has no section name')
   const version = reader.varint()
   return { section: path.slice(0, cut), name: path.slice(cut + 1), value: reader.bytes().slice(), version }
 }

@@ -14,12 +14,12 @@ export interface RaftLimits {
   quiesceTicks: number
   /** Maximum bytes of entries per append. A single larger entry is still sent. */
   appendBytesMax: number
-  /** Maximum unacknowledged appends per replica. */
+  /** Maximum unacknowledged AppendEntries messages per follower. */
   inflightCountMax: number
   inflightBytesMax: number
   /** Maximum bytes of a leader's entries that are uncommitted or not on its disk. Further proposals are rejected. */
   uncommittedBytesMax: number
-  /** Maximum bytes of committed entries per Ready. */
+  /** Maximum bytes of committed entries in one Ready, the batch of work that Raft hands to its driver. */
   committedBytesMax: number
   /** Maximum reads waiting for a quorum. Further reads are rejected. */
   readsMax: number

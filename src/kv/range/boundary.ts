@@ -3,8 +3,8 @@ import type { Bounds, Cursor, Engine, Family, Write } from '../engine/engine.ts'
 import type { Coprocessor, Reader } from './coprocessor.ts'
 
 /**
- * Maximum length of a split key. Range boundaries and split hints are gossiped to all nodes repeatedly, and keys
- * contain client-chosen topics and filters of up to 64 KiB.
+ * Maximum length in bytes of a key at which a range is split. Range boundaries and suggested split keys are gossiped to
+ * all nodes repeatedly, and keys contain client-chosen topics and filters of up to 64 KiB.
  */
 export const CUT_BYTES_MAX = 512
 

@@ -16,7 +16,7 @@ export type ServiceName = (typeof SERVICE_NAMES)[number]
  */
 export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   readonly service: ServiceName
-  /** Version of the coprocessor's logic. Every log entry records it. */
+  /** Version of this service's state machine logic. Every Raft log entry records it. */
   readonly version: number
   /** Encodes a batch of commands for the log. Data that several commands share, such as a payload, is written once. */
   encode(commands: readonly Command[]): Uint8Array
@@ -94,16 +94,16 @@ export interface QueryContext {
 
 export interface Mutation<Response, Effect> {
   writes: Write[]
-  /** One response per command, in order. */
+  /** The state machine's response to each command of the log entry, in order. */
   responses: Response[]
   /** Side effects that are passed to the {@link RangeObserver} once the log entry is applied. */
   effects: Effect[]
 }
 
 /**
- * The node-local side of a service. It keeps derived state in memory (the route trie, the sessions waiting on each
- * inbox) and performs effects. It is called in log order, after the writes are readable and before the client gets its
- * response.
+ * The node-local side of a replicated service. It keeps derived state in memory (the subscription trie, the clients
+ * waiting on each session queue) and performs side effects. It is called in log order, after the writes are readable
+ * and before the client gets its response.
  */
 export interface RangeObserver<Effect> {
   /**

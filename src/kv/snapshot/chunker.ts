@@ -65,7 +65,10 @@ export class Packer {
   }
 }
 
-/** Reassembles pairs from chunks. A pair that lies within one chunk is returned as a view into it. */
+/**
+ * Reassembles a snapshot's key-value pairs from its chunks. A pair that lies within one chunk is returned as a view
+ * into it.
+ */
 export class Unpacker {
   readonly #limits: SnapshotLimits
   /** Which field of a key-value pair's header is being parsed. The two members below hold the varint read so far. */
@@ -74,7 +77,7 @@ export class Unpacker {
   #scale = 1
   #of: Pair['of'] = 'data'
   #keyBytes = 0
-  /** The buffer for a pair that spans several chunks. */
+  /** The buffer in which a snapshot's key-value pair is reassembled when it spans several chunks. */
   #body: Uint8Array | null = null
   #bodyAt = 0
 
@@ -88,8 +91,8 @@ export class Unpacker {
   }
 
   /**
-   * Parses a chunk and calls `take` for each complete pair. Returns an error message if it is malformed, and otherwise
-   * null.
+   * Parses a snapshot chunk and calls `take` for each complete key-value pair. Returns an error message if the chunk is
+   * malformed, and otherwise null.
    */
   push(bytes: Uint8Array, take: (pair: Pair) => void): string | null {
     for (let at = 0; at < bytes.length; ) {
@@ -119,7 +122,8 @@ export class Unpacker {
     this.#scale *= 128
     const { keyBytesMax, valueBytesMax } = this.#limits
     const max = this.#field === 1 ? keyBytesMax : valueBytesMax
-    if (this.#value > max || this.#scale > 2 ** 42) return `a key or a value is longer than ${max} bytes`
+    if (this.#value > max || this.#scale > 2 ** 42)
+      return `a key or a value in the snapshot is longer than ${max} bytes`
     if (byte >= 128) return null
     const value = this.#value
     this.#value = 0

@@ -6,7 +6,7 @@ export function refusal(reasonCode: number, message: string, connackVersion: Pro
   return { type: 'error', reasonCode, message, connackVersion }
 }
 
-/** Returns the reader's recorded failure as a decode error. */
+/** Converts the failure that a packet's byte reader has recorded into an MQTT decode error. */
 export function refusalOf(reader: ByteReader, connackVersion: ProtocolVersion | 0 = 0): DecodeError {
   return refusal(reader.failure, reader.message, connackVersion)
 }

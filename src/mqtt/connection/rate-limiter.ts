@@ -7,7 +7,7 @@ import type { ReadControl } from './read-control.ts'
 
 type RateSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 
-/** Minimum interval between two quota events for one connection. */
+/** Minimum interval in ms between two events that report an exceeded rate limit for one connection. */
 const REPORT_INTERVAL_MS = 60_000
 
 /**

@@ -14,7 +14,10 @@
  */
 import { BrokerError } from '../../base/errors.ts'
 
-/** The refused packet ids of one persistent session. Both calls resolve when the change is committed. */
+/**
+ * Stores the packet ids of one persistent session's refused publishes. Both methods resolve when the change is
+ * committed.
+ */
 export interface RefusalStore {
   add(packetId: number): Promise<unknown>
   remove(packetId: number): Promise<unknown>
@@ -24,14 +27,17 @@ interface Refusal {
   readonly packetId: number
   readonly topic: string
   readonly error: Error
-  /** The position of the refused publish in the order of the connection's publishes. */
+  /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
    * True while this refused publish makes new publishes on its topic fail too. That lasts until its negative
    * acknowledgement is sent. It is false for a publish that was itself refused only because of an earlier one.
    */
   blocksNew: boolean
-  /** True if this refusal may be stored in the persistent session, so that forgetting it takes a write. */
+  /**
+   * True if the packet id of this refused publish may have been stored in the persistent session, so that forgetting it
+   * requires a write.
+   */
   written: boolean
 }
 
@@ -40,7 +46,10 @@ export class RefusedPublishes {
   readonly #receiveMaximum: number
   /** All remembered refused publishes of the connection by packet id, oldest first. */
   readonly #all = new Map<number, Refusal>()
-  /** For each topic, the refused publishes that no later publish on that topic may overtake yet. */
+  /**
+   * For each topic, the client's refused publishes that it may still retransmit, and that later publishes on the topic
+   * must therefore not overtake.
+   */
   readonly #blocking = new Map<string, Set<Refusal>>()
   /**
    * Packet ids of publishes that earlier connections of the session refused, and that the client has not retransmitted
@@ -48,7 +57,8 @@ export class RefusedPublishes {
    */
   readonly #inherited = new Set<number>()
   /**
-   * Packet ids that an earlier connection refused and that the client has now retransmitted. They are refused again.
+   * Packet ids of publishes that were refused on an earlier connection and that the client has now retransmitted. They
+   * are refused again.
    */
   readonly #retransmitted = new Set<number>()
 
@@ -61,14 +71,14 @@ export class RefusedPublishes {
     this.#receiveMaximum = receiveMaximum
   }
 
-  /** Takes over the packet ids of refused publishes that earlier connections stored in a resumed session. */
+  /** Loads the packet ids of the publishes that were refused on earlier connections of a resumed session. */
   inherit(packetIds: readonly number[]): void {
     for (const packetId of packetIds) this.#inherited.add(packetId)
   }
 
   /**
-   * Called for each QoS 1 or 2 PUBLISH as it is read. Forgets the earlier refusals that no longer affect the order of
-   * messages.
+   * Called for each QoS 1 or 2 PUBLISH as it is read. Forgets the client's earlier refused publishes that no longer
+   * affect the order of messages.
    */
   read(packetId: number, topic: string, dup: boolean, position: number): void {
     this.#forgetReceived(packetId, dup, position)
@@ -77,8 +87,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Whether an earlier refused publish affects this one, so that {@link store} and {@link errorFor} must be called
-   * before it is routed.
+   * Whether the broker's refusal of an earlier publish from the client affects this publish. If so, {@link store} and
+   * {@link errorFor} must be called before it is routed.
    */
   affects(packetId: number, topic: string): boolean {
     return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
@@ -98,7 +108,8 @@ export class RefusedPublishes {
       await store.add(refusal.packetId)
       this.#unblock(refusal)
     })
-    // Repeat after the writes, because more publishes on the topic may have been refused in the meantime.
+    // Check again after the writes to the session, because more publishes on the topic may have been refused in the
+    // meantime.
     return Promise.all(writes).then(() => this.store(topic) ?? undefined, ignore)
   }
 
@@ -113,8 +124,8 @@ export class RefusedPublishes {
 
   failed(packetId: number, topic: string, position: number, error: Error): void {
     const written = this.#retransmitted.delete(packetId)
-    // Only a publish that failed for its own reason blocks new publishes on its topic. If those that failed merely
-    // because they were blocked did so too, a steady publisher would never succeed again.
+    // Only a publish that failed by itself blocks new publishes on its topic. If a blocked publish blocked others in
+    // turn, a client that publishes steadily would never succeed again.
     const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
     const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
     const earlier = this.#all.get(packetId)
@@ -167,8 +178,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Removes a refused packet id from the stored session. If the write fails, the session's next connection inherits the
-   * id and removes it.
+   * Removes the packet id of a refused publish from the stored session. If the write fails, the session's next
+   * connection inherits the id and removes it.
    */
   #remove(packetId: number): void {
     this.#store?.remove(packetId).catch(ignore)

@@ -231,7 +231,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
         return this.step({ type: packet.type, packet } as Input)
       default:
     }
-    // [MQTT-3.1.0-1]: the first packet must be CONNECT. The remaining packet types are sent only by servers.
+    // Any other packet is a protocol error: either it came before CONNECT [MQTT-3.1.0-1], or only servers send its
+    // type.
     this.step({
       type: 'end',
       reasonCode: REASON.PROTOCOL_ERROR,
@@ -265,7 +266,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
       else if (!this.#send(effect.packet) && session.state !== 'closed') {
-        return this.step({ type: 'unsendable', packet: effect.packet.type }) // The packet is too large for the client. The remaining effects depend on it and are skipped.
+        return this.step({ type: 'unsendable', packet: effect.packet.type }) // The packet exceeds the client's maximum packet size. The session's remaining effects assume that it was sent, so they are skipped.
       }
     }
   }
@@ -532,7 +533,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
       // The client disconnected while its session was being attached. Wait for the attachment, then detach.
       clients?.abandon(this)
       const outcome = await this.#attaching
-      clients?.release(this) // This connection was never accepted, so the client's next CONNECT need not wait for it.
+      clients?.release(this) // This connection's CONNECT was never accepted, so the client's next connection need not wait for it to close.
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
     // Wait for the publishes already read from this connection to succeed or fail, before another connection may use
@@ -560,7 +561,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
         sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
       })
     } catch (error) {
-      if (error instanceof BrokerError && error.code === 'CONFLICT') return // Another connection owns the session by now.
+      if (error instanceof BrokerError && error.code === 'CONFLICT') return // Another connection has taken over the session, so there is nothing to mark offline.
       log.warn(
         { err: error, tenant: owner.tenant, inbox: owner.inbox },
         'Cannot mark a persistent session as offline after its client disconnected',

@@ -40,7 +40,7 @@ export interface Transport {
   setNoDelay(on: boolean): void
 }
 
-/** Where a connection comes from. */
+/** The network origin of a client connection. */
 export interface ConnectionInfo {
   readonly listener: string
   readonly type: ListenerType
@@ -56,8 +56,8 @@ export interface ConnectionInfo {
   /** The client's certificate, verified against `tls.ca`, or null if there is none. */
   readonly certificate: CertificateInfo | null
   /**
-   * The tenant taken from the certificate by `tls.tenantFromCert`. Empty if the field is missing, and null if the
-   * option does not apply.
+   * The tenant name taken from the client certificate's field that `tls.tenantFromCert` selects. Empty if the field is
+   * missing, and null if the option does not apply.
    */
   readonly certificateTenant: string | null
   /** Monotonic time at which the socket was accepted. The CONNECT timeout starts here. */
@@ -97,7 +97,9 @@ export interface ListenerOptions {
   trustedProxies?: readonly string[]
 }
 
-/** Paths of PEM files. Changed files are reloaded without a restart. */
+/**
+ * Paths of the PEM files with a listener's TLS certificate, key and CA. Changed files are reloaded without a restart.
+ */
 export interface TlsOptions {
   cert: string | null
   key: string | null
@@ -127,7 +129,7 @@ export interface Listener {
   /** The TCP port that the listener is bound to, or 0 for a unix socket. */
   readonly port: number
   readonly counters: Readonly<ListenerCounters>
-  /** Expiry and reload metrics; null without TLS. */
+  /** Metrics on the expiry and reloads of the listener's certificates; null without TLS. */
   readonly certificates: MetricSource | null
   /** Reloads the certificates. If they are unusable, it rejects and the previous ones stay in use. */
   reloadCertificates(): Promise<void>
@@ -139,11 +141,11 @@ export interface Listener {
 
 /** A listener's metrics, kept as plain fields and read at scrape time. */
 export interface ListenerCounters extends CertificateCounters {
-  /** Sockets accepted within the limits. */
+  /** Number of sockets that the listener accepted without exceeding a connection limit. */
   accepted: number
-  /** Sockets open now, handshakes included. */
+  /** Number of sockets that the listener has open, including those still in a handshake. */
   open: number
-  /** Handshakes in progress or waiting to start. */
+  /** Number of connections whose PROXY, TLS or WebSocket handshake is in progress or waiting to start. */
   handshaking: number
   refusedRate: number
   refusedConnections: number
@@ -154,7 +156,7 @@ export interface ListenerCounters extends CertificateCounters {
   /** HTTP requests that were not a WebSocket upgrade, or had the wrong path, origin or subprotocol. */
   httpRefused: number
   handshakeTimeouts: number
-  /** Handshakes during which the client disconnected. */
+  /** Number of handshakes during which the client disconnected. */
   handshakeAborted: number
 }
 

@@ -13,9 +13,9 @@ export interface Origin {
   certificate: CertificateInfo | null
 }
 
-/** Receives the result of a handshake. */
+/** Receives the result of a new connection's PROXY, TLS and WebSocket handshakes. */
 export interface Outcome {
-  /** The handshake succeeded. The transport's handlers must be set within this call. */
+  /** Called when a connection's handshakes have succeeded. The transport's handlers must be set within this call. */
   opened(transport: Transport, origin: Origin): void
   /**
    * The handshake failed and its socket is closed. `reason` is for the log; it is null for a TCP health check and at

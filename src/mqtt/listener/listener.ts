@@ -56,13 +56,13 @@ export interface ListenerContext extends StageContext {
    * Maximum new connections per second on each listener, with one second of burst. Further ones are closed immediately.
    */
   connectionRatePerSecond: number
-  /** Takes over TLS clients during a connection burst. By default, this thread serves all of them. */
+  /** Moves new TLS clients to child processes when many connect at once. By default, this thread serves all of them. */
   offload?: Pick<Offload, 'take'> | null
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
   /** Schedules the handling of an accepted socket. Default: immediately. */
   pace?: (accept: () => void) => void
-  /** False avoids all use of Node's internals (`node-internals.ts`). Default true. */
+  /** Whether the listener may use undocumented Node.js internals (`node-internals.ts`). Default true. */
   bareHandles?: boolean
 }
 
@@ -208,7 +208,9 @@ export class OpenListener implements Listener {
     else this.#begin(origin, transport.toSocket(), transport)
   }
 
-  /** During a connection burst, hands the socket to a child process that terminates TLS. Returns true if it did. */
+  /**
+   * When many clients connect at once, hands the socket to a child process that terminates TLS. Returns true if it did.
+   */
   #offloads(handle: Handle): boolean {
     const port = this.#tls
     const { offload } = this.#context

@@ -39,7 +39,7 @@ export class Counters implements MetricSource {
       sink.counter('flockmq_mqtt_connections_refused_total', 'CONNECTs that were refused or failed', value, { reason })
     }
     for (const [reason, value] of this.#disconnected) {
-      sink.counter('flockmq_mqtt_disconnects_total', 'Disconnects of accepted connections', value, { reason })
+      sink.counter('flockmq_mqtt_disconnects_total', 'Client disconnects after an accepted CONNECT', value, { reason })
     }
     for (let qos = 0; qos < 3; qos++) {
       const labels = { qos: String(qos) }

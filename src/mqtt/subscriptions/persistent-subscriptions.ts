@@ -36,8 +36,9 @@ const LOST_SESSION_REASONS = {
 export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes'>
 
 /**
- * The subscriptions of a persistent session. Each is stored in the session's inbox and has its own route. This class
- * also owns the feeds that deliver the session's queue and its shared groups' queues to the client.
+ * The subscriptions of a persistent session. Each is saved in the session store and added to the routing table. This
+ * class also owns the feeds, which deliver messages from the session's queue and its shared subscriptions' queues to
+ * the client.
  */
 export class PersistentSubscriptions implements Subscriptions {
   readonly #client: Client
@@ -52,7 +53,7 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   #claimedBytes = 0
   readonly #groups = new Map<string, Feed>()
-  /** Pending changes to the stored subscriptions or their routes. */
+  /** The pending changes to the session's subscriptions, in the session store or in the routing table. */
   readonly #changes = new Set<Promise<unknown>>()
   readonly #feed: Feed
 
@@ -185,8 +186,9 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Start reading the shared subscription's queue even if its route may be missing. The resumed connection cannot
-    // allocate packet ids until each such queue has reported which ids its unacknowledged messages still use.
+    // Start reading the shared subscription's queue even if the subscription may be missing from the routing table. The
+    // resumed connection cannot allocate packet ids until each such queue has reported which ids its unacknowledged
+    // messages still use.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -201,8 +203,8 @@ export class PersistentSubscriptions implements Subscriptions {
         else retained.add(filter, options)
         retained?.settled()
       },
-      // If the route cannot be restored, disconnect the client, because it may already have a SUBACK for this filter.
-      // Its next connection retries.
+      // If a resumed subscription cannot be put back in the routing table, disconnect the client, because it may
+      // already have a SUBACK for the filter. Its next connection retries.
       (error: unknown) => this.#resumeFailed(error),
     )
   }
@@ -219,8 +221,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // Clear the stored subscription's pending mark, now that its route exists. If retained messages must be sent for
-      // it, `RetainedStream` clears the mark after sending them.
+      // Clear the stored subscription's pending mark, now that it is in the routing table. If retained messages must be
+      // sent for it, `RetainedStream` clears the mark after sending them.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -236,8 +238,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Throws if the stored session has ended. The cleanup of an ended session may have run before the new route was
-   * added, which would leave that route behind.
+   * Throws if the stored session has ended. The cleanup of an ended session may have run before the new subscription
+   * was added to the routing table, which would leave it behind there.
    */
   async #assertSessionExists(): Promise<void> {
     const { inbox, incarnation } = this.#owner
@@ -286,7 +288,8 @@ export class PersistentSubscriptions implements Subscriptions {
     const options = {
       packetIds: this.#sender.outbound.groupIds,
       ...this.#feedOptions(),
-      // Unordered groups need no acknowledgement timeout, because any member can take the next message.
+      // Only ordered shared subscriptions need an acknowledgement timeout. In an unordered one, any member can take the
+      // next message.
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
       },
@@ -340,14 +343,20 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#sender.outbound.deliverEntries(feed, allowed)
   }
 
-  /** Closes the connection because a resumed subscription has no route. Staying connected would silently miss messages. */
+  /**
+   * Closes the connection because a resumed subscription is missing from the routing table. A client that stayed
+   * connected would silently miss messages.
+   */
   #resumeFailed(error: unknown): void {
     const { tenant } = this.#client
     this.#services.log.warn(
       { err: error, tenant },
       'Cannot restore a subscription of a resumed session: closing the connection',
     )
-    void this.#client.disconnect(REASON.SERVER_UNAVAILABLE, 'A subscription could not be resumed')
+    void this.#client.disconnect(
+      REASON.SERVER_UNAVAILABLE,
+      'Cannot restore a subscription of the resumed session; reconnect to retry',
+    )
   }
 }
 

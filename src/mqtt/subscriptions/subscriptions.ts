@@ -23,7 +23,7 @@ export interface Subscriptions {
   unsubscribe(filters: readonly string[]): Promise<boolean[]>
   /** Called when the tenant's settings have changed. */
   settingsChanged?(): void
-  /** Stops delivering the subscriptions' messages. Called when the client's connection closes. */
+  /** Stops delivering messages for the session's subscriptions. Called when the client's connection closes. */
   close(): void
   /**
    * Resolves when no change to the session's subscriptions is in progress. A closing connection waits for this, because

@@ -130,7 +130,7 @@ function readFormat(path: string): NodeId | null {
   try {
     content = JSON.parse(text)
   } catch {
-    // Invalid JSON is reported below, like any other unexpected content.
+    // A file with invalid JSON is reported below as damaged, like any other unexpected content.
   }
   if (typeof content?.format === 'number' && content.format > FORMAT) {
     throw new BrokerError(

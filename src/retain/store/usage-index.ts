@@ -20,7 +20,7 @@ export interface Usage {
   bytes: number
 }
 
-/** The usage counters after a log entry, emitted as an effect for metrics. */
+/** A range's retained message counts and sizes after a log entry was applied, emitted for metrics. */
 export interface UsageUpdate {
   /** The retained message count and size, summed over all tenants. */
   total: Usage
@@ -28,27 +28,36 @@ export interface UsageUpdate {
    * The new retained message count and size of each tenant whose usage changed. `tenant` is the tenant's key prefix.
    */
   tenants: readonly (Usage & { tenant: Uint8Array })[]
-  /** True if the usage index was cleared. Tenants that are missing from `tenants` then have a usage of zero. */
+  /**
+   * True if the range's retained message counters were cleared. Tenants that are missing from `tenants` then have a
+   * usage of zero.
+   */
   wasReset: boolean
 }
 
 interface Head {
-  /** The end key of the range that this index was built for, or null if unbounded. */
+  /** The end key that the range had when its index of retained message usage was built, or null if unbounded. */
   end: Uint8Array | null
-  /** The progress of an index rebuild: only topics before this key are indexed. Null if the index is complete. */
+  /**
+   * The progress of rebuilding the index of retained messages: only topics before this key are indexed. Null if the
+   * index is complete.
+   */
   position: Uint8Array | null
   /** The retained message count and size, summed over all tenants. */
   total: Usage
 }
 
 interface TenantUsage extends Usage {
-  /** The key prefix that identifies the tenant. */
+  /** The prefix that all retained message keys of the tenant share. */
   tenant: Uint8Array
   changed: boolean
 }
 
 const FORMAT = 1
-/** Limits of one step of an index rebuild: the number of topics scanned, and the bytes of keys written. */
+/**
+ * Limits of one step in rebuilding the index of retained messages: the number of topics scanned, and the bytes of keys
+ * written.
+ */
 const REBUILD_SLOTS_MAX = 1_000
 const REBUILD_BYTES_MAX = 1024 * 1024
 
@@ -62,24 +71,25 @@ const REBUILD_BYTES_MAX = 1024 * 1024
  */
 export class UsageIndex {
   /**
-   * The prefix under which the usage index's keys are stored, or null if the range's key span is too narrow to hold
-   * them.
+   * The key prefix under which the range stores its retained message counters and expiry index, or null if the range's
+   * key span is too narrow to hold them.
    */
   readonly start: Buffer | null
   readonly #reader: Reader
   readonly #boundary: Bounds
   #head: Head
   /**
-   * True if the range has data but no index for its current boundaries. The first rebuild step clears any old index.
+   * True if the range has retained messages but no index of them for its current key boundaries. The first step of the
+   * rebuild clears any old index.
    */
   #isOutdated: boolean
   /**
-   * True if this log entry has deleted the usage index. The storage reader still shows the old index until the entry is
-   * written.
+   * True if the current log entry has deleted the range's index of retained messages. The storage reader still shows
+   * the old index until the entry is written.
    */
   #cleared = false
   #changed = false
-  /** True if the range had no valid index before this log entry. */
+  /** True if the range had no valid index of its retained messages before the current log entry. */
   readonly #isNew: boolean
   readonly #usages = new Map<string, TenantUsage>()
   #last: TenantUsage | null = null
@@ -96,8 +106,8 @@ export class UsageIndex {
   }
 
   /**
-   * Whether the usage counters already include the topic at `key`, so that quotas apply to it. During a rebuild, they
-   * may not.
+   * Whether the tenant's retained message counters already include the topic at `key`, so that quotas apply to it.
+   * While the counters are being rebuilt, they may not.
    */
   knows(key: Uint8Array): boolean {
     if (this.start === null || this.#isOutdated) return false
@@ -111,8 +121,8 @@ export class UsageIndex {
   }
 
   /**
-   * Updates the usage counters when a topic's stored record changes (undefined means absent). Updates of the expiry
-   * index are appended to `writes`.
+   * Updates the retained message count and size when a topic's stored record changes (undefined means absent). Updates
+   * of the expiry index are appended to `writes`.
    */
   change(key: Uint8Array, from: Uint8Array | undefined, to: Uint8Array | undefined, writes: Write[]): void {
     if (this.start === null) return
@@ -131,8 +141,9 @@ export class UsageIndex {
   }
 
   /**
-   * Runs one step of rebuilding the usage index: counts and indexes the next topics, and deletes indexes left behind by
-   * former ranges. @param reader must see this log entry's writes so far
+   * Runs one step of rebuilding the range's retained message counters and expiry index: counts and indexes the next
+   * topics, and deletes indexes left behind by former ranges.
+   * @param reader must see this log entry's writes so far
    */
   rebuild(reader: Reader, writes: Write[]): void {
     if (this.start === null) return
@@ -170,8 +181,8 @@ export class UsageIndex {
   }
 
   /**
-   * Appends the usage counters that this log entry changed to `writes`. Returns their new values, or null if nothing
-   * changed.
+   * Appends to `writes` the retained message counters that the current log entry changed. Returns their new values, or
+   * null if nothing changed.
    */
   finish(writes: Write[]): UsageUpdate | null {
     if (this.start === null) return null
@@ -198,8 +209,8 @@ export class UsageIndex {
   }
 
   /**
-   * Deletes the keys of an obsolete usage index. One is left behind by a range merge, or by a split whose split key
-   * lies among the index's keys.
+   * Deletes the keys of an obsolete index of retained messages. One is left behind when two ranges merge, or when a
+   * range splits at a key that lies among the index's keys.
    */
   #removeIndex(key: Uint8Array, behind: Buffer): Write {
     return { type: 'deleteRange', start: key.slice(), end: earlierEnd(behind, this.#boundary.end)! }
@@ -222,7 +233,8 @@ export class UsageIndex {
   }
 
   #usageOf(key: Uint8Array): TenantUsage {
-    // Fast path: consecutive messages usually belong to the same tenant.
+    // Fast path: reuse the previous tenant's counters, because consecutive retained messages usually belong to the same
+    // tenant.
     if (this.#last !== null && startsWith(key, this.#last.tenant)) return this.#last
     const tenant = key.slice(0, tenantLength(key))
     const name = Buffer.from(tenant).toString('latin1')
@@ -238,7 +250,10 @@ export class UsageIndex {
   }
 }
 
-/** Returns the header record of the range's usage index, or null if no index was built for these key boundaries. */
+/**
+ * Returns the header record of the range's index of retained messages, or null if no index was built for these key
+ * boundaries.
+ */
 export function readHead(reader: Reader, boundary: Bounds): Head | null {
   const start = usageIndexStart(boundary)
   const stored = start === null ? undefined : reader.get(headKey(start))
@@ -250,7 +265,8 @@ export function readHead(reader: Reader, boundary: Bounds): Head | null {
 }
 
 /**
- * Whether the usage index must be rebuilt, because the range holds retained messages that the index has not counted.
+ * Whether the index of per-tenant retained message counts must be rebuilt, because the range holds messages that it has
+ * not counted.
  */
 export function needsRebuild(reader: Reader, boundary: Bounds): boolean {
   if (usageIndexStart(boundary) === null) return false
@@ -258,7 +274,10 @@ export function needsRebuild(reader: Reader, boundary: Bounds): boolean {
   return head === null ? !isEmpty(reader) : head.position !== null
 }
 
-/** @param tenant the tenant's key prefix, including its terminator */
+/**
+ * Reads one tenant's retained message count and size in a range.
+ * @param tenant the tenant's key prefix, including its terminator
+ */
 export function readUsage(reader: Reader, boundary: Bounds, tenant: Uint8Array): Usage {
   const start = usageIndexStart(boundary)
   const known = start !== null && readHead(reader, boundary) !== null
@@ -266,7 +285,10 @@ export function readUsage(reader: Reader, boundary: Bounds, tenant: Uint8Array):
   return stored === undefined ? { topics: 0, bytes: 0 } : decodeUsage(stored)
 }
 
-/** Reads the counters of all tenants, with one cursor step each. Returns null if the range has no valid usage index. */
+/**
+ * Reads every tenant's retained message count and size, with one cursor step per tenant. Returns null if the range has
+ * no valid index of these counters.
+ */
 export function readAllUsage(reader: Reader, boundary: Bounds): UsageUpdate | null {
   const head = readHead(reader, boundary)
   if (head === null) return null
@@ -322,7 +344,7 @@ export function encodeHead({ end, position, total }: Head): Uint8Array {
 export function decodeHead(value: Uint8Array): Head {
   const reader = createEntryReader(value)
   const format = reader.u8()
-  if (format !== FORMAT) throw damaged(`the usage index has unknown format ${format}`)
+  if (format !== FORMAT) throw damaged(`the index of retained message counts has unknown format ${format}`)
   const flags = reader.u8()
   const total = { topics: reader.varint(), bytes: reader.varint() }
   const end = (flags & 1) === 0 ? null : reader.bytes().slice()

@@ -8,7 +8,9 @@ import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
 import { bytesMethod } from './connect.ts'
 import type { ProtoFile } from './descriptors.ts'
 
-/** Maximum number of responses that one call may leave unread. */
+/**
+ * Maximum number of responses that the client of one gRPC reflection call may leave unread. Above it, the call fails.
+ */
 const UNREAD_RESPONSES_MAX = 64
 
 /** Field numbers of the oneof in ServerReflectionRequest. */
@@ -33,14 +35,21 @@ export function reflectionMethods(callsMax = 64): UntypedServiceImplementation {
   return {
     ServerReflectionInfo: (call: ServerDuplexStream<Buffer, Buffer>) => {
       if (calls >= callsMax) {
-        call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many concurrent reflection calls' })
+        call.emit('error', {
+          code: status.RESOURCE_EXHAUSTED,
+          details: 'Too many concurrent gRPC reflection calls: retry later',
+        })
         return
       }
       calls++
       call.on('close', () => calls--)
       import('./descriptors.ts').then(
         ({ PROTO_FILES }) => serveReflection(call, PROTO_FILES),
-        () => call.emit('error', { code: status.UNAVAILABLE, details: 'Cannot read the files in proto/' }),
+        () =>
+          call.emit('error', {
+            code: status.UNAVAILABLE,
+            details: 'Cannot serve gRPC reflection: the .proto files in proto/ are unreadable',
+          }),
       )
     },
   }
@@ -50,7 +59,11 @@ function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readon
   call.on('data', (request: Buffer) => {
     if (call.writableEnded) return
     if (call.writableLength < UNREAD_RESPONSES_MAX) call.write(reflect(request, files))
-    else call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many unread responses' })
+    else
+      call.emit('error', {
+        code: status.RESOURCE_EXHAUSTED,
+        details: 'Too many unread gRPC reflection responses: read them before sending more requests',
+      })
   })
   call.on('end', () => call.end())
 }

@@ -35,7 +35,7 @@ export class IncomingLinks {
     this.#wake = new DeadlineTimer(context.clock, () => this.#step({ type: 'tick' }))
   }
 
-  /** Number of authenticated connections. */
+  /** Number of authenticated RPC connections from other nodes. */
   get open(): number {
     return this.#machine.openConnections
   }
@@ -104,7 +104,7 @@ export class IncomingLinks {
     this.#wake.at(this.#machine.wakeAtMs)
   }
 
-  /** Resumes paused streams, because an acknowledgement may have freed buffer space. */
+  /** Resumes paused streaming RPC calls, because an acknowledgement may have freed buffer space. */
   #drained(): void {
     for (const serverCalls of this.#streaming) {
       if (serverCalls.streams === 0) this.#streaming.delete(serverCalls)

@@ -77,13 +77,18 @@ function collectMeters(sink: MetricSink, meters: LinkMetrics, labels: { kind: Li
   count('refusals', 'RPC handshakes that were refused.', meters.refusals)
   count(
     'sessions_lost',
-    'RPC link sessions discarded because the peer restarted, lost the session or was removed.',
+    'RPC sessions with other nodes that were discarded because the peer restarted, lost its session state or was removed.',
     meters.sessionsLost,
   )
-  const discarded = 'RPC messages discarded with a lost session or rejected by a full buffer, by reason.'
+  const discarded =
+    'RPC messages discarded because the peer node lost its link session or the send buffer was full, by reason.'
   count('messages_dropped', discarded, meters.messagesDiscarded, { reason: 'session-lost' })
   count('messages_dropped', discarded, meters.messagesRefused, { reason: 'buffer-full' })
-  count('bytes_discarded', 'Bytes of RPC frame bodies discarded with a lost session.', meters.bytesDiscarded)
+  count(
+    'bytes_discarded',
+    'Bytes of RPC frame bodies discarded because the link session with the peer node was lost.',
+    meters.bytesDiscarded,
+  )
   sink.histogram('flockmq_rpc_batch_messages', 'Number of messages per RPC frame.', meters.batchMessages, labels)
   const queued = 'Time from queuing the first message of an RPC frame until the frame was sent.'
   sink.histogram('flockmq_rpc_queue_seconds', queued, meters.queueSeconds, labels)

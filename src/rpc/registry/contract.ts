@@ -14,13 +14,13 @@ export interface ServiceInstance {
   address: string
   /** The FlockMQ version that the node runs. */
   version: string
-  /** The tags by which traffic rules select the instance. */
+  /** The service instance's tags. Traffic rules assign tenants to the instances that have a given tag. */
   tags: readonly string[]
   /** The MQTT Server Reference for redirecting clients to this instance, or null if it has none. */
   reference: string | null
-  /** The instance's relative share of the work. With 0, it is never chosen automatically. */
+  /** The service instance's weight in load balancing. With 0, it is never chosen automatically. */
   weight: number
-  /** True if the instance is finishing its current work and accepts no more. */
+  /** True if the service instance is finishing its current work and accepts no more. */
   draining: boolean
   /** Self-reported load, from 0 (idle) to 1 (full). */
   load: number

@@ -1,19 +1,28 @@
 import type { ServiceInstance, ServiceRegistry } from './contract.ts'
 import { rendezvous } from './rendezvous.ts'
 
-/** Tenants whose name begins with `prefix` are served by instances with `tag`. */
+/** A traffic rule: tenants whose name begins with `prefix` are served by the service instances that have `tag`. */
 export interface TrafficRule {
-  /** The longest matching prefix wins. {@link EVERY_TENANT} applies to tenants that match no other rule. */
+  /**
+   * A rule applies to a tenant by name prefix, and the longest matching prefix wins. {@link EVERY_TENANT} applies to
+   * tenants that match no other rule.
+   */
   prefix: string
   tag: string
-  /** What to do if a client cannot be redirected to a tagged instance: serve it on any instance, or refuse it. */
+  /**
+   * What to do if a client cannot be redirected to a service instance with the tag that its tenant's rule requires:
+   * serve it on any instance, or refuse it.
+   */
   otherwise: 'any' | 'none'
 }
 
-/** The prefix of the default rule. No tenant name can contain it. */
+/**
+ * The placeholder prefix of the default traffic rule, which applies to tenants that match no other rule. No tenant name
+ * can contain it.
+ */
 export const EVERY_TENANT = '*'
 
-/** Applies traffic rules to choose the instances of one service that serve a tenant. */
+/** Chooses which instances of a service serve a tenant, by rules that map tenant name prefixes to instance tags. */
 export class ServiceDirectory {
   readonly #registry: ServiceRegistry
   readonly #service: string
@@ -24,7 +33,7 @@ export class ServiceDirectory {
     this.#service = service
   }
 
-  /** Adds a rule, replacing any with the same prefix. */
+  /** Adds a traffic rule, replacing any rule with the same tenant name prefix. */
   set(rule: TrafficRule): void {
     this.#rules.set(rule.prefix, rule)
   }
@@ -33,12 +42,12 @@ export class ServiceDirectory {
     this.#rules.delete(prefix)
   }
 
-  /** All rules, sorted by prefix. */
+  /** All rules that assign tenants to tagged service instances, sorted by tenant name prefix. */
   get rules(): TrafficRule[] {
     return [...this.#rules.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1))
   }
 
-  /** Returns the tenant's rule, or null if any instance may serve it. */
+  /** Returns the rule that restricts the tenant to tagged service instances, or null if any instance may serve it. */
   ruleFor(tenant: string): TrafficRule | null {
     if (this.#rules.size === 0) return null
     for (let length = tenant.length; length > 0; length--) {
@@ -48,7 +57,7 @@ export class ServiceDirectory {
     return this.#rules.get(EVERY_TENANT) ?? null
   }
 
-  /** Returns the instances with this tag that accept new work. */
+  /** Returns the service instances that have this tag and accept new work. */
   tagged(tag: string): ServiceInstance[] {
     const instances = this.#registry.instances(this.#service)
     return instances.filter(({ tags, draining, weight }) => !draining && weight > 0 && tags.includes(tag))

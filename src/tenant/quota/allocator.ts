@@ -13,9 +13,9 @@ export interface QuotaAllocatorOptions {
    * requests since the previous check.
    */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
-  /** Requests that the tenant's usage be sent to the other nodes now, ahead of the next periodic report. */
+  /** Requests that the tenant's quota usage be sent to the other nodes now, ahead of the next periodic report. */
   reportNow(tenant: TenantId): void
-  /** Returns the tenant's usage in the ranges that this node leads. Absent if the node has no ranges. */
+  /** Returns the tenant's quota usage in the ranges that this node leads. Absent if the node has no ranges. */
   storedOf?(tenant: TenantId): StoredUsage
 }
 
@@ -28,14 +28,14 @@ type ResourceUsage = { [resource in Resource]?: number }
 /** The quota usage and demand that a node reports to the other nodes, by tenant. */
 export type Report = { readonly [tenant: string]: Readonly<ResourceUsage> }
 
-/** The interval at which token buckets are refilled. */
+/** The interval in ms at which the token buckets of tenant rate limits are refilled. */
 export const TICK_MS = 50
 /**
  * The shorter interval at which token buckets are refilled while clients wait for quota. Smaller refills release
  * smaller bursts, which delay other tenants less.
  */
 export const WAITING_REFILL_MS = 10
-/** The interval at which each node's share of a tenant's quotas is recomputed. */
+/** The interval in ms at which the part of a tenant's cluster-wide quotas that each node may use is recomputed. */
 const REALLOCATE_MS = 250
 /**
  * Interval in ms at which the quota allocator visits every tenant and applies changed limits. The throttle plugin is
@@ -44,8 +44,8 @@ const REALLOCATE_MS = 250
 const SCAN_MS = 1_000
 const THROTTLE_POLL_MS = 100
 /**
- * Number of tenants whose quotas are checked per tick, which takes about 0.1 ms. More are checked if that is needed to
- * cover all tenants within {@link SCAN_MS}.
+ * Number of tenants whose quotas are checked per timer tick; checking them takes about 0.1 ms. More are checked if that
+ * is needed to cover all tenants within {@link SCAN_MS}.
  */
 const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
@@ -175,13 +175,19 @@ export class QuotaAllocator {
     return this.#waiting.size > 0
   }
 
-  /** Refills the buckets of tenants with waiting clients, for the time elapsed since the last refill. */
+  /**
+   * Refills the rate limit token buckets of tenants whose clients are waiting, for the time elapsed since the last
+   * refill.
+   */
   refillWaiting(nowMs: number): void {
     for (const use of this.#waiting) use.fill(nowMs - this.#refilledAtMs, nowMs)
     this.#refilledAtMs = nowMs
   }
 
-  /** Returns this node's usage and demand, omitting amounts that are negligible compared with the limit. */
+  /**
+   * Returns this node's usage of and demand for each tenant's quotas, omitting amounts that are negligible compared
+   * with the limit.
+   */
   report(): Report {
     const report: Record<string, ResourceUsage> = {}
     for (const use of this.#uses.values()) {
@@ -224,8 +230,8 @@ export class QuotaAllocator {
       const lines = reports.map((report) => report[use.tenant])
       for (const name of use.limitedRates) {
         const rate = use.rates[name]
-        // Compute the shares from the demand that this node last reported, not its current demand, so that all nodes
-        // use the same input.
+        // Compute this node's part of each quota from the demand that it last reported, not from its current demand, so
+        // that all nodes use the same input.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
         rate.estimateDemand(elapsedMs, rate.limit / this.#nodes)
@@ -276,8 +282,8 @@ export class QuotaAllocator {
   }
 
   /**
-   * Drops the stale usage reports of nodes that only store data. The allocator is not notified when such a node fails,
-   * and the new leaders of its ranges report the same usage again.
+   * Drops the stale quota usage reports of nodes that only store data. Nothing else removes them when such a node
+   * fails, and the new leaders of its ranges report the same usage again.
    */
   #dropStaleReports(nowMs: number): void {
     for (const [node, { atMs }] of this.#reports) {
@@ -300,7 +306,10 @@ export class QuotaAllocator {
     }
   }
 
-  /** Returns a function that caches the throttle plugin's decision briefly, so that it is never called per message. */
+  /**
+   * Returns a function that asks the throttle plugin whether a tenant may use a resource. It caches the answer briefly,
+   * so that the plugin is never called per message.
+   */
   #cachedThrottle(tenant: TenantId, resource: Resource): () => boolean {
     const { allows } = this.#options
     if (allows === null) return always

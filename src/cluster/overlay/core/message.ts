@@ -43,14 +43,17 @@ export interface Delta {
   type: 'delta'
   host: NodeId
   generation: number
-  /** The delta starts after this version, which the receiver must already have. 0 means from the beginning. */
+  /**
+   * This batch of a node's gossiped changes starts after this version, which the receiver must already have. 0 means
+   * from the beginning.
+   */
   from: number
   /**
-   * The delta contains all of the node's changes up to this version. It is lower than `last` if not all changes fitted
-   * into the message.
+   * The batch contains all of the node's gossiped changes up to this version. It is lower than `last` if not all
+   * changes fitted into the message.
    */
   to: number
-  /** The latest version that the sender has. */
+  /** The latest version of the node's gossiped entries that the sender has. */
   last: number
   /** The node that owns the entries has purged the tombstones of its deleted entries up to this version. */
   purgedVersion: number

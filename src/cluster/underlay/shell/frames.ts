@@ -1,6 +1,6 @@
 /** TCP framing: a big-endian u32 length, followed by that many bytes. */
 
-/** Size of the length prefix. */
+/** Size in bytes of the length prefix of a TCP frame. */
 const LENGTH_BYTES = 4
 
 export function frameOf(bytes: Uint8Array): Buffer {

@@ -55,8 +55,8 @@ export class Keyring {
   }
 
   /**
-   * Derives the keys with scrypt, which deliberately takes about 50 ms per secret to slow down guessing. Keys in
-   * `before` are reused.
+   * Derives the gossip encryption keys from the cluster secrets with scrypt, which deliberately takes about 50 ms per
+   * secret to slow down guessing. Keys already derived in `before` are reused.
    */
   static async derive(secrets: readonly string[], before?: Keyring): Promise<Keyring> {
     const known = before === undefined ? new Map<string, KeyObject>() : before.#bySecret
@@ -110,7 +110,10 @@ function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, kind: Pa
   return opened
 }
 
-/** The salt is a constant, because the secret is all that nodes share before they can communicate. */
+/**
+ * The salt for deriving gossip keys is a constant, because the cluster secret is all that nodes share before they can
+ * communicate.
+ */
 function deriveKey(secret: string): Promise<KeyObject> {
   return new Promise((resolve, reject) => {
     scrypt(secret.normalize('NFC'), 'flockmq cluster.secret', 32, { N: 16_384, r: 8, p: 1 }, (error, master) => {

@@ -26,13 +26,19 @@ interface Link {
   chunk: Uint8Array
 }
 
-/** A key within one tree node. `child` is the node that holds the rest of a long key, or null for a complete key. */
+/**
+ * A key within one node of the tree that stores long keys in chunks. `child` is the node that holds the rest of a long
+ * key, or null for a complete key.
+ */
 interface NodeKey {
   key: Uint8Array
   child: number | null
 }
 
-/** An open LMDB iterator over one node of the key tree. `prefix` holds the leading key bytes that led to that node. */
+/**
+ * An open LMDB iterator over one node of the tree that stores long keys in chunks. `prefix` holds the leading key bytes
+ * that led to that node.
+ */
 interface Frame {
   rows: Iterator<Buffer | { key: Buffer; value: Buffer }>
   node: number
@@ -111,7 +117,7 @@ export class Tree {
     return bytes === undefined ? null : decodeNode(bytes)
   }
 
-  /** Descends the key tree one chunk of `key` at a time, as far as child nodes exist. */
+  /** Descends the tree that stores long keys in chunks, one chunk of `key` at a time, as far as child nodes exist. */
   #follow(key: Uint8Array, transaction: ReadTransaction): { node: number; rest: Uint8Array; steps: Link[] } {
     let node = ROOT
     let rest = key
@@ -136,7 +142,10 @@ export class Tree {
     return child === null ? whole : this.#lastOf(child, whole, transaction)
   }
 
-  /** Returns the last key of one tree node that sorts before the LMDB key `from.start`. */
+  /**
+   * Returns the last key that sorts before the LMDB key `from.start`, within one node of the tree that stores long keys
+   * in chunks.
+   */
   #backward(node: number, from: RangeOptions, transaction: ReadTransaction): NodeKey | null {
     const first = lmdbKeyOf(node, NOTHING)
     const options = { reverse: true, limit: 1, ...from, ...optionsOf(transaction) }

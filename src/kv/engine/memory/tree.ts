@@ -117,7 +117,8 @@ export class Tree {
     }
     this.#bytes += leaf.size() - sizeBefore
     if (!leaf.overfull) return null
-    // After an append, split off only the last entry, so that ascending keys leave completely full leaves.
+    // If the new key is the leaf's last, split off only that entry, so that ascending keys leave completely full
+    // leaves.
     const at = found === leaf.count - 1 ? found : leaf.count >>> 1
     const right = Leaf.empty(this.#generation, 64)
     right.take(leaf, at, leaf.count)

@@ -132,7 +132,12 @@ export function collectStore(
     sink.gauge('flockmq_store_disk_free_bytes', 'Free bytes on the disk that holds the data directory', freeBytes)
   }
   for (const [outcome, count] of Object.entries(snapshots)) {
-    sink.counter('flockmq_store_snapshots_total', 'Range snapshots sent, installed or failed', count, { outcome })
+    sink.counter(
+      'flockmq_store_snapshots_total',
+      'Raft snapshots of ranges that were sent, installed or failed',
+      count,
+      { outcome },
+    )
   }
   for (const range of ranges) collectRange(sink, range)
 }

@@ -120,7 +120,7 @@ function expectFormat(format: number): void {
   throw new BrokerError('STORAGE_FAILED', `Cannot read the Raft log: unsupported format ${format}`)
 }
 
-/** Maps a replica id to its store. */
+/** Maps the id of each replica of a range to the id of the store that holds it. */
 export interface Place {
   replica: number
   store: string
@@ -191,10 +191,13 @@ export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
   return { replica, absorption }
 }
 
-/** The `meta` record of an uninitialized replica, which is waiting for a snapshot. */
+/** The metadata record of an uninitialized range replica, which is waiting for its first snapshot. */
 export interface UninitializedRecord {
   replica: number
-  /** The log position of the snapshot for which this replica's data was cleared; see {@link RaftOptions.emptiedFor}. */
+  /**
+   * The Raft log position of the snapshot for which this replica deleted its data. If the install does not finish, the
+   * replica votes as if its log ended here; see {@link RaftOptions.emptiedFor}.
+   */
   emptiedFor: { index: number; term: number } | null
   /**
    * The range descriptor that this replica received from another store, or that it had when its data was cleared for a

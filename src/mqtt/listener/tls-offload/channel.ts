@@ -19,7 +19,7 @@ const EMPTY: Buffer = Buffer.alloc(0)
 export interface ChannelOptions {
   pipe: Pick<Transport, 'onData' | 'onDrain' | 'write' | 'writableBytes'>
   clock: Clock
-  /** Runs a callback after the reads of this turn, like `setImmediate`. */
+  /** Runs a callback after the socket reads of the current event loop turn, like `setImmediate`. */
   defer(callback: () => void): void
   /**
    * Called for each control message from the process at the other end of the pipe. Control messages and client data
@@ -34,7 +34,10 @@ export class Channel implements Carrier {
   readonly #pipe: ChannelOptions['pipe']
   readonly #onControlMessage: ChannelOptions['onControl']
   readonly #streams = new Map<number, Slot<Stream>>()
-  /** The client streams that have data to write and wait for buffer space in the pipe, in arrival order. */
+  /**
+   * The client connections that have data to write and wait for buffer space in the pipe between the node and its TLS
+   * child process, in arrival order.
+   */
   readonly #waiting = new Set<Stream>()
   #slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
   /** The byte range of the output buffer that has not been written to the pipe yet. */
@@ -63,8 +66,9 @@ export class Channel implements Carrier {
   }
 
   /**
-   * Opens the stream that carries one client's data over the pipe. The other process must open the same id. When the
-   * stream closes, `released` is called before the stream's `onClose`.
+   * Opens the logical stream that carries one client's data over the pipe between the node and its TLS child process.
+   * The other process must open the same id. When the stream closes, `released` is called before the stream's
+   * `onClose`.
    */
   open(id: number, released: () => void): Stream {
     const stream = new Stream(this, id, released)
@@ -72,7 +76,7 @@ export class Channel implements Carrier {
     return stream
   }
 
-  /** Number of open streams. */
+  /** Number of client connections that are open on this pipe. */
   get streams(): number {
     return this.#streams.size
   }
@@ -85,12 +89,12 @@ export class Channel implements Carrier {
     return true
   }
 
-  /** Closes all streams with an error. Called when the other end has died. */
+  /** Closes all client connections on this pipe with an error. Called when the process at the other end has died. */
   fail(error: Error): void {
     for (const { item } of this.#streams.values()) item!.close(error)
   }
 
-  // Appends a frame for one stream to the output buffer.
+  // Appends a frame for one client connection to the pipe's output buffer.
 
   put(id: number, kind: number, source = EMPTY, start = 0, end = source.length): void {
     const length = end - start
@@ -164,7 +168,7 @@ export class Channel implements Carrier {
       const payload = input.subarray(at + HEADER_BYTES, end)
       at = end
       if (kind === KIND.CONTROL) this.#onControlMessage(id, JSON.parse(payload.toString()))
-      // Frames may still arrive for a stream that is already closed on this side.
+      // Frames may still arrive for a client connection that is already closed on this side of the pipe.
       else this.#streams.get(id)?.item?.receive(kind, payload)
     }
     return at

@@ -1,12 +1,15 @@
 /**
- * Control messages between a node and its TLS process. They need no versioning, because `Offload` ensures that both run
- * the same build.
+ * Control messages between a node and the child process that terminates TLS for it. They need no versioning, because
+ * `Offload` ensures that both run the same build.
  */
 import type { Credentials } from '../certificates.ts'
 import type { ListenerOptions, StageContext } from '../contract.ts'
 import type { HandshakeFailure, Origin } from '../handshake.ts'
 
-/** The file descriptor of the data channel in the TLS process. Descriptor 3 is Node's IPC channel. */
+/**
+ * The file descriptor, in the TLS child process, of the pipe that carries client data. Descriptor 3 is Node's IPC
+ * channel.
+ */
 export const CHANNEL_FD = 4
 
 /** The configuration of a TLS listener. A new object is created when its certificates change. */
@@ -16,9 +19,12 @@ export interface Port {
   credentials: Credentials
 }
 
-/** A command from the node, sent over Node's IPC channel, which can transfer a socket. */
+/** A command from the node to its TLS child process, sent over Node's IPC channel, which can transfer a socket. */
 export type TlsProcessCommand =
-  /** Configures a listener. Sent before its first client and after each certificate change. */
+  /**
+   * Configures a listener in the TLS child process. Sent before the listener's first client and after each certificate
+   * change.
+   */
   | { type: 'port'; port: string }
   /**
    * Hands a newly accepted client to the TLS process, with a socket from which nothing has been read. `acceptedAt` is
@@ -27,11 +33,13 @@ export type TlsProcessCommand =
   | { type: 'client'; id: number; listener: string; acceptedAt: number }
 
 /**
- * A control message between the node and its TLS process, sent over the pipe that carries client data. It has the
- * stream id of the client that it concerns, or 0 if it concerns none.
+ * A control message between the node and the child process that terminates TLS for it, sent over the pipe that carries
+ * client data. Its stream id names the client connection that it concerns, or is 0 for none.
  */
 export type TlsControlMessage =
-  /** Reports to the node that a client's TLS handshake has succeeded and its stream is now open. */
+  /**
+   * Reports from the TLS child process to the node that a client's handshake has succeeded and its data can now flow.
+   */
   | ({ type: 'opened' } & Omit<Origin, 'acceptedAtMs'>)
   | { type: 'failed'; failure: HandshakeFailure; remoteAddress: string; reason: string | null }
   /**

@@ -37,12 +37,16 @@ export interface AcceptorOptions {
   /** Maximum number of connections that have not authenticated yet. Above it, the oldest of them is closed. */
   unauthenticatedMax: number
   /**
-   * Maximum number of link sessions that other nodes may hold with this node. Only authenticated peers can create one.
+   * Maximum number of RPC sessions (state that survives reconnects) that other nodes may hold with this node. Only
+   * authenticated peers can create one.
    */
   sessionsMax: number
 }
 
-/** A link session opened by a peer. The driver uses this object as the key for its own per-session state. */
+/**
+ * An RPC session that another node has opened; it survives reconnects. The driver uses this object as the key for its
+ * own per-session state.
+ */
 export interface AcceptedSession {
   readonly peer: NodeId
   readonly incarnation: number
@@ -60,7 +64,7 @@ export type AcceptorInput =
   | { type: 'frame'; session: AcceptedSession; frame: OutFrame }
   | { type: 'consumed'; session: AcceptedSession; bytes: number }
   | { type: 'tick' }
-  /** Drops all sessions of a node that was removed. */
+  /** Drops all RPC sessions of a node that was removed from the cluster. */
   | { type: 'forget'; peer: NodeId }
 
 /**
@@ -69,12 +73,12 @@ export type AcceptorInput =
  */
 export interface AcceptorReady {
   writes: readonly { connection: number; bytes: Buffer }[]
-  /** Connections that have just authenticated. */
+  /** The incoming RPC connections that have just authenticated. */
   proven: readonly number[]
   /** The connections to close once their pending packets have been written. */
   hangUps: readonly number[]
   lost: readonly { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
-  /** Results of clock comparisons with authenticated peers. */
+  /** The results of comparing this node's wall clock with those of authenticated peers. */
   clocks: readonly { peer: NodeId; verdict: ClockVerdict }[]
   /**
    * The bodies of received frames, in order. `late` marks a frame that was pending when a connection broke. After
@@ -137,15 +141,15 @@ export class Acceptor {
     return this.#wakeAtMs
   }
 
-  /** Number of authenticated connections. */
+  /** Number of authenticated RPC connections from other nodes. */
   get openConnections(): number {
     return this.#connections.size
   }
 
   /**
-   * Applies one input to the state machine.
+   * Applies one input to the state machine for incoming RPC links.
    * @param wallMs the wall clock in ms since 1970, or 0 to skip the clock comparison with peers
-   * @param time the current cluster time, if this node has a cluster clock
+   * @param time the time on the clock that the cluster's nodes share, if this node has one
    */
   step(input: AcceptorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     this.#wallMs = wallMs
@@ -344,7 +348,8 @@ export class Acceptor {
       else this.#wakeAtMs = Math.min(this.#wakeAtMs, handshake.deadlineMs)
     }
     for (const [connection, session] of this.#connections) {
-      // The initiator sends keepalive pings, so a long silence means that the connection is broken.
+      // The node that opened the connection sends keepalive pings, so a long silence means that the connection is
+      // broken.
       if (session.flow.check(nowMs) === 'broken') this.#hangUp(connection)
       else this.#flush(session, nowMs)
     }

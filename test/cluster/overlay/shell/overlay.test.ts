@@ -153,7 +153,7 @@ test('an invalid write throws an error that gives the reason', () => {
   }
   expect(failed(() => overlay.agent('mqtt').update(new Map()))).toEqual([
     'INVALID_ARGUMENT',
-    'Cannot update the metadata in agent "mqtt": this node has not joined it',
+    'Cannot update this node\'s metadata in gossip group "mqtt": the node has not joined the group',
   ])
   expect(failed(() => overlay.keys.set('', bytes('')))).toEqual([
     'INVALID_ARGUMENT',
