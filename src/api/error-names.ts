@@ -2,7 +2,7 @@ import type { NodeNames } from '../admin/node-names.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { ApiRoute } from './index.ts'
 
-/** Wraps routes so that their error messages show node names instead of node ids. */
+/** Wraps HTTP API routes so that their error messages show node names instead of node ids. */
 export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<NodeNames, 'replaceIds'>): ApiRoute[] {
   const withNames = async <Result>(handle: () => Result | Promise<Result>): Promise<Result> => {
     try {

@@ -39,13 +39,14 @@ interface RouteMetadata {
    * tenant can access only that tenant's paths.
    */
   path: string
-  /** The minimum role required. */
+  /** The minimum role that an API token needs to call the route. */
   role: ApiRole
   /**
-   * Set if the route controls what a tenant is allowed, such as its quotas. Tokens restricted to a tenant are rejected.
+   * Set if the API route changes what a tenant is allowed, such as its quotas. Only cluster-wide tokens may call it, so
+   * that a tenant cannot raise its own limits.
    */
   overTenant?: true
-  /** The documentation section, such as `ranges`. */
+  /** The section of the API documentation that lists the route, such as `ranges`. */
   tag: string
   /** What the route does, in one sentence. */
   summary: string
@@ -83,8 +84,9 @@ interface JsonRoute extends RouteMetadata {
 interface StreamRoute extends RouteMetadata {
   method: 'GET'
   /**
-   * Starts the stream and returns a cleanup function. That function is called once, when the client disconnects, this
-   * node stops, or `sink.end` is called. A BrokerError thrown before the first event becomes a problem response.
+   * Starts a server-sent event stream and returns a cleanup function. That function is called once, when the client
+   * disconnects, this node stops, or `sink.end` is called. A BrokerError thrown before the first event becomes an HTTP
+   * error response.
    */
   stream(request: ApiRequest, sink: EventSink): (() => void) | Promise<() => void>
 }

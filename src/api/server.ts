@@ -17,7 +17,7 @@ const BODY_BYTES_MAX = 65_536
 /** Maximum total body size of all requests in progress. */
 const BODIES_BYTES_MAX = 64 * 1024 * 1024
 
-/** The authorization rule of a path. `anybody` skips authentication. */
+/** Who may call an HTTP API path. The value `anybody` skips authentication. */
 type Guard = Pick<ApiRoute, 'path' | 'role' | 'overTenant'> | 'anybody'
 
 /**

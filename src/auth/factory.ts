@@ -30,7 +30,7 @@ export interface AuthChoice {
   /** False if no listener takes user names from client certificates. See {@link FileAuthOptions.certificateUsers}. */
   certificateUsers?: boolean
   hashesMax?: number
-  /** Used for requests to JWKS endpoints and webhooks. */
+  /** The HTTP client for the auth plugins' requests to JWKS endpoints and webhooks. */
   http?: HttpEnvironment
   clock: Clock
   logger: Logger

@@ -98,7 +98,10 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
     return this.#trusted ? answer : this.#guarded(request, answer)
   }
 
-  /** Returns the authentication result with its permissions wrapped so that they cannot throw. */
+  /**
+   * Returns the authentication result with its permission checks wrapped, so that a plugin's exception does not reach
+   * the caller.
+   */
   #guarded<Result extends AuthResult | ExtendedAuthResult>(request: AuthRequest, result: Result): Result {
     if (result.result !== 'accepted') return result
     const { identity } = result

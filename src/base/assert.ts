@@ -11,7 +11,10 @@ export function assert(condition: unknown, message: string): asserts condition {
   if (!condition) throw new InvariantError(message)
 }
 
-/** The default branch of a switch over a union: a new member fails to compile here. */
+/**
+ * Call this in the default branch of a switch over a union, so that an unhandled member of the union is a compile
+ * error.
+ */
 export function unreachable(value: never): never {
   throw new InvariantError(`Unreachable: ${JSON.stringify(value)}`)
 }

@@ -9,24 +9,27 @@ export interface MachineTime {
   wallMs: number
 }
 
-/** Cluster time, stored together with the machine's clocks so that the next process can tell how long the node was down. */
+/**
+ * A saved reading of the cluster-wide clock, together with the machine's own clocks, so that after a restart the node
+ * can tell how long it was down.
+ */
 export interface ClockCheckpoint extends ClockState, MachineTime {}
 
-/** Interval at which a running node saves its cluster time to disk. */
+/** Interval at which a running node saves the cluster time (the clock shared by all nodes) to disk. */
 export const CHECKPOINT_MS = 10_000
 /**
- * Maximum number of saved offsets between cluster time and the wall clock, one per earlier boot of the machine. They
- * are used to display old timestamps as wall clock times.
+ * Maximum number of saved offsets between the cluster-wide clock and the wall clock, one per earlier boot of the
+ * machine. They are used to display old timestamps as wall clock times.
  */
 const OFFSETS_MAX = 32
 
 /**
- * Returns the cluster time at which a restarted node continues.
+ * Returns the value at which a restarted node resumes the cluster-wide clock. Without a reboot, the machine's uptime
+ * gives the downtime exactly.
  *
- * Within one boot, the machine's uptime gives the downtime exactly. After a reboot only the wall clock claims to know it,
- * and a wrong one would expire every session. So the wall clock's answer is accepted only as far as the uptime confirms it,
- * and time with the power off is not counted. At least one checkpoint interval is counted, because the previous process
- * may have issued timestamps for that long after its last checkpoint.
+ * After a reboot, the downtime comes from the wall clock, but a wrong wall clock would expire every session. It is
+ * therefore capped at the uptime, so time with the power off is not counted. At least one checkpoint interval is added,
+ * because the previous process may have issued timestamps for that long after it last saved the clock.
  */
 export function resumeClock(saved: ClockCheckpoint, machine: MachineTime): ClockState | null {
   const { rank, timeMs, offsets } = saved

@@ -21,8 +21,8 @@ export class HybridClock {
   }
 
   /**
-   * Resets the clock if it has issued a timestamp later than `ms`. Used when the time source turns out to have been
-   * ahead.
+   * Resets the hybrid logical clock if it has issued a timestamp later than `ms`. Used when the physical clock turns
+   * out to have been ahead.
    */
   forgetAfter(ms: number): void {
     if (this.#last > lastTimestamp(ms)) this.#last = 0

@@ -15,7 +15,7 @@ export class IdSet {
     this.#ids.add(id)
   }
 
-  /** Returns true if the id was present. */
+  /** Removes `id` from the set. Returns true if it was present. */
   delete(id: number): boolean {
     return this.#ids?.delete(id) ?? false
   }

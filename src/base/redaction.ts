@@ -1,4 +1,4 @@
-/** Shown in place of a secret. */
+/** The text shown in place of a secret, such as a password. */
 export const MASK = '********'
 
 /** URL query parameters that are known not to hold credentials, so their values are shown unmasked. */

@@ -2,7 +2,7 @@ import type { OptionTable } from '../base/option.ts'
 
 /** The options of one listener. */
 export const LISTENER_OPTIONS = {
-  enabled: { type: 'boolean', default: true, sentence: 'Whether the listener is opened.' },
+  enabled: { type: 'boolean', default: true, sentence: 'Whether the node opens this MQTT listener at start-up.' },
   type: {
     type: 'choice',
     default: 'tcp',

@@ -19,7 +19,10 @@ export function isSecretFile(spec: OptionSpec): spec is SecretFileOption {
   return 'secretName' in spec
 }
 
-/** Adds a key `<name>File` after every secret, so that no secret can be added to the schema without one. */
+/**
+ * Adds a `<name>File` option, which reads the value from a file, for every secret option in the schema, so that none
+ * can be forgotten.
+ */
 export function withSecretFiles(table: OptionTable): OptionTable {
   const result: Record<string, OptionSpec> = {}
   for (const [name, spec] of Object.entries(table)) {

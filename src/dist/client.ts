@@ -20,11 +20,11 @@ const SUBSCRIPTION_ID_MAX = 268_435_455
 const COUNT_MAX = 0xffff_ffff
 
 /**
- * The client of the `dist` service. It sends route changes to their ranges and matches topics against the node's own
- * route table.
+ * The client of the `dist` service, which stores subscription routes. It sends route changes to the ranges that store
+ * them, and matches topics against this node's copy of the route table.
  *
- * A change resolves once the range has applied it. In a cluster, it also waits until every node with a match lease has
- * applied it.
+ * A change resolves once its range has applied it. In a cluster, it also waits for every node that holds a lease to
+ * match topics against its own copy.
  */
 export class DistClient implements Dist {
   readonly #ranges: RouteRanges
@@ -132,7 +132,10 @@ export class DistClient implements Dist {
     return count
   }
 
-  /** True once all route ranges are open and loaded on this node. Until then, matches may miss routes. */
+  /**
+   * True once all ranges that store subscription routes are loaded on this node. Until then, matching a topic may miss
+   * subscribers.
+   */
   ready(): boolean {
     return this.#table.ready()
   }
@@ -197,7 +200,7 @@ function checkReceiver(receiver: Receiver, change: RouteChange): void {
       return check(
         member.incarnation === change.incarnation,
         change,
-        'the route and its member inbox have different incarnations',
+        'the route and the shared group queue that it leads to have different incarnation numbers',
       )
     }
   }

@@ -2,18 +2,22 @@ import type { InboxId, TenantId } from '../base/ids.ts'
 import type { QoS } from '../base/message.ts'
 
 /**
- * The `dist` service stores routes and matches topics against them.
+ * The `dist` service stores subscription routes and matches topics against them.
  *
- * A route maps a topic filter to a receiver. The receiver is a node that has transient subscribers for the filter, an
- * inbox (a persistent session), a member of a shared group, or a plugin's receiver.
+ * A route maps a topic filter to a receiver: a node that has clean-session subscribers for the filter, a persistent
+ * session's queue (an inbox), a member of a shared group, or a plugin's subscriber.
  */
 export interface Dist {
   /**
-   * Adds or removes one route. Resolves once every replica that serves matches has applied the change, so every later
-   * publish sees it. Idempotent by (receiver, incarnation): an older incarnation never removes a newer route.
+   * Adds or removes one subscription route. Resolves once every replica that matches topics against routes has applied
+   * the change, so every later publish sees it. Idempotent by (receiver, incarnation): an older incarnation never
+   * removes a newer route.
    */
   change(change: RouteChange): Promise<void>
-  /** Callback form of {@link change}, which avoids allocating a promise per route. */
+  /**
+   * Adds or removes one route like {@link change}, but reports the result to a callback, which avoids allocating a
+   * promise per route.
+   */
   changeWith(change: RouteChange, done: (error: Error | null) => void): void
   /**
    * Returns all receivers that match a topic name, synchronously and from memory. The result is cached: the same object
@@ -21,8 +25,9 @@ export interface Dist {
    */
   match(tenant: TenantId, topic: string): TopicEntry
   /**
-   * Whether {@link match} is guaranteed to see every route change acknowledged anywhere in the cluster. Check it for
-   * each QoS 1 and 2 publish, in the same event loop turn as the match. If it is false, wait with {@link awaitMatchLease}.
+   * Whether this node's route table is guaranteed to contain every route change acknowledged anywhere in the cluster.
+   * Check it for each QoS 1 and 2 publish, in the same event loop turn as the call to {@link match}. If it is false,
+   * wait with {@link awaitMatchLease}.
    */
   hasMatchLease(tenant: TenantId): boolean
   /**
@@ -32,8 +37,8 @@ export interface Dist {
    */
   awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
-   * True from the start of this node until {@link hasMatchLease} first holds, or {@link awaitMatchLease} first times out. The route
-   * table may be empty or stale during that time, so QoS 0 publishes wait too.
+   * True from the start of this node until its route table is first confirmed up to date ({@link hasMatchLease}), or
+   * the first wait for that times out. The table may be empty or stale during that time, so even QoS 0 publishes wait.
    */
   isStarting?(tenant: TenantId): boolean
   /**
@@ -42,8 +47,8 @@ export interface Dist {
    */
   touch(tenant: TenantId, filter: string): void
   /**
-   * Adds `bytes` to the size that a cached match result counts against the cache limit, because the caller has stored
-   * that much in its `derived` field.
+   * Adds `bytes` to the accounted size of a topic's cached list of receivers. The caller reports what it has stored in
+   * the entry's `derived` field, so that the cache's memory limit covers it.
    */
   addCacheCost(entry: TopicEntry, bytes: number): void
   /** Lists a tenant's routes page by page, for `explain` and the admin listings. */
@@ -78,8 +83,8 @@ export interface Route {
   filter: string
   receiver: Receiver
   /**
-   * A version number that the owner of the route's receiver increases. Of two conflicting changes to a route, the one
-   * with the higher number wins.
+   * A version number of the route's receiver, such as a node's or session's incarnation. Of two conflicting changes to
+   * a route, the one with the higher number wins.
    */
   incarnation: number
 }
@@ -104,7 +109,7 @@ export interface SubscriptionOptions {
   qos: QoS
   noLocal: boolean
   retainAsPublished: boolean
-  /** 0 means no subscription identifier. */
+  /** The MQTT 5 Subscription Identifier, or 0 if there is none. */
   subscriptionId: number
 }
 
@@ -123,14 +128,17 @@ export interface TopicEntry {
   /** The nodes that have matching clean-session subscribers, each with the filters that matched. */
   readonly nodes: readonly MatchedNode[]
   /**
-   * The matching persistent sessions, one element per inbox. Overlapping subscriptions are merged (highest QoS, all
-   * identifiers).
+   * The persistent sessions that subscribe to the topic, one element per session. Overlapping subscriptions are merged
+   * (highest QoS, all identifiers).
    */
   readonly inboxes: readonly MatchedInbox[]
   /** The matching shared subscriptions, one element per pair of group and filter. */
   readonly groups: readonly MatchedGroup[]
   readonly plugins: readonly MatchedPlugin[]
-  /** A slot where the MQTT layer caches data derived from this entry. Null initially and after invalidation. */
+  /**
+   * Data that the MQTT layer computes from this topic's match result and caches here. Null initially and after the
+   * result is invalidated.
+   */
   derived: unknown
 }
 
@@ -142,7 +150,7 @@ export interface MatchedNode {
 export interface MatchedInbox {
   inbox: InboxId
   incarnation: number
-  /** All subscriptions that matched. There is more than one only if filters overlap. */
+  /** All of the session's subscriptions that match the topic. There is more than one only if filters overlap. */
   subscriptions: readonly (SubscriptionOptions & { filter: string })[]
   /** The highest QoS among the matching subscriptions. */
   qos: QoS
@@ -162,7 +170,7 @@ export interface MatchedGroup {
   members: readonly GroupMember[]
 }
 
-/** A matching route whose subscriber is managed by a plugin. */
+/** A route that matches the topic and whose subscriber is managed by a plugin. */
 export interface MatchedPlugin {
   broker: string
   receiver: string
@@ -180,8 +188,8 @@ export interface DistStats {
   cacheMisses: number
   invalidations: number
   /**
-   * The number of publishes now waiting for the route table to be confirmed up to date. The next two fields count all
-   * that have ever waited, and those that were rejected.
+   * The number of publishes now waiting until this node's route table is confirmed up to date. `publishesWaited` counts
+   * all that have ever waited, and `publishesRefused` those that were rejected.
    */
   publishesWaiting: number
   publishesWaited: number

@@ -19,9 +19,9 @@ export interface Inbox {
   /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
   whenWillPublished(key: InboxKey, msMax: number): Promise<void>
   /**
-   * Atomically creates, resumes or replaces the session and makes `connection` its owner. `cleanStart` deletes the old
-   * session with its queue, subscriptions and will, and the result lists its filters so that the caller can remove
-   * their routes. The new will is committed by the time this resolves.
+   * Atomically creates, resumes or replaces a stored session and makes `connection` its owner. `cleanStart` deletes the
+   * old session with its queue, subscriptions and will; the result lists the deleted topic filters, so that the caller
+   * can remove their routes. Resolves after the new will is committed.
    */
   attach(request: AttachRequest): Promise<Attached>
   /**
@@ -48,22 +48,23 @@ export interface Inbox {
    */
   subscribe(owner: SessionHandle, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]>
   /**
-   * Records in the background that the subscriptions have their routes and retained messages, so that neither step is
-   * repeated at the next connect.
+   * Records in the background that these subscriptions' routes were added and their retained messages sent, so that
+   * neither step is repeated when the client reconnects.
    */
   confirm(owner: SessionHandle, filters: readonly string[]): void
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
   unsubscribe(owner: SessionHandle, filters: readonly string[]): Promise<boolean[]>
 
   /**
-   * Appends a message to many queues. The inserts of one event loop turn share log entries, and each log entry stores
-   * the payload once. `done` is called once, when all are committed, with the results in the order of `targets`.
+   * Appends a message to the queues of many persistent sessions. The calls of one event loop turn share Raft log
+   * entries, and each log entry stores the payload once. `done` is called once, when all are committed, with the
+   * results in the order of `targets`.
    */
   insert(tenant: TenantId, insert: Insert, done: (error: Error | null, results: InsertResult[] | null) => void): void
 
   /**
-   * Calls back when the QoS 0 messages of all earlier inserts have been delivered locally, queued, sent to another node
-   * or dropped.
+   * Calls `done` when all QoS 0 messages passed earlier to {@link insert} have been delivered locally, queued, sent to
+   * another node or dropped.
    */
   whenSent(done: () => void): void
 
@@ -107,13 +108,13 @@ export interface Inbox {
    */
   leaveGroup(group: GroupKey, member: InboxKey, incarnation?: number): Promise<GroupLeft>
   /**
-   * Starts pushing the shared group's messages that are assigned to this member. If the connection already has a feed
-   * for the group, that feed is returned and keeps its unacknowledged entries.
+   * Starts delivering the shared group's messages that are assigned to this member, and returns the delivery handle
+   * (feed). If the connection already has one for the group, it is reused and keeps its unacknowledged entries.
    */
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
   /**
-   * Like {@link openGroup}, but for a client with a clean session, which belongs to the shared group only while the
-   * returned feed is open. `sink.lost` is called if the group's queue refuses or removes the member.
+   * Starts delivering a shared group's messages to a clean-session client, which is a member only until the returned
+   * handle is closed. `sink.lost` is called if the group's queue refuses or removes the member.
    * @param id identifies the member; it must be unique for each call, across nodes and restarts
    */
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
@@ -126,9 +127,11 @@ export interface Inbox {
   list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }>
   /** Returns a session's subscriptions, or an empty list if the session does not exist. */
   subscriptions(key: InboxKey): Promise<InboxSubscription[]>
-  /** Whether a session, or any member of a group's inbox, is connected. */
+  /**
+   * Whether a client is connected to the session or, for a shared group's queue, whether any group member is connected.
+   */
   isOnline(key: InboxKey, incarnation: number): Promise<boolean>
-  /** Returns the queue size of a session or group inbox, or null if the inbox does not exist. */
+  /** Returns the size of a session's or shared group's queue, or null if the queue does not exist. */
   queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null>
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
@@ -138,13 +141,13 @@ export interface Inbox {
    */
   readonly lease: LeaseWatch
   /**
-   * Releases this node's leases on the `inbox` ranges at shutdown, so that their leaders need not fence the node. Call
-   * it after all sessions have been detached, and before {@link close}. Resolves when the wills in flight are
-   * published, or after `msMax`; unfinished wills are retried later.
+   * Releases this node's leases on the session store's ranges at shutdown, so that their leaders need not wait for the
+   * leases to expire. Call it after all sessions have been detached, and before {@link close}. Resolves when the wills
+   * in flight are published, or after `msMax`; unfinished wills are retried later.
    */
   leave(msMax: number): Promise<void>
   /**
-   * Returns the statistics of the `inbox` service on this node.
+   * Returns this node's statistics of the `inbox` service, which stores persistent sessions.
    * @param led count stored data only in these ranges, so that each range is counted once, by its leader; default: all
    * local ranges
    */
@@ -168,7 +171,10 @@ export interface InboxPage {
   detached?: boolean
 }
 
-/** A connection's handle on its session. A call with an older incarnation or another connection fails with CONFLICT. */
+/**
+ * Identifies a connection as the owner of its session in calls to the session store. A call fails with CONFLICT if the
+ * session was replaced or another connection has taken it over.
+ */
 export interface SessionHandle extends InboxKey {
   incarnation: number
   /**
@@ -190,7 +196,7 @@ export interface SessionHandle extends InboxKey {
 
 export interface AttachRequest extends InboxKey {
   connection: string
-  /** Node that holds the connection. */
+  /** The node to which the session's client is connected. */
   node: string
   cleanStart: boolean
   /** Session expiry interval in seconds. 0 ends the session with the connection, and 0xFFFFFFFF means never. */
@@ -211,13 +217,13 @@ export interface AttachRequest extends InboxKey {
    */
   suspend?: (isSuspended: boolean) => void
   /**
-   * A signal that is aborted when the client disconnects during the attach. The attach then fails with CANCELLED, so
-   * that another connection can get the session.
+   * A signal that is aborted if the client disconnects while it is being attached to its session. Attaching then fails
+   * with CANCELLED, so that another connection can get the session.
    */
   left?: AbortSignal
   /**
-   * Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the timeout of the attach.
-   * Default 0.
+   * Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the timeout for attaching the
+   * connection to its session. Default 0.
    */
   waitedMs?: number
 }
@@ -245,16 +251,17 @@ export interface InboxLimits {
 export interface Attached {
   owner: SessionHandle
   sessionPresent: boolean
-  /** The subscriptions of the resumed session. Those marked `pending` may have no route yet. */
+  /** The subscriptions of the resumed session. Those marked `pending` may not be in the routing table yet. */
   subscriptions: InboxSubscription[]
   /** The shared groups that the resumed session subscribes to. */
   groups: GroupKey[]
-  /** QoS 2 packet ids received from this client and not released. */
+  /** The packet ids of this client's QoS 2 publishes that still await PUBREL. */
   received: { packetId: number; number: number }[]
   /** The previous session, if it had expired or Clean Start ended it. The caller removes its routes. */
   ended: { incarnation: number; subscriptions: InboxSubscription[]; groups: GroupKey[] } | null
   /**
-   * The previous owner, if it was still attached. It must be disconnected with reason code 0x8E (Session taken over).
+   * The connection that previously owned the session, if it was still attached. It must be disconnected with reason
+   * code 0x8E (Session taken over).
    */
   previous: { connection: string; node: string } | null
   /**
@@ -266,7 +273,7 @@ export interface Attached {
 
 export interface DetachRequest {
   owner: SessionHandle
-  /** The session expiry interval from DISCONNECT, or null to leave it unchanged. */
+  /** The session expiry interval in seconds from DISCONNECT, or null to leave it unchanged. */
   expirySeconds: number | null
   /**
    * True after DISCONNECT with reason code 0x00, which discards the will. Otherwise the will is published after its
@@ -292,31 +299,38 @@ export type SubscribeOutcome = 'new' | 'replaced' | 'quota'
 
 export interface Insert {
   /**
-   * The message to queue. The inbox keeps a reference, so neither the message nor its bytes may change after the call.
+   * The message to queue. The session store keeps a reference, so neither the message nor its bytes may change after
+   * the call.
    */
   message: Message
   targets: readonly InsertTarget[]
-  /** Set for wills and for QoS 2 publishes of a persistent session, so that duplicates are dropped. */
+  /**
+   * The publisher and publish number by which queues drop duplicates. Set for wills and for QoS 2 publishes of a
+   * persistent session.
+   */
   dedup: Dedup | null
   /**
-   * Called once for a successful insert, when a majority of each range's replicas has received the message, possibly
-   * only in memory. Always called before the insert's completion callback.
+   * Called once if queueing the message succeeds, as soon as a majority of each affected range's replicas has received
+   * it, possibly only in memory. Always called before the completion callback.
    */
   received?: (() => void) | undefined
   /**
-   * Called with the destination node of each QoS 0 message that is forwarded to another node, before the insert
-   * completes.
+   * Called for each QoS 0 message that is forwarded to another node instead of queued, with that node's id. Always
+   * called before the completion callback.
    */
   sentTo?: ((node: string) => void) | undefined
 }
 
-/** Identifies a publish by its publisher and a number that is never reused, so that inboxes can drop duplicates. */
+/**
+ * Identifies a publish by its publisher and a number that is never reused, so that subscribers' queues can drop
+ * duplicates.
+ */
 export interface Dedup {
   publisher: InboxId
   number: number
   /**
-   * The publisher will never resend a publish with a number below this floor, so the deduplication records of those can
-   * be deleted. Without a floor, the last 1,024 numbers of each publisher are kept.
+   * The lowest deduplication number that the publisher may still resend, so records of lower numbers can be deleted. If
+   * absent, the last 1,024 numbers of each publisher are kept.
    */
   floor?: number
 }
@@ -353,14 +367,14 @@ export interface FeedOptions {
    */
   packetIds?: { take(): number; free(packetId: number): void }
   /**
-   * Only for a shared group's feed: how long in ms the client may go without acknowledging any message in flight. After
-   * that, its messages go to other members until it acknowledges one. 0 or absent means no limit. The value may change
-   * while the feed is open.
+   * How long in ms a shared group member may go without acknowledging any message in flight. After that, its messages
+   * go to other members until it acknowledges one. 0 or absent means no limit. The value may change during delivery,
+   * and does not apply to a session's own queue.
    */
   readonly silenceMs?: number
   /**
-   * Only for a shared group's feed: called if the session is not a member of the group, or the group's queue has ended.
-   * No more entries follow.
+   * Called if the session is not a member of the shared subscription group whose queue it reads, or if that queue was
+   * deleted. No more entries follow. Never called for a session's own queue.
    */
   absent?: () => void
   /**
@@ -374,15 +388,18 @@ export interface FeedOptions {
 export interface FeedEntry {
   sequence: number
   /**
-   * The packet id, which is the same after every resume. The session's own queue uses 1 to 32,767 (1 + sequence mod
-   * 32,767), and the MQTT layer uses 32,768 to 65,535 for all other messages. It is 0 for QoS 0, and for group entries
-   * that still need an id from the MQTT layer (see {@link FeedOptions.packetIds}).
+   * The MQTT packet id for delivering this entry, which stays the same when the session resumes. A session's own queue
+   * uses 1 to 32,767 (1 + sequence mod 32,767), and the MQTT layer uses 32,768 to 65,535 for all other messages. It is
+   * 0 for QoS 0, and for shared group entries that have no id yet ({@link FeedOptions.packetIds}).
    */
   packetId: number
   qos: QoS
-  /** True if the entry may have been sent before. */
+  /** The DUP flag: true if the queued message may have been sent to the client before. */
   dup: boolean
-  /** True if PUBREC has already been received. `message` is then null, and PUBREL must be sent. */
+  /**
+   * True if the client has already sent PUBREC for this QoS 2 delivery. `message` is then null, and PUBREL must be
+   * sent.
+   */
   released: boolean
   message: Message | null
   retain: boolean
@@ -408,12 +425,15 @@ export interface Feed {
    */
   acknowledge(sequence: number): void
   /**
-   * Records a successful PUBREC. PUBREL may be sent only after `done`, which is called once that record is committed.
-   * The write is retried until it succeeds or the feed closes. `packetId` is stored too, for shared group entries whose
-   * id the MQTT layer chose.
+   * Records that the client sent a successful PUBREC. `done` is called once that record is committed, and PUBREL may be
+   * sent only then. The write is retried until it succeeds or delivery to this connection stops. `packetId` is stored
+   * too, for shared group messages whose id the MQTT layer chose.
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
-  /** Calls back when a shared group's queue has registered this member as connected, or when the feed has closed. */
+  /**
+   * Calls back when a shared group's queue has registered this member as connected, or when delivery to the member has
+   * been closed.
+   */
   whenOpen?(done: () => void): void
   /**
    * Stops delivering queued messages to the client. In a shared group, messages whose delivery is incomplete go to
@@ -428,8 +448,8 @@ export interface PublishNumber {
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
   /**
-   * The lowest deduplication number of a QoS 2 publish that the client may still resend. Receiving inboxes may forget
-   * lower numbers: see {@link Dedup.floor}.
+   * The lowest deduplication number of a QoS 2 publish that the client may still resend. Subscribers' queues may forget
+   * lower numbers ({@link Dedup.floor}).
    */
   floor: number
 }
@@ -443,16 +463,18 @@ export interface GroupKey {
 }
 
 export interface GroupJoined {
-  /** The name of the shared group's inbox, to which the group's route delivers messages. */
+  /** The name of the shared group's stored queue, to which the group's route delivers messages. */
   inbox: InboxId
   incarnation: number
-  /** True if this call created the group's inbox. The caller then adds the route. */
+  /**
+   * True if this call created the shared group's queue. The caller must then add the route that delivers to that queue.
+   */
   created: boolean
 }
 
 export interface GroupLeft {
   /**
-   * Set if the last member has left and the shared group's inbox was deleted. The caller then removes the group's
+   * Set if the last member has left and the shared group's queue was deleted. The caller then removes the group's
    * route.
    */
   ended: { inbox: InboxId; incarnation: number } | null
@@ -475,7 +497,7 @@ export interface InboxHead extends InboxKey {
   queuedBytes: number
 }
 
-/** The client that a will belongs to. */
+/** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
    * The user whose permission to publish the will must be checked. Null if no check is needed, because the will was
@@ -484,7 +506,10 @@ export interface WillOwner extends InboxKey {
   user: string | null
 }
 
-/** Callbacks from the inbox service to the rest of the node: publishing wills, removing routes and reporting drops. */
+/**
+ * Callbacks from the session store to the rest of the node: publishing wills, removing routes and reporting dropped
+ * messages.
+ */
 export interface WillPublisher {
   /**
    * Publishes a will message like any other message. Resolves when it is in every matching session's queue, and
@@ -507,26 +532,29 @@ export interface WillPublisher {
    * member, the group's route is removed too.
    */
   memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void>
-  /** Removes the routes of a fenced node, for all of its incarnations up to this one. */
+  /**
+   * Removes the subscription routes of a node that lost its lease (was fenced), for all of its incarnations up to the
+   * given one.
+   */
   nodeGone(node: string, incarnation: number): Promise<void>
   /**
-   * Called when this node lost its lease on its sessions (was fenced) and continues under a new incarnation. Fencing
-   * removes the node's routes; this resolves when its subscribers' routes have been added again.
+   * Called when this node lost its lease on its sessions (was fenced) and continues under a new incarnation. The
+   * cluster removes the subscription routes of a fenced node, so the callback adds them again and then resolves.
    */
   renewed(incarnation: number): Promise<void>
   /**
-   * Reports a session's dropped messages as an event and a metric. With the reason `full-newest`, a full queue rejected
-   * new messages, and the publisher's node is told as well. With `offline`, QoS 0 messages could not be forwarded to a
-   * session on another node.
+   * Reports messages dropped for a session, as an event and a metric. The reason `full-newest` means that a full queue
+   * rejected new messages; the publisher's node is notified too. `offline` means that QoS 0 messages could not be
+   * forwarded to the session's node.
    */
   dropped(key: InboxKey, reason: DropCause, count: number): void
 }
 
 type DropCause = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | 'offline'
 
-/** Per-tenant usage of the `inbox` ranges. */
+/** Per-tenant usage of the session store: sessions, queued messages and subscriptions. */
 export interface InboxUsageByTenant {
-  /** Returns the tenants whose usage in these ranges has changed since the last call. */
+  /** Returns the tenants whose session storage usage in the given ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
   /**
    * Returns a tenant's sessions, queued messages and subscriptions, counted over the ranges that were last passed to
@@ -540,14 +568,14 @@ export interface InboxUsageByTenant {
   named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, InboxUsage>
 }
 
-/** What one tenant stores in the `inbox` ranges: its sessions, queued messages and subscriptions. */
+/** What one tenant keeps in the session store: its sessions, queued messages and subscriptions. */
 export interface InboxUsage {
   sessions: number
   attached: number
   messages: number
   bytes: number
   subscriptions: number
-  /** Shared group memberships. A session counts once for each group. */
+  /** Number of shared subscription memberships. A session counts once for each group that it is in. */
   members: number
 }
 
@@ -560,16 +588,16 @@ export interface InboxStats {
   drops: number
   willsFired: number
   /**
-   * A feed delivers a queue's messages to a client. `watching` is the number of this node's feeds that get their queue
-   * updates from another node. `watched` is the number of queues whose updates this node sends to other nodes.
+   * `watching` is the number of queues that this node delivers to its clients using updates from another node.
+   * `watched` is the number of queues whose updates this node sends to other nodes.
    */
   watching: number
   watched: number
-  /** Number of queue entries that this node has sent to clients' feeds on other nodes. */
+  /** Number of queued messages that this node has sent to other nodes, for delivery to the clients connected there. */
   pushed: number
-  /** Feed messages from other nodes that could not be decoded. */
+  /** Number of RPC messages with session queue updates from other nodes that could not be decoded. */
   malformed: number
-  /** Number of `inbox` ranges in which this node holds a node lease, the right to serve the range's sessions. */
+  /** Number of session store ranges in which this node holds a lease, the right to serve the range's sessions. */
   leasesHeld: number
   /**
    * Number of client connections that this node closed because its lease on their sessions expired or was revoked
@@ -578,7 +606,10 @@ export interface InboxStats {
   leaseClosed: number
   /** Number of times that this node learned that it had been fenced, that is, had lost its lease on its sessions. */
   selfFenced: number
-  /** Nodes fenced in the ranges that this node led, and the sessions detached as a result. */
+  /**
+   * How many nodes lost their session lease (were fenced) in the ranges that this node led, and how many sessions were
+   * marked offline as a result.
+   */
   fences: number
   fencedSessions: number
 }

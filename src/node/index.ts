@@ -52,7 +52,8 @@ function loadPlugins(config: Config, log: Logger): ReturnType<typeof startPlugin
       tenantFrom: certificates(name).tenantFromCert,
       userFrom: certificates(name).userFromCert,
     }),
-    // A node without the mqtt role cannot know whether other nodes' listeners take user names from certificates.
+    // A node without the mqtt role has no listeners to inspect, so it cannot rule out that other nodes take user names
+    // from client certificates.
     certificateUsers:
       !config.node.roles.includes('mqtt') ||
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),

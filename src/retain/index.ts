@@ -16,7 +16,10 @@ export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.t
 export { verifyRetain } from './store/verify.ts'
 
 export interface RetainOptions {
-  /** Opens the ranges of `retain` in the node's store; queues and batches are bounded by `commandBytes`. */
+  /**
+   * Opens the ranges that store retained messages on this node. `commandBytes` limits the size of their command queues
+   * and batches.
+   */
   serve: (
     coprocessor: RetainCoprocessor,
     observer: RangeObserver<UsageUpdate>,

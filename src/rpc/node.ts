@@ -23,7 +23,7 @@ export interface RpcOptions {
   secrets: readonly string[]
   tls: TlsOptions | null
   clock: Clock
-  /** The cluster clock to synchronize with the other nodes. */
+  /** The cluster-wide clock, which this node synchronizes with its peers. */
   clusterClock?: ClusterClock
   random: Random
   log: Logger

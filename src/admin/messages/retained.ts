@@ -40,7 +40,9 @@ export class RetainedAdmin {
     this.#parts = parts
   }
 
-  /** Lists messages in topic order. A page may be short or empty and still have a next one. */
+  /**
+   * Lists a page of retained messages in topic order. A page may be short or empty and still be followed by another.
+   */
   async list(
     tenant: TenantId,
     query: RetainedQuery,

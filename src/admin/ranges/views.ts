@@ -33,13 +33,16 @@ export interface ReplicaReport {
   halted: string | null
   quiescent: boolean
   joint: boolean
-  /** On a leader, how many entries each store lags by. Null for a store that has not responded recently. */
+  /**
+   * On a range's leader, how many log entries each replica lags by, keyed by store id. Null for one that has not
+   * responded recently.
+   */
   lag: Readonly<Record<string, number | null>>
 }
 
 export interface ReplicaReportPage {
   ranges: ReplicaReport[]
-  /** Whether more ranges follow this page. */
+  /** Whether the list of ranges continues on a further page. */
   more: boolean
 }
 
@@ -86,7 +89,7 @@ export interface RangeInfo {
   /** Whether a membership change (joint consensus) is in progress. */
   joint: boolean
   sizeBytes: number | null
-  /** Writes per second. `queryLoad` is queries per second. */
+  /** The range's writes per second. `queryLoad` is its queries per second. */
   writeLoad: number | null
   queryLoad: number | null
   replicas: ReplicaInfo[]
@@ -95,7 +98,7 @@ export interface RangeInfo {
 export interface RangeList {
   nodes: QueriedNode[]
   ranges: RangeInfo[]
-  /** The `after` value for the next page, or null on the last page. */
+  /** The cursor to pass as `after` to get the next page of ranges, or null on the last page. */
   next: string | null
 }
 
@@ -144,7 +147,7 @@ export function mergePages(
 /** Everything that the nodes reported about one range, directly or by gossip. */
 export interface CollectedRange {
   id: string
-  /** The replicas' own reports, by store id. */
+  /** What each replica of the range reported about itself, by store id. */
   reports: Map<string, ReplicaReport>
   gossiped: ReportedRange | null
 }
@@ -199,7 +202,9 @@ function noteOf(own: ReplicaReport | undefined, answered: boolean, lag: number |
   return lag <= LAG_SMALL ? 'ok' : 'catching up'
 }
 
-/** Returns the boundaries and replica set with the newest epoch, and the highest term reported. */
+/**
+ * From all reports about one range, returns the newest boundaries and replica set (by epoch) and the highest Raft term.
+ */
 function newest({ reports, gossiped }: CollectedRange): Shape {
   let best: Shape | null = null
   let term = gossiped?.term ?? 0

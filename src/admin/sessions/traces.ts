@@ -43,10 +43,11 @@ export interface TracePage extends TraceInfo {
   /** The number of events that were evicted from the trace buffer before they were read. */
   lost: number
   /**
-   * The `after` value for the next read. Null once the trace has ended and the responding nodes have no more events.
+   * The cursor to pass as `after` to read the trace's next page. Null once the trace has ended and the responding nodes
+   * have no more events.
    */
   next: string | null
-  /** Nodes whose events are missing. */
+  /** The nodes that did not respond, so their trace events are missing from this page. */
   silent: UnreachableNode[]
 }
 
@@ -77,7 +78,7 @@ interface NodeEvents {
  */
 const TRACES_MAX = 16
 export const TRACE_SECONDS_MAX = 3_600
-/** How long a trace remains readable after it ends. */
+/** How long the recorded events of a client trace remain readable after the trace ends, in ms. */
 const KEPT_MS = 300_000
 const ID_LENGTH = 12
 
@@ -122,7 +123,7 @@ export class Traces {
     return { traces: sorted.map((info) => this.#withWallClock(info)), silent }
   }
 
-  /** Returns a page of events from all nodes, ordered by cluster time. */
+  /** Returns a page of a trace's events from all nodes, ordered by their timestamps on the cluster-wide clock. */
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
     const { broadcast, clock } = this.#options
     const read = readCursor(after)
@@ -232,7 +233,7 @@ export class Traces {
   }
 }
 
-/** The last sequence number read from each node, by node id. */
+/** A trace's read position: the sequence number of the last event read from each node, by node id. */
 type Cursor = Record<string, number>
 
 function writeCursor(cursor: Cursor): string {
@@ -245,7 +246,7 @@ function readCursor(text: string): Cursor {
     const cursor: unknown = JSON.parse(Buffer.from(text, 'base64url').toString())
     if (Object.values(cursor as Cursor).every(Number.isSafeInteger)) return { ...(cursor as Cursor) }
   } catch {
-    // An unparsable cursor is reported by the error below.
+    // Ignore the parse error: the INVALID_ARGUMENT error below reports an invalid page cursor.
   }
   throw new BrokerError('INVALID_ARGUMENT', '"after" must be the `next` cursor of a previous response')
 }

@@ -43,7 +43,7 @@ export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
       ...hold,
       method: 'DELETE',
       summary:
-        'Stop holding the feature gates closed. Each new feature is enabled permanently once all nodes support it.',
+        'End the hold that keeps new features disabled during an upgrade. Each is enabled permanently once all nodes support it.',
       handle: () => gates.hold(false),
     },
   ]

@@ -25,7 +25,8 @@ const DRAIN: Schema = {
     quorumAtRisk: {
       type: 'array',
       items: { type: 'string' },
-      description: 'Ranges (at most 10) that lose their quorum if this node and all other drained nodes stop.',
+      description:
+        'Ranges (at most 10 are listed) that would lose their quorum if this node and all other drained nodes stopped.',
     },
   },
 }
@@ -74,7 +75,13 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       summary: 'Drain a node for maintenance: transfer its range leaderships and move its clients to other nodes.',
       body: {
         type: 'object',
-        properties: { perSecond: { type: 'integer', minimum: 1, description: 'Clients to disconnect per second.' } },
+        properties: {
+          perSecond: {
+            type: 'integer',
+            minimum: 1,
+            description: 'Clients to disconnect per second while the node is drained.',
+          },
+        },
       },
       handle: ({ params, body }) => {
         return drain.begin(params.node!, (body as { perSecond?: number } | null)?.perSecond ?? null)

@@ -14,10 +14,10 @@ export const AUTH_HTTP_OPTIONS = {
   checkUrl: {
     type: 'string',
     default: null,
-    absent: 'the CONNECT response must contain the permissions',
+    absent: "the authentication webhook's response must contain the permissions",
     ...URL_PATTERN,
     sentence:
-      'Authorization webhook URL. It is called for each topic and filter if the CONNECT response had no permissions.',
+      "Authorization webhook URL. It is called for each topic and filter if the authentication webhook's response had no permissions.",
   },
   headers: {
     type: 'list',
@@ -31,7 +31,8 @@ export const AUTH_HTTP_OPTIONS = {
     min: 1,
     max: 10_000,
     unit: 'count',
-    sentence: 'Maximum concurrent requests to each URL. Further requests wait, for at most plugins.deadlineMs.',
+    sentence:
+      'Maximum concurrent requests to each auth webhook URL. Further requests wait, for at most plugins.deadlineMs.',
   },
   allowedSeconds: {
     type: 'integer',
@@ -39,7 +40,8 @@ export const AUTH_HTTP_OPTIONS = {
     min: 2,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'How long an allow decision from checkUrl is cached. A revoked permission takes effect within this time.',
+    sentence:
+      'How long an allow decision from the authorization webhook (checkUrl) is cached. A revoked permission takes effect within this time.',
   },
   deniedSeconds: {
     type: 'integer',
@@ -47,7 +49,7 @@ export const AUTH_HTTP_OPTIONS = {
     min: 1,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'How long a deny decision from checkUrl is cached.',
+    sentence: 'How long a deny decision from the authorization webhook (checkUrl) is cached.',
   },
   rememberedMax: {
     type: 'integer',
@@ -62,7 +64,7 @@ export const AUTH_HTTP_OPTIONS = {
     default: 'refuse',
     choices: ['refuse', 'remember'],
     sentence:
-      "What to do while the webhook is down: 'refuse' the request, or 'remember' and reuse the last response to the same request with the same password.",
+      "What to do while the auth webhook is down: 'refuse' the client's request, or 'remember': reuse the last response to the same request and password.",
   },
   rememberSeconds: {
     type: 'integer',
@@ -70,7 +72,7 @@ export const AUTH_HTTP_OPTIONS = {
     min: 1,
     max: 2_592_000,
     unit: 'seconds',
-    sentence: 'Maximum age of a cached response that is reused under whenDown: remember.',
+    sentence: 'Maximum age of a cached webhook response that is reused while the webhook is down (whenDown: remember).',
   },
 } as const satisfies OptionTable
 

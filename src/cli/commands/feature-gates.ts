@@ -13,7 +13,7 @@ export function addGates(program: Command, finish: (exitCode: number) => void): 
     .addHelpText('after', examples('flockmq gates', 'flockmq gates hold', 'flockmq gates release'))
     .action(async (flags) => finish(await list(flags)))
   withNode(command.command('hold'))
-    .description('Keep new feature gates closed, so that an upgrade can be rolled back.')
+    .description('Keep new features disabled (hold the feature gates), so that an upgrade can be rolled back.')
     .addHelpText('after', examples('flockmq gates hold'))
     .action(async (_flags, own: Command) => finish(await hold(true, own.optsWithGlobals())))
   withNode(command.command('release'))

@@ -5,11 +5,7 @@ export function collectOverlay(core: OverlayCore, metadataMalformed: number, sin
   const { counters, sizes } = core
   const counter = (name: string, help: string, value: number, labels?: { [name: string]: string }) =>
     sink.counter(`flockmq_overlay_${name}_total`, help, value, labels)
-  sink.gauge(
-    'flockmq_overlay_hosts',
-    'Other nodes whose gossiped state (overlay entries) this node has a copy of.',
-    core.hosts,
-  )
+  sink.gauge('flockmq_overlay_hosts', 'Number of other nodes whose gossiped state this node has a copy of.', core.hosts)
   sink.gauge(
     'flockmq_overlay_entries',
     'Gossiped state entries (service registrations and keys) of all nodes, including tombstones.',
@@ -38,7 +34,11 @@ export function collectOverlay(core: OverlayCore, metadataMalformed: number, sin
   )
   counter('entries_sent', 'Gossiped state entries sent to other nodes in anti-entropy deltas.', counters.entriesSent)
   counter('entries_applied', 'Received gossiped state entries that were new to this node.', counters.entriesApplied)
-  counter('hints_sent', 'Entries of the gossiped last-writer-wins map sent to other nodes.', counters.hintsSent)
+  counter(
+    'hints_sent',
+    'Entries of the gossiped key-value map (last writer wins) that were sent to other nodes.',
+    counters.hintsSent,
+  )
   counter(
     'hints_applied',
     'Writes applied to the gossiped last-writer-wins map, including local ones.',
@@ -56,7 +56,7 @@ export function collectOverlay(core: OverlayCore, metadataMalformed: number, sin
   )
   counter(
     'refutations',
-    'Times that a peer reported a version of the gossiped state of this node that this node never wrote.',
+    "Times that a peer claimed a newer version of this node's gossiped state than this node has written.",
     counters.refutations,
   )
 

@@ -20,28 +20,27 @@ import { PrefixWatchers } from './watchers.ts'
 
 export interface OverlaySetup {
   /**
-   * The SWIM membership layer that transports the overlay's messages. It must be started, and must have no other
-   * payload receiver.
+   * The SWIM membership layer that carries the messages of gossip state replication. It must already be started, and no
+   * other component may receive its payloads.
    */
   underlay: UnderlayPort
   clock: Clock
   random: Random
-  /** Overrides of the `LAN` defaults, for tests. */
+  /** Overrides of the gossip layer's default options (`LAN`), for tests. */
   options?: Partial<OverlayOptions>
 }
 
 const REFUSALS: Readonly<Record<Refusal, [ErrorCode, string]>> = {
   key: ['INVALID_ARGUMENT', 'names must be 1 to 256 bytes of well-formed text'],
-  value: ['INVALID_ARGUMENT', 'values may be at most 16 KiB, and hint values 1 KiB'],
-  ttl: ['INVALID_ARGUMENT', 'the lifetime of a hint must be from 1 ms to 1 h'],
+  value: ['INVALID_ARGUMENT', 'gossiped values may be at most 16 KiB, and expiring values (hints) 1 KiB'],
+  ttl: ['INVALID_ARGUMENT', 'the time to live of an expiring gossip entry must be from 1 ms to 1 h'],
   full: ['QUOTA_EXCEEDED', 'a node may publish at most 1 MiB and 8,192 keys; delete some'],
 }
 
 /**
- * Runs the overlay state machine on top of an underlay, and exposes its agents, keys and hints.
- *
- * A write is visible locally right away, and on other nodes after a short delay. Watchers receive events in order, even
- * if a watcher causes further events.
+ * Replicates application state by gossip (the overlay) on top of SWIM membership (the underlay). It offers service
+ * discovery groups (agents), per-node keys and expiring values (hints). A write is visible locally right away, and on
+ * other nodes after a short delay. Watchers receive events in order, even if a watcher causes further events.
  */
 export class Overlay implements MetricSource {
   readonly keys: Keys
@@ -105,9 +104,7 @@ export class Overlay implements MetricSource {
     return agent
   }
 
-  /**
-   * Stops sending and receiving. Other nodes keep this node's entries until the underlay reports it as dead or left.
-   */
+  /** Stops gossiping state. Other nodes keep this node's gossiped entries until SWIM reports it as dead or left. */
   stop(): void {
     this.#stopped = true
     this.#cancelWake()

@@ -32,7 +32,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
   /** A random prefix that makes batch ids unique across processes and restarts. */
   readonly #batchPrefix = randomBytes(6).toString('hex')
   #waiting: BrokerEvent[] = []
-  /** The batch that is in flight or waiting for a retry. */
+  /** The batch of events that is being posted to the webhook or waiting for a retry. */
   #batch: readonly BrokerEvent[] | null = null
   #batches = 0
   #sending: Promise<void> | null = null

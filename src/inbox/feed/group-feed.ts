@@ -13,13 +13,15 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Acknowledged entries are deleted from the queue in batches. A batch of at least this size is proposed immediately,
- * unless more entries than that are still unacknowledged. Other batches wait for the timer, or until they reach a
+ * Acknowledged queue entries are deleted in batches. A batch of at least this many entries is proposed to Raft
+ * immediately, unless even more entries are still unacknowledged. Other batches wait for a timer, or until they reach a
  * quarter of the client's in-flight limit.
  */
 const TRIM_MIN = 64
 
-/** Maximum QoS 0 messages that wait for the feed to open. */
+/**
+ * Maximum QoS 0 messages that are buffered for a shared group member while it is still being registered with its group.
+ */
 const EARLY_MAX = 1_024
 /**
  * Maximum time in ms that a QoS 0 message waits for an earlier queued message to be delivered. The wait is bounded
@@ -32,8 +34,8 @@ export interface GroupMemberOptions {
   options: FeedOptions
   sink: FeedSink
   /**
-   * A barrier that all shared group feeds of one connection share. It delays the allocation of new packet ids until all
-   * those feeds are open and have reserved the ids already in use.
+   * A barrier for all shared subscriptions of one connection. It delays the allocation of new packet ids until each
+   * subscription has loaded its in-flight messages and reserved their ids.
    */
   gate: PacketIdBarrier<GroupFeed>
 }
@@ -45,9 +47,9 @@ interface Binding {
 }
 
 /**
- * Pushes one member's share of a shared group's queue to its client. The replicated state machine assigns entries
- * within the member's in-flight limit, so every entry that arrives here may be sent. A QoS 2 entry's packet id is
- * committed first, if the MQTT layer supplies ids.
+ * Delivers to one client the messages that a shared subscription's queue assigns to it. The replicated state machine
+ * assigns messages within the client's in-flight limit, so every one that arrives here may be sent. If the MQTT layer
+ * supplies packet ids, a QoS 2 message's id is committed before it is sent.
  */
 export class GroupFeed implements Feed, WatchingFeed {
   readonly member: SessionHandle
@@ -59,8 +61,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   readonly #sink: FeedSink
   readonly #barrier: PacketIdBarrier<GroupFeed>
   /**
-   * The feed's state. `silent` means that the client has stopped acknowledging, and other group members get its
-   * messages until it resumes.
+   * The state of delivery to this shared group member. `silent` means that the client has stopped acknowledging, and
+   * other members get its messages until it resumes.
    */
   #state: 'opening' | 'open' | 'silent' | 'closed' = 'opening'
   /**
@@ -73,18 +75,18 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   readonly #unbound = new Set<FeedEntry>()
   readonly #held: HeldQos0
-  /** The highest sequence number among the queue entries that were assigned to this feed. */
+  /** The highest sequence number among the shared group's queue entries that were assigned to this member. */
   #takenUpTo = 0
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
   /**
-   * Entries that were assigned to this member while its feed was still opening. They wait for the `member-open`
-   * response, whose older entries must be pushed first.
+   * Queue entries that the shared group assigned to this member before the response to its `member-open` command
+   * arrived. They wait, because that response carries older entries that must be delivered first.
    */
   #early: FeedEntry[] = []
   /**
-   * Maps the sequence number of each entry that this feed holds to its packet id (0 if none), until the entry's
-   * deletion is committed.
+   * Maps the sequence number of each queue entry assigned to this member to its packet id (0 if none), until the
+   * entry's deletion is committed.
    */
   readonly #known = new Map<number, number>()
   /** Sequence numbers of the entries that were sent to the client and are not acknowledged yet. */
@@ -97,13 +99,14 @@ export class GroupFeed implements Feed, WatchingFeed {
   #hasAcknowledged = false
   #unwatch: (() => void) | null = null
   /**
-   * True once the connection has closed this feed. The shared group assigns it no more messages, but deliveries in
-   * flight are completed [MQTT-3.10.4-3].
+   * True once the connection has stopped consuming from the shared group. The group assigns it no more messages, but
+   * deliveries in flight are completed [MQTT-3.10.4-3].
    */
   #left = false
   /**
-   * QoS 2 packet id assignments that must be proposed again because their outcome is unknown, and any assignments made
-   * after them. They are committed in order, and their packet ids stay reserved until then.
+   * Assignments of packet ids to QoS 2 queue entries that must be proposed to Raft again because their outcome is
+   * unknown, followed by all later assignments. They are committed in order, and their packet ids stay reserved until
+   * then.
    */
   #retrying: Binding[] = []
 
@@ -123,13 +126,14 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Whether this feed can take a QoS 0 message: it is open, or it is still opening and has space to buffer the message.
+   * Whether this shared group member can take a QoS 0 message: it is ready, or it is still being registered and has
+   * space to buffer the message.
    */
   get acceptsQos0(): boolean {
     return this.#state === 'open' || (this.#state === 'opening' && this.#held.length < EARLY_MAX)
   }
 
-  /** The name of the shared group member that this feed serves. */
+  /** The name of the shared group member to which this object delivers messages. */
   get inbox(): string {
     return this.member.inbox
   }
@@ -144,8 +148,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Registers the member as online with its shared group, and fetches the queue entries assigned to it. Called when the
-   * feed opens, and whenever assignments may have been missed.
+   * Registers the member as online with its shared group, and fetches the queue entries assigned to it. Called when
+   * delivery to the member starts, and whenever assignments may have been missed.
    */
   resync(): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
@@ -166,9 +170,11 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // End this feed, so that the connection's other shared group feeds stop waiting for it to open.
+        // End delivery from this shared group, so that the connection's other shared groups stop waiting for this one
+        // to be ready.
         this.#end()
-        if (!isTransientMember(this)) this.#scheduler.refused(this, 'the session is not a member of the group')
+        if (!isTransientMember(this))
+          this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
         this.#options.absent?.()
       }
     })
@@ -209,8 +215,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // A clean-session member's entries are deleted from the queue when it leaves the group, so it is no error if its
-      // PUBREC could not be recorded.
+      // Failing to record a clean-session member's PUBREC is no error, because its entries are deleted from the shared
+      // group's queue anyway when it leaves the group.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -249,8 +255,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Marks the member as offline in the shared group. Otherwise the group would keep assigning entries to this closed
-   * feed, which never delivers them. Retries until the change is committed or the connection opens a new feed.
+   * Marks the member as offline in its shared group, which would otherwise keep assigning it messages that are never
+   * delivered. Retries until the change is committed or the connection starts consuming from the group again.
    */
   #leave(): void {
     this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
@@ -264,8 +270,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    // A clean-session client stays connected when its group membership is lost, so close its feed gracefully to let the
-    // deliveries in flight complete.
+    // A clean-session client stays connected when it loses its shared group membership, so stop delivery gracefully and
+    // let the messages in flight complete.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
     this.#sink.lost(reason)
@@ -302,8 +308,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // The client is not considered unresponsive if it has acknowledged something, or if any entry is still unsent or
-      // awaits deletion. In those cases, only restart the timer.
+      // Only restart the timer that detects an unresponsive client if the client has acknowledged something, or if any
+      // queue entry is still unsent or awaits deletion.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -397,8 +403,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: false } as const
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response !== 'done') this.#options.packetIds?.free(packetId)
-      // Nothing more to do if the feed has closed meanwhile. The member's next feed receives the entry together with
-      // its packet id.
+      // Stop here if delivery to this member has ended meanwhile. When it resumes, the member receives the queue entry
+      // together with its committed packet id.
       if (this.#state !== 'open') return
       if (error !== null) return this.#retryBinding(binding, error)
       if (response === 'done') {

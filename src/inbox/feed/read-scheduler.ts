@@ -2,13 +2,13 @@ import type { Clock } from '../../base/clock.ts'
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * Number of queue entries that one scheduling round requests from storage. They take a few milliseconds to read and
- * send.
+ * Number of queue entries that the read scheduler requests from storage in one round. They take a few milliseconds to
+ * read and send.
  */
 const ROUND_ENTRIES = 128
 /**
- * The fixed cost of one storage read, expressed in queue entries. Each scheduling round may request only a limited
- * number of entries, and every read is charged this many extra.
+ * The fixed cost of one storage read, expressed as a number of queue entries. The read scheduler limits the entries
+ * requested per round, and adds this many to each read's count.
  */
 const READ_ENTRIES = 4
 /**
@@ -24,11 +24,11 @@ const OUTSTANDING_ENTRIES_MAX = 2_048
 
 export interface PageRead {
   readonly tenant: string
-  /** The node that is expected to serve the read. */
+  /** The node that is expected to serve this read of a stored queue. */
   readonly source: string
   /**
-   * Starts the read and calls `done` later, whatever the outcome. Returns the number of entries requested, or 0 if no
-   * read was started.
+   * Starts reading a page of a stored queue, and calls `done` asynchronously on success or failure. Returns the number
+   * of entries requested, or 0 if no read was started.
    */
   begin(done: () => void): number
 }
@@ -46,7 +46,7 @@ interface Source {
  */
 export class QueueReadScheduler {
   readonly #clock: Pick<Clock, 'after'>
-  /** Nodes with waiting or outstanding reads, in round-robin order. */
+  /** The nodes for which reads of stored queues are waiting or in flight, in round-robin order. */
   readonly #sources = new Map<string, Source>()
   #round = { entries: 0, open: 0 }
   #stopTimer: (() => void) | null = null
@@ -55,7 +55,10 @@ export class QueueReadScheduler {
     this.#clock = clock
   }
 
-  /** Queues a read. It starts immediately if the current round has capacity. */
+  /**
+   * Queues a read of a stored message queue. It starts immediately if the scheduler's current round has not reached its
+   * limit of entries.
+   */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)
     if (source === undefined)

@@ -4,8 +4,9 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 const FIRST = new Uint8Array(0)
 
 /**
- * Selects, from descriptors of different ages, the ranges that cover the key space, in key order. Where two overlap,
- * the newer one wins. Returns null if there is a gap, which means that only half of a split or merge is known yet.
+ * Selects, from range descriptors of different ages, a set that covers the key space, in key order. Where two overlap,
+ * the newer one wins. Returns null if there is a gap, which means that only one side of a range split or merge is known
+ * yet.
  */
 export function coveringRanges(descriptors: readonly RangeDescriptor[]): RangeDescriptor[] | null {
   const newest = new Map<string, RangeDescriptor>()

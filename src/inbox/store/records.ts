@@ -5,7 +5,10 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../contract.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 
-/** Format version, the first byte of every value stored under the keys in `schema.ts`. */
+/**
+ * Format version of the session store's records. It is the first byte of every value stored under the keys in
+ * `schema.ts`.
+ */
 const VERSION = 1
 
 /** Session expiry interval that never ends [MQTT 5.0 3.1.2.11.2]. */
@@ -17,7 +20,7 @@ export const NO_CONNECTION = ''
 /** A session's owner and expiry. This record changes only on attach, detach and subscription changes. */
 export interface Session {
   incarnation: number
-  /** The current owner's connection id, or the last one if the session is offline. */
+  /** The id of the connection that owns the session, or of its last connection if the session is offline. */
   connection: string
   attached: boolean
   /** The number of times that a connection has attached to this session. */
@@ -88,8 +91,9 @@ export function decodeSession(bytes: Uint8Array): Session {
 }
 
 /**
- * The positions, counters and limits of a queue. Every insert and trim reads and writes this record, so it is small and
- * has a fixed size. It contains everything that an insert needs, so inserts never read the session record.
+ * The positions, counters and limits of a stored message queue. Every append and deletion of messages reads and writes
+ * this record, so it is small and has a fixed size. It holds everything that an append needs, so appends never read the
+ * session record.
  */
 export interface QueueState {
   incarnation: number
@@ -106,8 +110,8 @@ export interface QueueState {
    */
   window: number
   /**
-   * Marks entries that were dropped because the queue was full: all those with a sequence number above `window` and up
-   * to this value.
+   * Marks entries that were dropped because the queue was full: those with a sequence number above `window` (the last
+   * entry that may be in flight) and up to this value.
    */
   droppedTo: number
   /**
@@ -122,7 +126,7 @@ export interface QueueState {
    * command is applied only once.
    */
   trim: number
-  /** The number of publishers for which this inbox stores deduplication state. */
+  /** The number of publishers for which this queue stores deduplication state. */
   publishers: number
 }
 
@@ -162,8 +166,8 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
 }
 
 /**
- * Scratch buffer for the queue state, which every insert decodes and encodes. A DataView is much faster than Buffer's
- * methods.
+ * Reused buffer for the queue state record, which is decoded and encoded for every queued message. A DataView is much
+ * faster than Buffer's methods.
  */
 const queueStateBytes = new Uint8Array(QUEUE_STATE_BYTES)
 const queueStateView = new DataView(queueStateBytes.buffer)
@@ -244,14 +248,14 @@ export interface ReceivedId {
 }
 
 /**
- * The deduplication numbers that one client id assigns to its QoS 2 publishes and wills. Each session starts numbering
- * at its incarnation, which is a timestamp, so numbers keep increasing across sessions. A receiving inbox can therefore
- * detect duplicates by number alone.
+ * The counters that number a client's QoS 2 publishes and wills for deduplication. Each new session starts counting at
+ * its creation timestamp (its incarnation), so the numbers keep increasing across sessions. A subscriber's queue can
+ * therefore detect duplicates by number alone.
  */
 export interface PublishNumbers {
   /** The deduplication number that the client's next QoS 2 publish or will gets. */
   next: number
-  /** Packet ids that still await PUBREL, in ascending order of publish number. */
+  /** The packet ids of the client's QoS 2 publishes that still await PUBREL, oldest publish first. */
   received: ReceivedId[]
   /** The deduplication numbers of this client's wills that are still being published, in ascending order. */
   firing: number[]
@@ -288,16 +292,19 @@ export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
   return numbers
 }
 
-/** The publish numbers that an inbox has seen from one publisher, for deduplication. */
+/** The deduplication numbers of the messages that a queue has received from one publisher. */
 export interface DedupMarks {
   /**
-   * The lowest publish number that is still tracked individually. A message with a lower number is treated as a
-   * duplicate.
+   * The lowest deduplication number of this publisher that is still tracked individually. A message with a lower number
+   * is treated as a duplicate.
    */
   floor: number
   /** Unix time in ms of the publisher's last message. */
   lastMs: number
-  /** The publish numbers already received from the publisher, from `floor` upwards, in ascending order. */
+  /**
+   * The deduplication numbers of the messages already received from the publisher, from `floor` upwards, in ascending
+   * order.
+   */
   seen: number[]
 }
 
@@ -336,7 +343,8 @@ export function encodeSubscription(options: SubscriptionOptions, pending: boolea
 
 export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubscription {
   const source = asBuffer(bytes)
-  if (source.length !== 6 || source[0] !== VERSION) throw damaged('a subscription is malformed')
+  if (source.length !== 6 || source[0] !== VERSION)
+    throw damaged('a stored subscription record has the wrong length or version')
   const flags = source[1]!
   return {
     filter,

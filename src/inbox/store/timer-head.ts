@@ -5,9 +5,15 @@ import { createRecordReader, damaged } from './wire.ts'
 
 const NO_KEY = Buffer.alloc(0)
 
-/** The header record of a range's timer index, stored at {@link timerHeadKey}. */
+/**
+ * The header record of a range's index of pending timers, such as session expiries. It is stored at {@link
+ * timerHeadKey}.
+ */
 export interface IndexHead {
-  /** The highest session incarnation assigned in this range. */
+  /**
+   * The highest incarnation number that this range has given to a session. The number distinguishes successive sessions
+   * of one client id.
+   */
   incarnation: number
   /**
    * The progress of rebuilding the timer index: the sessions whose keys sort below this key are indexed. Null if the
@@ -36,8 +42,8 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 }
 
 /**
- * Format version of the timer index's header. A version 1 index has no records for node fencing, so it is rebuilt,
- * which creates them.
+ * Format version of the timer index's header. A version 1 index lacks the records needed to detach the sessions of a
+ * node whose lease expired, so it is rebuilt to create them.
  */
 const HEAD_VERSION = 2
 const COMPLETE = 1

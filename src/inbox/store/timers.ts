@@ -1,9 +1,10 @@
 /**
- * The time index of a range: its pending timers, stored in order of due time.
+ * A range's timer index: the pending timers of its sessions, such as expiries and wills, stored in order of due time.
  *
- * The index is at the start of its range, so after a split it stays with the left half. Timers of inboxes that have
- * left the range are discarded when they come due. The right half builds its own index from its records, in slices, and
- * the index head records the progress. Until it is complete, timers may fire late but are never lost.
+ * The index is stored at the start of its range, so after a range split it stays with the left half. Timers of sessions
+ * that have left the range are discarded when they come due. The right half builds its own index from its records, a
+ * batch at a time, and the index's header records the progress. Until it is complete, timers may fire late but are
+ * never lost.
  *
  * Each due time is also stored in the record that it belongs to. A timer that does not match its record is stale and
  * has no effect.
@@ -36,7 +37,7 @@ import {
 import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/** Number of inboxes that one command scans while the timer index is being rebuilt. */
+/** Number of session or group queues that one command scans while the index of pending timers is being rebuilt. */
 const INDEX_SLICE = 256
 
 const NO_KEY = Buffer.alloc(0)
@@ -50,8 +51,8 @@ export function disarm(txn: InboxTxn, timer: Timer): void {
 }
 
 /**
- * Returns a session incarnation above all earlier ones in this range. It is based on the time in units of 1/1024 ms, so
- * that it also increases after a session was removed or has moved to another range.
+ * Returns an incarnation number for a new session, above all earlier ones in this range. It is based on the time in
+ * units of 1/1024 ms, so that it also increases after a session was removed or has moved to another range.
  */
 export function nextIncarnation(txn: InboxTxn): number {
   const head = readHead(txn)
@@ -61,14 +62,14 @@ export function nextIncarnation(txn: InboxTxn): number {
 }
 
 /**
- * Whether the inbox of a due timer is still in this range. If a split has moved it away, the timer is deleted without
- * firing.
+ * Whether the session or group queue that a due timer belongs to is still in this range. If a range split has moved it
+ * away, the timer is deleted without firing.
  */
 export function isHere(txn: InboxTxn, start: Uint8Array): boolean {
   return within(start, txn.context.boundary)
 }
 
-/** Adds the timers of the next batch of inboxes to the timer index that is being rebuilt. */
+/** Adds the timers of the next batch of stored sessions to the timer index that is being rebuilt. */
 export function indexSlice(txn: InboxTxn): 'done' {
   const head = readHead(txn)
   if (head.covered === null) return 'done'
@@ -84,8 +85,8 @@ export function indexSlice(txn: InboxTxn): 'done' {
 }
 
 /**
- * Returns the writes that update the timer indexes when two ranges merge. They delete the right-hand range's index, and
- * schedule the absorbed inboxes to be added to this range's index.
+ * Returns the writes that combine the timer indexes of two adjacent ranges when they merge. They delete the right-hand
+ * range's index, and schedule the timers of its sessions to be added to this range's index.
  */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {
@@ -128,7 +129,10 @@ function armAll(txn: InboxTxn, start: Buffer): void {
   }
 }
 
-/** Returns the commands that the range leader must propose now, such as those for due timers: see `Coprocessor.due`. */
+/**
+ * Returns the commands that the range leader must propose now, such as those for session expiries and wills that are
+ * due. Implements `Coprocessor.due`.
+ */
 export function dueCommands(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[] {
   const index = findIndex(reader, boundary)
   if (index === null) return []

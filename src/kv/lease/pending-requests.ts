@@ -3,8 +3,8 @@ import type { LeaseRequest, LeaseResponse } from './contract.ts'
 import { checkOptions, type LeaseOptions } from './options.ts'
 
 /**
- * Tracks a holder's pending lease requests. A lease is counted from when its request was sent, so that time is
- * recorded.
+ * Tracks the lease requests that a node has sent and that await a response. A lease runs from when its request was
+ * sent, so that time is recorded.
  */
 export class PendingLeaseRequests {
   readonly holder: string

@@ -83,7 +83,7 @@ export class MetaState {
   }
 }
 
-/** Returns the changes that turn `before` into the later state `after`. */
+/** Returns the changes that turn the cluster metadata `before` into the later state `after`. */
 export function difference(before: MetaState, after: MetaState): MetaChange[] {
   const known = new Set(before.changes().map(identity))
   const removed: MetaChange[] = []

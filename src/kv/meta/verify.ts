@@ -10,9 +10,15 @@ export function verifyMeta(reader: Reader, report: VerifyReport): void {
   const { revision } = readTotals(reader.get(totalsKey))
   visitRecords(reader, report, (key, value) => {
     if (compareBytes(key, totalsKey) === 0) return
-    demand(compareBytes(key, recordsStart) >= 0, 'The key is not a valid record key')
+    demand(
+      compareBytes(key, recordsStart) >= 0,
+      'Corrupt cluster metadata: a stored key is outside the key space of metadata records',
+    )
     const change = readRecord(key, value)
     if (change.type === 'setting')
-      demand(change.setting.version <= revision, 'The setting is newer than the revision of the range')
+      demand(
+        change.setting.version <= revision,
+        "Corrupt cluster metadata: a setting's version is higher than the latest metadata revision",
+      )
   })
 }

@@ -12,7 +12,7 @@ import { Quorum } from './quorum.ts'
 export class Membership {
   readonly state: ConfState
   readonly quorum: Quorum
-  /** All replicas that receive entries, in ascending order. */
+  /** The ids of all replicas that receive log entries, voters and learners, in ascending order. */
   readonly members: readonly ReplicaId[]
   readonly #voters: ReadonlySet<ReplicaId>
 

@@ -10,8 +10,8 @@ export interface HardState {
   term: number
   vote: ReplicaId | null
   /**
-   * The highest log index known to be committed. It is persisted only together with other writes. Each entry on disk is
-   * thus accompanied by the commit index known when it arrived, which safe configuration changes rely on.
+   * The highest log index known to be committed. It gets no disk write of its own, but is saved with other writes. Safe
+   * configuration changes rely on each entry being stored with the commit index that was known when it arrived.
    */
   commit: number
 }
@@ -135,7 +135,10 @@ export interface HeartbeatMessage extends Envelope {
   commit: number
   /** The ReadIndex round that a response to this heartbeat confirms. */
   round: number
-  /** The group is idle: a follower that has the whole log may quiesce, and then does not respond. */
+  /**
+   * True if the Raft group is idle. A follower that has the whole log may then stop expecting heartbeats (quiesce), and
+   * does not respond to this one.
+   */
   quiesce: boolean
 }
 
@@ -226,11 +229,14 @@ export type Input =
   | { type: 'change'; change: ConfigChange; data: Uint8Array; context: number }
   | { type: 'read'; context: number }
   | { type: 'transfer'; to: ReplicaId; context: number }
-  /** Campaign without waiting for the election timeout, in a new group or after a split. */
+  /**
+   * Makes the replica start an election without waiting for the election timeout. Used in a new Raft group or after a
+   * range split.
+   */
   | { type: 'campaign' }
   /** The node of replica `id` may be dead: a connection was reset, or gossip suspects it. */
   | { type: 'suspect'; id: ReplicaId }
-  /** Messages to `id` may have been lost. */
+  /** Tells Raft that messages to replica `id` may have been lost. */
   | { type: 'unreachable'; id: ReplicaId }
   /**
    * The result of sending a snapshot to `id`. Required for every `snapshot` message; until then, replication to `id` is
@@ -266,7 +272,7 @@ export interface Refused {
 
 export interface ReadGrant {
   context: number
-  /** The read is linearizable on a replica that has applied this index. */
+  /** The read index: a read is linearizable on any replica that has applied the log up to here. */
   index: number
 }
 
@@ -282,8 +288,9 @@ export interface AppliedConfig {
 }
 
 /**
- * The pending effects, in the order in which the driver must perform them. Writes must reach the disk in the order of
- * their Readys. They may share a sync, and may be reported late, together or out of order.
+ * A batch of Raft output (disk writes, messages and committed entries), in the order in which the driver must handle
+ * it. The writes of successive batches must reach the disk in order. They may share a sync, and their completion may be
+ * reported late, together or out of order.
  */
 export interface Ready {
   /** A snapshot to install. It replaces the state and the whole log. */
@@ -292,17 +299,20 @@ export interface Ready {
   entries: readonly Entry[]
   hardState: HardState | null
   /**
-   * The driver passes this object to `step` once the hard state, snapshot and entries of this Ready are on disk. Null
-   * if there is nothing to write. A later report covers all earlier ones.
+   * A token that the driver passes to `step` to report that the hard state, snapshot and entries of this Ready batch
+   * are on disk. Null if there is nothing to write. A later report covers all earlier ones.
    */
   persisted: Persisted | null
-  /** Messages that can be sent immediately. They may be lost. */
+  /** Raft messages that can be sent without waiting for a disk write. Raft tolerates their loss. */
   messages: readonly Message[]
-  /** Messages to send once the writes of this and all earlier Readys are on disk. They may be lost. */
+  /**
+   * Raft messages to send only once the writes of this and all earlier Ready batches are on disk. Raft tolerates their
+   * loss.
+   */
   afterPersist: readonly Message[]
   /**
-   * Committed entries to apply, in order. Their writes must reach the disk after the hard state, snapshot and log
-   * entries of this Ready.
+   * Committed log entries to apply, in order. The writes from applying them must reach the disk after the hard state,
+   * snapshot and log entries of the same Ready batch.
    */
   committed: readonly Entry[]
   /** The configuration after each `config` entry in `committed`. Store it with the applied index. */
@@ -319,7 +329,7 @@ export interface Ready {
    * minority. It is reported only for proposals with the `early` flag, and is 0 if none of them has advanced.
    */
   received: number
-  /** The new role, term and leader; null if unchanged. */
+  /** The replica's new Raft role, term and leader; null if unchanged. */
   leadership: Leadership | null
   /**
    * True if a size limit cut this Ready short, so the driver should call `ready` again soon. If the log storage had no
@@ -352,10 +362,10 @@ export interface PeerStatus {
 export interface Status extends Leadership {
   id: ReplicaId
   commit: number
-  /** The last index returned in {@link Ready.committed}. */
+  /** The index of the last committed entry that Raft has handed to the driver to apply, in {@link Ready.committed}. */
   applied: number
   lastIndex: number
-  /** Last index of this log that is on disk. */
+  /** The last index of this replica's Raft log that is on disk. */
   persisted: number
   config: ConfState
   quiescent: boolean

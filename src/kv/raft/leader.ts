@@ -17,7 +17,7 @@ import type { RaftState } from './state.ts'
 import { Transfer } from './transfer.ts'
 
 const NO_BYTES = new Uint8Array(0)
-/** A write that takes this many election timeouts is considered hung. */
+/** A disk write on the Raft leader that takes this many election timeouts is considered hung. */
 const HANGING_TIMEOUTS = 5
 const LEAVE_JOINT: ConfigChange = { members: [], leave: 'auto' }
 

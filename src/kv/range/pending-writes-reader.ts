@@ -18,17 +18,20 @@ interface Pending {
  */
 export class PendingWritesReader implements Reader {
   readonly #below: Reader
-  /** The pending writes, grouped by log entry, oldest first. */
+  /** The writes of applied log entries that are not in the storage engine yet, grouped by entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
   /**
-   * The number of log entries, counted from the oldest, whose writes have been indexed for lookup. The others are
-   * indexed on the next read.
+   * How many of the buffered log entries, oldest first, have had their writes added to the lookup table. The rest are
+   * added on the next read.
    */
   #indexed = 0
-  /** Pending writes by key hash. */
+  /** The writes that are not in the storage engine yet, by the hash of their key. */
   #pending = new Map<number, Pending>()
   #deleted: { start: Uint8Array; end: Uint8Array }[] = []
-  /** The pending writes sorted by key, cached until the next change. Open cursors keep their own reference. */
+  /**
+   * The writes that are not in the storage engine yet, sorted by key and cached until they change. Open cursors keep
+   * using the array that they started with.
+   */
   #sorted: readonly Pending[] | null = null
 
   constructor(below: Reader) {
@@ -85,8 +88,8 @@ export class PendingWritesReader implements Reader {
 
   #put(key: Uint8Array, value: Uint8Array | null): void {
     const hash = hashOfKey(key)
-    // Create a new record for the pending write instead of updating the old one, because open cursors still refer to
-    // the old one.
+    // Create a new record for the pending write instead of updating the key's previous record, which open cursors may
+    // still refer to.
     this.#pending.set(hash, { key, value, next: without(this.#pending.get(hash) ?? null, key) })
   }
 

@@ -51,7 +51,7 @@ export function answersKey(service: string, range: string, stream: string, first
   return numberedKey(Buffer.from(`${service}\0${range}\0w${stream}\0`), first)
 }
 
-/** Parses a `meta` key into its range id, record kind and remaining bytes. */
+/** Parses a key of the range metadata column family (`meta`) into its range id, record kind and remaining bytes. */
 export function recordOf(key: Uint8Array, service: string): { range: string; kind: string; rest: Uint8Array } {
   const from = service.length + 1
   const cut = key.indexOf(0, from)
@@ -106,13 +106,19 @@ export function decodeApplied(bytes: Uint8Array): AppliedState {
 }
 
 export interface Mark {
-  /** The highest sequence number of a client stream that the range has applied. */
+  /**
+   * The highest sequence number that the range has applied from one sender's numbered sequence of commands (its
+   * stream).
+   */
   number: number
-  /** The timestamp of the log entry that last applied a command of this client stream. */
+  /**
+   * The timestamp of the log entry that last applied a command from this sender's numbered sequence of commands (its
+   * stream).
+   */
   nowMs: number
   /**
-   * Sequence numbers below `number` that this range has not applied, because a split sent their commands to another
-   * range.
+   * Gaps in a sender's command sequence: numbers below `number` that this range has not applied, because a range split
+   * sent those commands to another range.
    */
   open?: Intervals
 }

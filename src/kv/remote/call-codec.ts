@@ -15,7 +15,7 @@ export interface CallCodec<Command> {
 const VERSION = 1
 const NAME_BYTES_MAX = 255
 const STREAM_BYTES_MAX = 1_024
-/** Maximum keys per batch. More indicates a bug or a hostile peer. */
+/** Maximum keys that one batch of commands from another node may list. More indicates a bug or a hostile peer. */
 const KEYS_MAX = 65_536
 
 /** Reads a request's header and returns its service. The rest of the request needs that service's codec. */
@@ -77,7 +77,8 @@ export function decodeBatch<Command>(
   const keys: Uint8Array[] = []
   while (keys.length < count) keys.push(cursor.bytes())
   const commands = codec.decode(cursor.bytes())
-  if (commands.length !== run.count) throw cursor.malformed('the command count does not match the run')
+  if (commands.length !== run.count)
+    throw cursor.malformed('the number of commands differs from the count in the batch header')
   const batch = { range, epochVersion, run, keys, commands, bytes, early: receipt > 0, receipt }
   if (cursor.done) return batch
   const apart: Interval[] = []

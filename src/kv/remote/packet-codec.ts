@@ -127,11 +127,11 @@ function decodeOther(cursor: BinaryReader): Packet {
   }
 }
 
-/** Decodes a descriptor from a copy of its bytes, because it outlives the frame. */
+/** Decodes a range descriptor from a copy of its bytes, because the descriptor outlives the network frame's buffer. */
 function readDescriptor(cursor: BinaryReader): RangeDescriptor {
   try {
     return decodeDescriptor(new Uint8Array(cursor.bytes()))
   } catch (cause) {
-    throw cursor.malformed('a descriptor cannot be read', cause)
+    throw cursor.malformed('a range descriptor cannot be decoded', cause)
   }
 }

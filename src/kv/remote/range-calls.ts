@@ -39,8 +39,8 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
 }
 
 /**
- * The deadline of an RPC to a range on another node. Clients resend after one second without a response, so a much
- * later response is useless.
+ * Timeout of an RPC to a range on another node. The caller resends after one second without a response, so a much later
+ * response is useless.
  */
 const CALL_MS_MAX = 10_000
 
@@ -60,7 +60,7 @@ export class RangeCalls {
   readonly #defer: (callback: () => void) => void
   readonly #served = new Map<ServiceName, Served>()
   readonly #receipts: MemoryAcks
-  /** The abort callbacks of pending calls, by store. */
+  /** The callbacks that abort pending RPC calls, by the id of the destination store. */
   readonly #waiting = new Map<string, Set<() => void>>()
 
   /** @param defer runs a callback asynchronously, like `setImmediate` */
@@ -140,8 +140,8 @@ export class RangeCalls {
     decode: (bytes: Uint8Array) => Value,
     answer: (error: BrokerError | null, value: Value | null) => void,
   ): void {
-    // Fail the call immediately while the link to the node is down. Retries are deduplicated, and finding another
-    // leader is quicker than reconnecting.
+    // Fail the call immediately while the link to the target node is down. A retry is safe because commands are
+    // deduplicated, and finding another leader is quicker than reconnecting.
     if (this.#peers.linkState(store as NodeId, channel.kind) === 'waiting') {
       this.#defer(() => answer(linkDownError(store), null))
       return
@@ -206,7 +206,7 @@ export class RangeCalls {
   #of(service: ServiceName): Served {
     const served = this.#served.get(service)
     if (served !== undefined) return served
-    throw new BrokerError('RANGE_NOT_FOUND', `This node does not serve "${service}"`)
+    throw new BrokerError('RANGE_NOT_FOUND', `This node does not host ranges of the service "${service}"`)
   }
 
   /** Runs a request handler, turning any exception into an error response. */
@@ -214,7 +214,11 @@ export class RangeCalls {
     try {
       work()
     } catch (error) {
-      const failed = new BrokerError('INVALID_ARGUMENT', 'Cannot decode the request', { cause: error })
+      const failed = new BrokerError(
+        'INVALID_ARGUMENT',
+        'Cannot decode an RPC request that another node sent to a local range replica',
+        { cause: error },
+      )
       call.fail(error instanceof BrokerError ? error : failed)
     }
   }
@@ -233,5 +237,7 @@ function asRetryable(error: BrokerError): BrokerError {
 }
 
 function unreadable(cause?: unknown): BrokerError {
-  return new BrokerError('UNAVAILABLE', 'Cannot decode the response from a remote store', { cause })
+  return new BrokerError('UNAVAILABLE', 'Cannot decode the RPC response from a range replica on another node', {
+    cause,
+  })
 }

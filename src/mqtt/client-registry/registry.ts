@@ -7,7 +7,8 @@ export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions
 export const REGISTRY: RegistryOptions = {
   responseTimeoutMs: 3_000,
   digestMs: 1_000,
-  // At ten ticks per second, this moves 25,000 client id claims per second after a membership change.
+  // Client id claims checked per tick after a membership change. At ten ticks per second, up to 25,000 per second move
+  // to their new owner nodes.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,
@@ -17,9 +18,12 @@ export const REGISTRY: RegistryOptions = {
 /** Interval at which the driver must call {@link ClientRegistry.tick}. */
 export const TICK_MS = 100
 
-/** The client registry's decisions about local connections, which its driver must carry out. */
+/**
+ * The client id registry's decisions about this node's connections (accept, refuse or close), which the registry's
+ * driver must carry out.
+ */
 export interface RegistryOutcomes<Token> {
-  /** Connections that have won their client id, so that their CONNECT may be accepted. */
+  /** Connections whose claim on their client id was granted, so that their CONNECT may be accepted. */
   granted: Token[]
   /**
    * Connections whose CONNECT must be refused, because a later CONNECT won the client id. The driver must then release
@@ -34,13 +38,11 @@ export interface RegistryOutcomes<Token> {
 }
 
 /**
- * One node's part of the cluster-wide registry of connected clients, as a pure state machine. Each node is both the
- * claimant for its own connections and the owner of a share of all client ids.
+ * One node's part of the cluster-wide registry that allows one connection per client id, as a pure state machine.
  *
- * Rendezvous hashing assigns each client id to one live node. Each connection is claimed there with its CONNECT
- * timestamp. The latest claim wins, and the others are closed before it is granted. When membership changes, claims
- * move to their new owners at a bounded rate, and conflicts are resolved there.
- *
+ * Rendezvous hashing assigns each client id to one live node, its owner. The node that receives a CONNECT sends the
+ * owner a claim with the CONNECT's timestamp. The latest claim wins, and is granted after the other connections are
+ * closed. When membership changes, claims move to their new owners at a bounded rate, and conflicts are resolved there.
  * While nodes disagree about membership, a client id may have two connections.
  */
 export class ClientRegistry<Token> {
@@ -72,7 +74,9 @@ export class ClientRegistry<Token> {
     return this.#claimant.size
   }
 
-  /** Number of connections registered at this node, for the client ids that it owns. */
+  /**
+   * Number of connections, on any node, that are registered here because hashing assigns their client ids to this node.
+   */
   get owned(): number {
     return this.#directory.claims
   }
@@ -162,7 +166,7 @@ export class ClientRegistry<Token> {
     else known.push(message)
   }
 
-  /** Handles the messages that this node sent to itself, synchronously. */
+  /** Synchronously handles the client registry messages that this node addressed to itself. */
   #deliverToSelf(nowMs: number): void {
     while (this.#toSelf.length > 0) {
       const messages = this.#toSelf

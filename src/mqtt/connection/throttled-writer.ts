@@ -36,7 +36,10 @@ export class ThrottledWriter implements Sink {
     return false
   }
 
-  /** Writes everything that is buffered, ignoring the rate. Called when the connection closes or the limit changes. */
+  /**
+   * Writes all buffered output to the transport, ignoring the byte rate limit. Called when the connection closes or the
+   * limit changes.
+   */
   release(): void {
     this.#stopTimer()
     for (let next = this.#held.shift(); next !== undefined; next = this.#held.shift()) this.#sink.write(next)

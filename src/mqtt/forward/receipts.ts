@@ -1,7 +1,7 @@
 import type { DeliveryReceipts } from '../routing/remote-route.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 
-/** A node that takes longer than this to confirm a batch counts as lagging. */
+/** A node that takes longer than this to confirm receipt of a batch of forwarded messages counts as lagging. */
 const RECEIPT_MS_MAX = 500
 
 export interface ReceiptPorts {
@@ -15,7 +15,10 @@ export interface ReceiptPorts {
    * arrived.
    */
   request(node: string, batch: Uint8Array, deadlineMs: number, onResponse: (error: Error | null) => void): void
-  /** Schedules {@link Receipts.flush} for the end of this event loop turn. */
+  /**
+   * Schedules {@link Receipts.flush}, which requests delivery receipts from other nodes, for the end of this event loop
+   * turn.
+   */
   pending(): void
 }
 

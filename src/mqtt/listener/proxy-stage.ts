@@ -14,7 +14,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
     const header = parseProxyHeader(input)
     if (header.state === 'malformed') return fail(handshake, 'proxyMalformed', header.reason)
     if (header.state === 'incomplete') {
-      // Copy the chunk, because it may be the shared read buffer.
+      // Copy the received bytes, because they may be in the read buffer that all connections reuse.
       received = received === null ? Buffer.from(chunk) : input
       return
     }

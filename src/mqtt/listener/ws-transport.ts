@@ -80,7 +80,7 @@ export class WsTransport implements Transport {
   resume(): void {
     this.#paused = false
     if (!this.#wsClosed) return this.#ws.resume()
-    // Defer the close, so that the caller first handles the input that it has buffered.
+    // Defer closing the WebSocket transport, so that its reader first handles the input that it has buffered.
     queueMicrotask(() => {
       if (!this.#paused && !this.#ended) this.#closed()
     })

@@ -45,8 +45,8 @@ export class TenantTraffic implements MetricSource {
   }
 
   /**
-   * Counts an authentication failure. The tenant name is unverified, so it never creates an entry or keeps one from
-   * being evicted.
+   * Counts an authentication failure. The tenant name is unverified, so this never creates a tenant's metrics or keeps
+   * them from being evicted.
    */
   authFailed(claimed: string): void {
     const traffic = claimed === OTHER_TENANTS ? undefined : this.#byTenant.get(claimed)
@@ -134,7 +134,13 @@ function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, T
 function collectConnections(sink: MetricSink, traffic: TrafficCounters, labels: MetricLabels): void {
   sink.gauge('flockmq_tenant_connections', 'Clients of the tenant connected to this node.', traffic.connections, labels)
   count(sink, 'flockmq_tenant_connects_total', 'Accepted CONNECTs.', traffic.connects, labels)
-  count(sink, 'flockmq_tenant_disconnects_total', 'Disconnects of accepted connections.', traffic.disconnects, labels)
+  count(
+    sink,
+    'flockmq_tenant_disconnects_total',
+    'Client connections that closed after their CONNECT had been accepted.',
+    traffic.disconnects,
+    labels,
+  )
   count(
     sink,
     'flockmq_tenant_read_bytes_total',
@@ -185,8 +191,10 @@ function collectMessages(sink: MetricSink, traffic: TrafficCounters, labels: { t
       ofQos,
     )
   }
-  const copies = 'Message copies delivered directly to subscribers or written to the queues of persistent sessions.'
-  const copyBytes = 'Bytes of message copies: whole packets for subscribers, payloads for queues.'
+  const copies =
+    'Copies of published messages, one per receiver: delivered directly or queued for a persistent session.'
+  const copyBytes =
+    'Bytes of the per-receiver copies of messages: whole packets if delivered directly, payloads if queued.'
   const live = { tenant, to: 'subscribers' }
   const queues = { tenant, to: 'queues' }
   count(sink, 'flockmq_tenant_fanout_messages_total', copies, total(traffic.sent) - traffic.sentStored, live)
@@ -233,7 +241,7 @@ function collectSubscriptions(sink: MetricSink, traffic: TrafficCounters, labels
     count(
       sink,
       'flockmq_tenant_subscribes_total',
-      'Filters that clients subscribed to.',
+      'Topic filters that clients subscribed to.',
       traffic.subscribes[index]!,
       ofKind,
     )
@@ -242,7 +250,7 @@ function collectSubscriptions(sink: MetricSink, traffic: TrafficCounters, labels
     count(
       sink,
       'flockmq_tenant_unsubscribes_total',
-      'Filters that clients unsubscribed from.',
+      'Topic filters that clients unsubscribed from.',
       traffic.unsubscribes[index]!,
       ofKind,
     )

@@ -5,7 +5,10 @@ import type { LocalTable, MessageWatch } from './local-table.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
-/** The match result from which a fan-out is built. It is computed locally or received from another node. */
+/**
+ * The routes that match a topic, from which its list of receivers ({@link Fanout}) is built. They are matched locally
+ * or received from another node.
+ */
 export type FanoutEntry = Pick<TopicEntry, 'tenant' | 'topic' | 'nodes' | 'inboxes' | 'groups' | 'plugins'>
 
 /**
@@ -16,7 +19,10 @@ const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
 const OVERLAPPING_BYTES = 24
 
-/** A topic with at least this many receivers counts as expensive to deliver to: see {@link Fanout.wide}. */
+/**
+ * A topic with at least this many subscribers and other receivers counts as expensive to deliver to ({@link
+ * Fanout.wide}).
+ */
 const WIDE = 1_000
 
 /**
@@ -41,22 +47,27 @@ export class Fanout {
   /** The tenant's quota on delivered bytes per second. Deliveries to subscribers on this node count against it. */
   readonly rate: RateQuota
   /**
-   * Approximate bytes of memory that this receiver list takes, not counting the inbox targets cached in {@link
+   * Approximate bytes of memory that this receiver list takes, not counting the destination queues cached in {@link
    * inserts}.
    */
   bytes = FANOUT_BYTES
   /** The smallest Maximum Packet Size among the subscribers that share one encoded packet. */
   packetBytesMax = Number.POSITIVE_INFINITY
-  /** True if the only receivers are clean sessions on this node: no inbox, group, plugin or other node. */
+  /**
+   * True if the topic's only receivers are clean sessions on this node: no persistent session, shared group, plugin or
+   * other node.
+   */
   readonly localOnly: boolean
-  /** True if the only receivers are clean sessions, on any node: no inbox, group or plugin. */
+  /**
+   * True if the topic's only receivers are clean sessions, on any node: no persistent session, shared group or plugin.
+   */
   readonly transientOnly: boolean
   /**
-   * True if a message on this topic may have to be sent to another node: for a clean session there, an inbox or a
-   * shared group.
+   * True if a message on this topic may have to be sent to another node: for a clean session there, a persistent
+   * session or a shared group.
    */
   readonly mayForward: boolean
-  /** True if there are no receivers at all. */
+  /** True if a message on this topic has no receivers at all. */
   readonly empty: boolean
   /**
    * True if the topic has so many receivers that delivering one message takes as long as delivering hundreds of
@@ -64,13 +75,13 @@ export class Fanout {
    */
   readonly wide: boolean
   /**
-   * The inboxes to which a message on this topic is written, cached for each combination of QoS and RETAIN. Null if
-   * shared groups or No Local make the list vary by message.
+   * The stored queues to which a message on this topic is written, cached for each combination of QoS and RETAIN. Null
+   * if shared groups or No Local make the list vary by message.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
   /**
-   * Reports whether any listener wants an event for each delivered message. If so, every subscriber is served
-   * individually through `deliver`.
+   * Reports whether any event listener wants an event for each delivered message. If so, messages go to each subscriber
+   * individually through `deliver`, instead of as one shared packet.
    */
   readonly watch: MessageWatch
 
@@ -150,8 +161,8 @@ function merge(target: LocalTarget, options: SubscriptionOptions): void {
 }
 
 /**
- * Returns the target for a client's own message: its matching subscriptions without No Local, merged [MQTT-3.8.3-3].
- * Returns null if there are none.
+ * Returns how a client receives a message that it published itself: its matching subscriptions that do not set No
+ * Local, merged into one [MQTT-3.8.3-3]. Returns null if there are none.
  */
 export function withoutNoLocal(target: LocalTarget): LocalTarget | null {
   const left = target.overlapping?.filter((options) => !options.noLocal) ?? []

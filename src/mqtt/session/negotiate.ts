@@ -27,7 +27,10 @@ export interface Agreement {
   clientPacketBytesMax: number
   topicAliasMax: number
   clientTopicAliasMax: number
-  /** True where reason strings and user properties may be sent with any packet [MQTT-3.1.2-29]. */
+  /**
+   * The client's Request Problem Information flag: if true, any packet may carry a reason string and user properties
+   * [MQTT-3.1.2-29].
+   */
   problemInformation: boolean
   responseInformation: boolean
 }
@@ -77,12 +80,18 @@ export function negotiate(connect: Connect, settings: TenantSettings, node: Node
 function refusal(connect: Connect, settings: TenantSettings): { reasonCode: number; reason: string } | null {
   const enabled = { 3: settings.mqtt31Enabled, 4: settings.mqtt311Enabled, 5: settings.mqtt5Enabled }
   if (!enabled[connect.version]) {
-    return { reasonCode: REASON.UNSUPPORTED_PROTOCOL_VERSION, reason: 'This protocol version is not enabled' }
+    return {
+      reasonCode: REASON.UNSUPPORTED_PROTOCOL_VERSION,
+      reason: "The client's MQTT protocol version is not enabled",
+    }
   }
   if (connect.clientId === '' && (connect.version === 3 || (connect.version === 4 && !connect.cleanStart))) {
     // MQTT 3.1.1 allows an empty client id only with Clean Session [MQTT-3.1.3-8]. MQTT 3.1 requires 1 to 23
     // characters.
-    return { reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID, reason: 'A client id is needed to keep a session' }
+    return {
+      reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID,
+      reason: 'A persistent session requires a non-empty client id',
+    }
   }
   if (Buffer.byteLength(connect.clientId) > CLIENT_ID_BYTES_MAX || connect.clientId.includes('\0')) {
     return { reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID, reason: 'The client id is too long' }
@@ -90,13 +99,15 @@ function refusal(connect: Connect, settings: TenantSettings): { reasonCode: numb
   const will = connect.will
   if (will === null) return null
   if (will.qos > settings.maximumQos) {
-    return { reasonCode: REASON.QOS_NOT_SUPPORTED, reason: 'The QoS of the will is not supported' } // [MQTT-3.2.2-12]
+    // A will QoS above the server's maximum is refused [MQTT-3.2.2-12].
+    return { reasonCode: REASON.QOS_NOT_SUPPORTED, reason: 'The QoS of the will message exceeds the maximum QoS' }
   }
   if (will.retain && !settings.retainEnabled) {
-    return { reasonCode: REASON.RETAIN_NOT_SUPPORTED, reason: 'A retained will is not supported' } // [MQTT-3.2.2-13]
+    // A retained will is refused if retain is unavailable [MQTT-3.2.2-13].
+    return { reasonCode: REASON.RETAIN_NOT_SUPPORTED, reason: 'A retained will is not supported' }
   }
   if (will.payload.length > settings.willBytesMax) {
-    return { reasonCode: REASON.PACKET_TOO_LARGE, reason: 'The will is too large' }
+    return { reasonCode: REASON.PACKET_TOO_LARGE, reason: 'The will message exceeds the size limit' }
   }
   return null
 }

@@ -39,7 +39,7 @@ export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: L
       renameSync(`${path}.tmp`, path)
       written = text
     } catch (error) {
-      log.debug({ err: error, path }, 'Cannot record the addresses of the other nodes')
+      log.debug({ err: error, path }, "Cannot save the other nodes' addresses in the data directory")
     }
   }
   update()

@@ -22,7 +22,7 @@ export class TopicMatcher {
   /** The key range [start, end) that contains all topics that can match the filter. */
   readonly start: Buffer
   readonly end: Buffer
-  /** The key that the cursor must seek to when {@link visit} has returned `seek`. */
+  /** The storage key at which the scan of retained topics must continue after {@link visit} has returned `seek`. */
   target: Buffer
   readonly #tenant: Buffer
   /** The bytes of each filter level including its terminator, or null for `+`. */
@@ -93,7 +93,8 @@ export class TopicMatcher {
 }
 
 /**
- * Compares the level of `key` at offset `at` with `level`. Both are terminated, so the loop cannot run past the key.
+ * Compares the topic level at offset `at` in `key` with the filter level `level`. Both end with a terminator byte, so
+ * the loop cannot run past the key.
  */
 function compareLevel(key: Uint8Array, at: number, level: Buffer): number {
   for (let i = 0; i < level.length; i++) {

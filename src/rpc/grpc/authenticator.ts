@@ -23,7 +23,7 @@ export function secretAuthenticator(secrets: readonly string[]): Authenticator {
   }
 }
 
-/** An authenticator that proves nothing, for clusters that use mutual TLS or are explicitly insecure. */
+/** A link authenticator that performs no check, for clusters that rely on mutual TLS or are explicitly insecure. */
 export const openAuthenticator: Authenticator = {
   nonce: () => randomBytes(NONCE_BYTES),
   prove: () => Buffer.alloc(0),

@@ -24,7 +24,7 @@ export const HEALTH: ServiceDefinition = {
 /** The standard gRPC health service. It reports on the whole process (empty service name) and on each gRPC service. */
 export class HealthService {
   readonly #services: readonly string[]
-  /** The open Watch calls, each with the status last sent to it. */
+  /** The open gRPC health Watch calls, each with the serving status last sent to it. */
   readonly #watches = new Map<Watch, Status>()
   readonly #watchesMax: number
   #serving = false
@@ -42,7 +42,10 @@ export class HealthService {
     },
     Watch: (call: Watch) => {
       if (this.#watches.size >= this.#watchesMax) {
-        call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many concurrent Watch calls' })
+        call.emit('error', {
+          code: status.RESOURCE_EXHAUSTED,
+          details: 'Too many concurrent gRPC health Watch calls: close one, or retry later',
+        })
         return
       }
       const found = this.#statusOf(call.request)

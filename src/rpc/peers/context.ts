@@ -17,7 +17,10 @@ export interface PeersOptions {
   authenticator: Authenticator
   transport: LinkTransport
   clock: Clock
-  /** The cluster clock to synchronize with the other nodes. Without it, links open only while the wall clocks agree. */
+  /**
+   * The cluster-wide clock, which this node synchronizes with its peers. If absent, links open only between nodes whose
+   * wall clocks agree.
+   */
   clusterClock?: ClusterClock | undefined
   random: Random
   log: Logger
@@ -32,7 +35,7 @@ export interface PeersOptions {
   streamsMax: number
   /** Maximum unauthenticated connections. */
   unauthenticatedMax: number
-  /** Maximum link sessions accepted from peers. */
+  /** Maximum RPC link sessions (resumable connections) that this node accepts from other nodes. */
   sessionsMax: number
 }
 

@@ -46,7 +46,7 @@ function decode(text: string): BrokerError {
   } catch {
     // Ignore the parse error: malformed JSON is reported as the generic UNAVAILABLE error below.
   }
-  return new BrokerError('UNAVAILABLE', 'The peer returned an error that cannot be decoded')
+  return new BrokerError('UNAVAILABLE', 'An RPC to another node failed, and its error response cannot be decoded')
 }
 
 /**

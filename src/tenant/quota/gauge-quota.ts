@@ -7,12 +7,12 @@ export class GaugeQuota {
   limit = Number.POSITIVE_INFINITY
   /** True if this quota has refused a request since the periodic check for exceeded quotas last ran. */
   exceeded = false
-  /** The total amount of the resource that this quota has refused. */
+  /** The total amount of the limited resource that the tenant was refused because of this quota. */
   refused = 0
   #own = 0
   /**
-   * How much of the resource the tenant has stored in the ranges that this node leads. What its connected clients hold
-   * is counted separately.
+   * How much of the quota's resource the tenant has stored in the ranges that this node leads. Usage by the tenant's
+   * connected clients is counted separately.
    */
   #stored = 0
   #others = 0
@@ -49,8 +49,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Returns whether the tenant may use `amount` more of the resource. Unlike {@link hasCapacity}, it counts a false
-   * result as a refusal.
+   * Returns whether the tenant may use `amount` more of the resource that this quota limits. Unlike {@link
+   * hasCapacity}, it records a false result in the refusal statistics.
    */
   fits(amount = 1): boolean {
     if (this.hasCapacity(amount)) return true
@@ -104,8 +104,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Cancels quota reservations, oldest first, by the amount that the reported usage has grown, so that nothing is
-   * counted twice.
+   * Cancels quota reservations (amounts accepted but not yet in a usage report), oldest first, by as much as the
+   * reported usage has grown, so that nothing is counted twice.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

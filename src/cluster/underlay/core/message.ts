@@ -79,7 +79,7 @@ export interface StateMessage {
   record: MemberRecord
   state: MemberState
   incarnation: number
-  /** How long the member has been in this state. */
+  /** How long the member has had the SWIM state (such as suspect or dead) that this message reports, in seconds. */
   ageSeconds: number
 }
 

@@ -10,9 +10,12 @@ export interface SwimOptions {
   probeIntervalMs: number
   /** Time to wait for a direct ack before probing indirectly and over TCP. Scaled by the local health multiplier. */
   probeTimeoutMs: number
-  /** Number of members that are asked to probe indirectly. */
+  /** Number of members that are asked to ping a node that missed a direct probe (SWIM's indirect probes). */
   indirectProbes: number
-  /** Scales the shortest suspicion timeout. See suspicionRange() in timeouts.ts. */
+  /**
+   * Multiplier for the shortest time that a member stays suspect before it is declared dead. suspicionRange() in
+   * timeouts.ts has the formula.
+   */
   suspicionMultiplier: number
   /** The suspicion timeout without confirmations, as a multiple of the shortest timeout. */
   suspicionMaxMultiplier: number
@@ -21,28 +24,37 @@ export interface SwimOptions {
   gossipIntervalMs: number
   /** Number of members that receive gossip in each interval (the fan-out). */
   gossipNodes: number
-  /** Scales how often an update is retransmitted. See retransmitLimit() in timeouts.ts. */
+  /**
+   * Multiplier for the number of times that a membership update is gossiped. retransmitLimit() in timeouts.ts has the
+   * formula.
+   */
   retransmitMultiplier: number
   /** How long dead members keep receiving gossip, so that they can learn of their state and refute it. */
   gossipToDeadMs: number
-  /** Interval between full state exchanges. See pushPullIntervalMs() in timeouts.ts for larger clusters. */
+  /**
+   * Interval between exchanges of the full member list with another node. pushPullIntervalMs() in timeouts.ts lengthens
+   * it in larger clusters.
+   */
   pushPullIntervalMs: number
   /** Interval between pings to each dead member, and to each seed that is not a live member. */
   deadProbeIntervalMs: number
   /** Interval between pings to seeds and remembered peers while no other member is alive. */
   aloneProbeIntervalMs: number
-  /** How long dead and left members stay in the table. */
+  /** How long members that are dead or have left stay in the member list. */
   deadKeepMs: number
-  /** How long a stopping node gossips its departure. */
+  /** How long a stopping node keeps gossiping that it is leaving. */
   leaveMs: number
-  /** Time limit for a TCP exchange. */
+  /** Timeout for one exchange of membership messages over TCP. */
   exchangeTimeoutMs: number
   /**
    * If the SWIM state machine runs more than this many ms late, this node assumes that it was stalled itself. It
    * extends its probe and suspicion timeouts, so that it does not wrongly suspect other members.
    */
   stallToleranceMs: number
-  /** Each multiple of this much event loop lag raises the local health score by 1. */
+  /**
+   * Event loop lag in ms that raises the Lifeguard local health score by 1. A higher score lengthens this node's probe
+   * timeouts.
+   */
   lagPerHealthMs: number
   /** Maximum datagram size before encryption. The driver sets it to 1,400 minus the encryption overhead. */
   packetBytesMax: number

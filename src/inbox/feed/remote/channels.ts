@@ -34,8 +34,8 @@ export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
 }
 
 /**
- * The RPC channel for watch requests and forwarded QoS 0 messages. It is ordered with the update stream ({@link FEED}),
- * so a request never arrives before its stream is open.
+ * The RPC channel for requests to watch a session's queue on another node, and for forwarded QoS 0 messages. It is
+ * ordered with the stream of queue updates ({@link FEED}), so a request never arrives before that stream is open.
  */
 export const WATCH: MessageChannel<Uint8Array> = {
   type: 'message',

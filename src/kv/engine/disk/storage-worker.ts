@@ -20,7 +20,7 @@ export interface StorageWorkerData {
 
 /** Writes groups of batches to a database. All methods block, and throw if the disk fails. */
 export interface BatchWriter {
-  /** The number of synced writes so far. */
+  /** The number of database writes that this writer has synced to disk so far. */
   readonly syncs: number
   /** True if the database's syncs reach the drive, but do not flush the drive's volatile cache. */
   readonly leavesDriveCache?: boolean
@@ -32,12 +32,15 @@ export interface BatchWriter {
   resume(): void
   /** Writes a group of write batches to the database. `first` is the sequence number of the group's first batch. */
   writeGroup(group: Uint8Array, first: number, sync: boolean): void
-  /** Makes all earlier writes durable. */
+  /** Syncs all earlier database writes to disk. */
   sync(): void
   close(): void
 }
 
-/** A request to write a group of batches. Their bytes are in shared memory or, if too large for it, in `enclosed`. */
+/**
+ * A request to the storage worker to write a group of write batches. Their bytes are in shared memory or, if too large
+ * for it, in `enclosed`.
+ */
 interface GroupRequest {
   type: 'group'
   inline: Uint8Array | null
@@ -51,16 +54,16 @@ type Request = GroupRequest | { type: 'close' }
 
 /** The state of the database when the storage worker opened it. */
 export interface Opened {
-  /** The sequence number of the last batch in the database. */
+  /** The sequence number of the last write batch in the database. */
   number: number
   /** The number of batches that were once durable but are missing from the database. Above 0 only with `acceptLoss`. */
   lost: number
 }
 
 export interface GroupWriteResult {
-  /** The sequence number of the last durable batch. */
+  /** The sequence number of the last write batch that is synced to disk. */
   durable: number
-  /** The number of synced writes so far. */
+  /** The number of database writes that the storage worker has synced to disk so far. */
   syncs: number
 }
 

@@ -102,7 +102,8 @@ export class TreeCursor implements Cursor {
   }
 
   /**
-   * Moves to the first entry of the next leaf, or the last entry of the previous one. Returns false if there is none.
+   * Moves the cursor to the first entry of the next B+tree leaf, or the last entry of the previous one. Returns false
+   * if there is no such leaf.
    */
   #climb(step: 1 | -1): boolean {
     let depth = this.#path.length - 1

@@ -3,7 +3,10 @@ import { Fifo } from '../../../base/fifo.ts'
 import { startWorker } from '../disk/start-worker.ts'
 import type { Family, Scan } from '../engine.ts'
 
-/** Maximum number of scans that wait for the prefetch thread. Further scans are not prefetched. */
+/**
+ * Maximum number of key range scans that wait for the thread that preloads RocksDB's block cache. Further scans run
+ * without preloading.
+ */
 const WAITING_MAX = 4_096
 
 /**
@@ -46,7 +49,9 @@ export class Prefetcher {
     const worker = startWorker(new URL('./prefetch-worker.js', import.meta.url), 'prefetch', { handle: this.#handle })
     worker.on('message', () => this.#waiting.shift()!())
     worker.on('error', (error) =>
-      process.emitWarning(`Prefetch thread failed, so queues are read without prefetching: ${error.message}`),
+      process.emitWarning(
+        `Storage prefetch thread failed, so session queues are read from disk without prefetching: ${error.message}`,
+      ),
     )
     this.#exited = new Promise((resolve) => {
       worker.on('exit', () => {

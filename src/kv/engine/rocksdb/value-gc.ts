@@ -43,12 +43,13 @@ const PAGE_IDS = 65_536
 type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
 
 /**
- * A mark-and-sweep garbage collector for deduplicated values. It marks the references in each family, then deletes the
- * unmarked values. It works in short slices, so other work continues.
+ * A mark-and-sweep garbage collector for values that the storage engine stores once and references from several keys.
+ * It marks the references in each column family, then deletes the unmarked values, in short time slices so that other
+ * work continues.
  *
- * Only values written before the collection began are candidates. No new key can ever refer to those, so no reference
- * is missed. Deletion waits until all cursors that might still see a value are closed. After a crash, the next
- * collection starts over.
+ * Only values written before the collection began are candidates. No new key can refer to those, so no reference is
+ * missed. Deletion waits until all cursors that might still see a value are closed. After a crash, the next collection
+ * starts over.
  */
 export class ValueGc {
   readonly #source: ValueGcSource
@@ -99,7 +100,10 @@ export class ValueGc {
     return ++this.#lastId
   }
 
-  /** Records that all deduplicated values up to `id` are written, and starts a garbage collection if one is due. */
+  /**
+   * Tells the garbage collector that all deduplicated values with ids up to `id` are written to the database, and
+   * starts a collection if one is due.
+   */
   onWritten(id: number): void {
     this.#writtenId = Math.max(this.#writtenId, id)
     if (this.#phase === 'idle' && this.#bytes > this.#slackBytes + 2 * this.#usedBytes) this.#begin()

@@ -3,7 +3,10 @@ import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import type { RaftGroup } from './raft-group.ts'
 
-/** The store loop's view of a replica, whether initialized or still waiting for its first snapshot. */
+/**
+ * The interface through which the store's loop drives a range replica, whether initialized or still waiting for its
+ * first snapshot.
+ */
 export interface ReplicaHandle {
   readonly id: string
   readonly service: ServiceName
@@ -14,16 +17,19 @@ export interface ReplicaHandle {
   /** Whether the replica has commands to propose or a commit index to broadcast with the next batch. */
   readonly waits: boolean
   /**
-   * True if enough commands are queued to fill a log entry. The entry may then be proposed even while a write batch is
-   * still in flight.
+   * True if enough commands are queued to fill a Raft log entry. The entry may then be proposed without waiting for the
+   * current disk write to finish.
    */
   readonly batchFull: boolean
-  /** When the range's time-triggered commands are next due, in ms since 1970; Infinity if none are known. */
+  /** When the range's next timer, such as a session expiry, is due, in ms since 1970; Infinity if none is known. */
   readonly dueMs: number
   /** The timestamp of the last applied log entry; 0 if there is none. */
   readonly appliedMs: number
-  /** Processes Raft's output and adds its writes to the batch. If `proposes` is set, proposes queued commands first. */
+  /**
+   * Processes a replica's pending Raft output and adds the resulting disk writes to `writeBatch`. If `proposes` is set,
+   * it first proposes the replica's queued commands.
+   */
   advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void
-  /** Fails all queued and in-flight requests with this error. */
+  /** Fails all of the replica's queued and in-flight requests with `error`. */
   abort(error: BrokerError): void
 }

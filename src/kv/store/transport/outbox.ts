@@ -1,6 +1,9 @@
 import type { Packet } from './packet.ts'
 
-/** Collects the packets of one store loop iteration, so that each other store receives them in one batch. */
+/**
+ * Collects the packets that this node's replicas send during one iteration of the store's loop, so that each
+ * destination node receives them in one batch.
+ */
 export class PacketOutbox {
   readonly #transmit: (store: string, packets: readonly Packet[]) => void
   readonly #packets = new Map<string, Packet[]>()

@@ -1,8 +1,9 @@
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 
 /**
- * Maximum difference between the wall clocks of two nodes that do not share cluster time, in ms. Such nodes time sessions
- * and messages by their wall clocks. NTP keeps clocks within milliseconds, so a minute means that one is set wrong.
+ * Maximum difference in ms between the wall clocks of two nodes that do not use the cluster-wide clock. Such nodes
+ * expire sessions and messages by their wall clocks. NTP keeps clocks within milliseconds, so a minute means that one
+ * is set wrong.
  */
 export const CLOCK_SKEW_MS_MAX = 60_000
 
@@ -14,10 +15,10 @@ export interface WallComparison {
   aheadMs: number
 }
 
-/** One node's wall clock and cluster time, as exchanged in the RPC handshake. */
+/** One node's readings of its wall clock and of the cluster-wide clock, as exchanged in the RPC handshake. */
 export interface ClockReading {
   wallMs: number
-  /** The node's cluster time. Absent if the node runs an earlier release that has no cluster time. */
+  /** The node's reading of the cluster-wide clock. Absent if the node runs an earlier release without that clock. */
   time?: ClockSample | undefined
 }
 
@@ -40,14 +41,17 @@ export function compareClocks(peerMs: number, wallMs: number, roundTripMs: numbe
 }
 
 /**
- * True if two nodes will share cluster time after their handshake, which requires that both support it and at least one
- * already has it.
+ * True if two nodes will use the same cluster-wide clock after their handshake. Both must support that clock, and at
+ * least one must already be synchronized with it.
  */
 export function sharesTime(own: ClockSample | undefined, peer: ClockSample | undefined): boolean {
   return own !== undefined && peer !== undefined && (own.rank > 0 || peer.rank > 0)
 }
 
-/** Decides whether a link may open. The wall clocks matter only between nodes that do not share cluster time. */
+/**
+ * Decides whether two nodes' clocks allow an RPC link to open between them. Their wall clocks are compared only if they
+ * do not both use the cluster-wide clock.
+ */
 export function checkClockSkew(own: ClockReading, { wallMs, time }: ClockReading, roundTripMs: number): ClockVerdict {
   const { agree, aheadMs } = compareClocks(wallMs, own.wallMs, roundTripMs)
   return { agree: agree || sharesTime(own.time, time), aheadMs, peer: { wallMs, time } }

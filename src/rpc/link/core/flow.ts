@@ -41,7 +41,7 @@ export class Flow {
   granting = true
   /**
    * The wall clock reading to attach to acknowledgement-only packets, so that the peer notices if this node's clock
-   * jumps. 0 attaches none.
+   * jumps. If it is 0, no reading is attached.
    */
   wallMs = 0
   readonly #options: LinkOptions
@@ -93,7 +93,7 @@ export class Flow {
     return this.#credit
   }
 
-  /** Body bytes that are unsent or unacknowledged. */
+  /** Total body bytes of the link's outgoing frames that are unsent or unacknowledged. */
   get bufferedBytes(): number {
     return this.#queuedEnd - this.#ackedEnd
   }
@@ -109,8 +109,8 @@ export class Flow {
   }
 
   /**
-   * Resumes on a new connection, given the peer's last received frame and credit. Returns false if these are
-   * impossible.
+   * Resumes the link on a new connection, given the last frame that the peer received and its flow control credit.
+   * Returns false if that frame was never sent, or precedes one that the peer had already acknowledged.
    */
   attach(seen: number, credit: number, nowMs: number): boolean {
     if (seen < this.#first - 1 || !this.#trim(seen)) return false
@@ -188,8 +188,8 @@ export class Flow {
     const { keepaliveMs, silenceMsMax } = this.#options
     const plannedMs = this.#lastReceivedMs + (this.#pinged ? silenceMsMax : keepaliveMs)
     if (nowMs - plannedMs > keepaliveMs) {
-      // This process stalled. Timers run before socket reads, so the peer's packets may still be unread: do not count
-      // the silence.
+      // This process stalled, so restart the keepalive timeout. Timers run before socket reads, so the peer's packets
+      // may have arrived and still be unread.
       this.#lastReceivedMs = nowMs - keepaliveMs
       this.#pinged = false
     }
@@ -216,8 +216,8 @@ export class Flow {
   }
 
   /**
-   * The time by which {@link take} or {@link check} must next be called to send due acknowledgements and check the
-   * keepalive.
+   * The time by which the link's driver must next call {@link take} to send due acknowledgements, or {@link check} to
+   * check the keepalive.
    */
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY
