@@ -3,7 +3,10 @@
 // (benchmarks: `offline-acks`, `ranges throughput`).
 
 const SLAB_BYTES = 16 * 1024
-/** Maximum size of an array that is cut from a shared slab. Larger arrays get their own buffer. */
+/**
+ * Maximum size in bytes of an array that is allocated as a view into a larger shared buffer (slab). Larger arrays get
+ * their own buffer.
+ */
 export const SLAB_PART_BYTES_MAX = SLAB_BYTES / 4
 
 /**

@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import type { ShowFlags } from './output.ts'
 
-/** Adds the options that select and override the configuration. */
+/** Adds the command-line options that choose the configuration file and override its keys. */
 export function withConfig(command: Command): Command {
   return command
     .addOption(new Option('-c, --config <file>', 'configuration file (also FLOCKMQ_CONFIG)'))
@@ -25,7 +25,7 @@ export function withNode(command: Command): Command {
 export const TOKEN_FILE = ['--token-file <file>', 'read the API token from a file (also FLOCKMQ_API_TOKEN)'] as const
 
 /** The `--watch` option of commands that can refresh their output. */
-export const WATCH = ['--watch', 'refresh every second until Ctrl-C'] as const
+export const WATCH = ['--watch', 'refresh the output every second until Ctrl-C'] as const
 
 export function collect(value: string, previous: string[] = []): string[] {
   return [...previous, value]

@@ -8,7 +8,7 @@ export interface NodeIdentity {
   version: string
   /** The node's availability zone, or null if none is configured. */
   zone: string | null
-  /** The services that the node runs. */
+  /** The services that a node runs, as advertised in its gossip metadata. */
   roles: readonly string[]
   /**
    * The address of the node's RPC listener, or null if it advertises none. Either `host:port`, or only a port, which is
@@ -17,7 +17,7 @@ export interface NodeIdentity {
   rpc: string | null
 }
 
-/** Encodes an identity as gossip metadata, which is limited to 512 bytes in total. */
+/** Encodes a node's identity as gossip metadata, which is limited to 512 bytes in total. */
 export function metadataOf({ name, version, zone, roles, rpc }: NodeIdentity): Metadata {
   const entries: [string, string | null][] = [
     ['name', name],

@@ -147,7 +147,7 @@ export const SCHEMA = {
   },
 } as const satisfies OptionTable
 
-/** The schema as a single group option, for code that traverses it. */
+/** The whole configuration schema as one option that contains all others, for code that traverses it. */
 export const ROOT: GroupOption = { type: 'group', sentence: 'FlockMQ.', options: SCHEMA }
 
 type Raw = OptionValues<typeof SCHEMA>

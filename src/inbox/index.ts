@@ -22,7 +22,10 @@ export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
 export interface InboxOptions {
-  /** Opens the `inbox` ranges in the node's store. Before returning, it must pass each opened range to `observer`. */
+  /**
+   * Opens this node's replicas of the ranges that store persistent sessions. Before returning, it must pass each opened
+   * range to `observer`.
+   */
   serve: (
     coprocessor: InboxCoprocessor,
     observer: RangeObserver<Effect>,
@@ -34,7 +37,7 @@ export interface InboxOptions {
   log: Logger
   /** The id of this node. */
   node: string
-  /** Access to the `inbox` service on the other nodes. Absent on a standalone node. */
+  /** Access to the persistent session service (`inbox`) on the other nodes. Absent on a standalone node. */
   others?: OtherInboxes | undefined
   incarnations: Incarnations
   /**
@@ -58,7 +61,10 @@ const STANDALONE: LeasePorts = {
   refusesConnections: async () => false,
 }
 
-/** Creates the `inbox` service of one node: its ranges, feeds and client. */
+/**
+ * Creates one node's `inbox` service, which stores persistent sessions: its ranges, the readers that deliver queued
+ * messages, and its client.
+ */
 export function createInbox(options: InboxOptions): Inbox & { readonly stored: InboxUsageByTenant } {
   const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)

@@ -1,25 +1,25 @@
 import type { InboxRanges } from './feed/types.ts'
 import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 
-/** An inbox to look up. */
+/** A request to find the nodes that a persistent session's client, or a shared group's members, are connected to. */
 export interface Lookup extends InboxRef {
   /**
-   * Called just before the query that finds which nodes the inbox's clients are connected to. The query's result
-   * reflects every write that was acknowledged before this call.
+   * Called just before the query that finds which nodes a stored session's or shared group's clients are connected to.
+   * The query's result reflects every write that was acknowledged before this call.
    */
   reading(): void
   /**
-   * Called once with the nodes that the inbox's clients are connected to, or with null if the range did not respond in
-   * time.
+   * Called once with the nodes that a persistent session's client, or a shared group's members, are connected to. Gets
+   * null if the range that stores them did not respond in time.
    */
   located(location: Location | null): void
 }
 
-/** Maximum inboxes in one query: about 2 ms of reads on the range leader. */
+/** Maximum number of sessions whose location is looked up in one query: about 2 ms of reads on the range leader. */
 const BATCH_MAX = 256
 /**
- * Timeout of one query for an inbox's location. It is short, so that a QoS 0 message does not wait long for a range
- * that is electing a leader or has no quorum.
+ * Timeout of one query for the node that a persistent session's client is connected to. It is short, so that a QoS 0
+ * message does not wait long for a range that is electing a leader or has no quorum.
  */
 const DEADLINE_MS = 1_000
 
@@ -35,7 +35,10 @@ export class Locator {
   readonly #onResponse: () => void
   #requested: Lookup[] = []
 
-  /** @param onResponse called after each query, once all of its lookups have received their results */
+  /**
+   * @param onResponse called after each query for session locations, once all lookups in that query have received their
+   * results
+   */
   constructor(ranges: InboxRanges, defer: (callback: () => void) => void, onResponse: () => void) {
     this.#ranges = ranges
     this.#defer = defer
@@ -60,8 +63,8 @@ export class Locator {
   }
 
   /**
-   * Returns the id of the range that probably contains the key. The id is used only to batch lookups, so a stale one is
-   * harmless: each query is still routed by its key.
+   * Returns the id of the range that probably contains `key`. The id is used only to batch session lookups, so a stale
+   * one is harmless: each query is still routed by its key.
    */
   #rangeOf(key: Uint8Array): string {
     return this.#ranges.leader(key) === '' ? '' : this.#ranges.locate(key).id
@@ -77,11 +80,11 @@ export class Locator {
         const locations = locationsIn(response)
         for (const [i, lookup] of lookups.entries()) {
           const location = locations[i] ?? null
-          // The response has no result for this inbox, so query it separately. Either a split moved it to another
-          // range, or the leader runs an earlier release that looks up only one inbox per query.
+          // The response has no result for this session, so query it separately. Either a split moved it to another
+          // range, or the leader runs an earlier release that looks up only one session per query.
           if (location === null) this.#query([lookup], linearizable)
-          // Do not trust `absent` from a possibly lagging replica: it may not know the session yet, and the caller
-          // would remove the session's routes.
+          // Do not trust a "no such session" result from a possibly lagging replica: it may not know the session yet,
+          // and the caller would remove the session's subscription routes.
           else lookup.located(location === 'absent' && !linearizable ? null : location)
         }
         this.#onResponse()

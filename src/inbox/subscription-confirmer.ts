@@ -12,8 +12,8 @@ interface Waiting {
   owner: SessionHandle
   filters: string[]
   /**
-   * The serial number of the command that trims acknowledged messages from the session's queue. The subscriptions may
-   * be confirmed only after that command has committed.
+   * The serial number of the command that deletes acknowledged messages from the session's queue. The session's new
+   * subscriptions may be marked as fully set up only after that command has committed.
    */
   trim: number
 }
@@ -29,7 +29,10 @@ interface Waiting {
  */
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
-  /** The subscription confirmations that wait to be proposed, by connection id. */
+  /**
+   * The commands that will mark new subscriptions as fully set up and that wait to be proposed to Raft, by connection
+   * id.
+   */
   readonly #waiting = new Map<string, Waiting>()
 
   constructor(options: Options) {
@@ -48,8 +51,8 @@ export class SubscriptionConfirmer implements DelayedWriter {
   }
 
   /**
-   * Proposes the connection's delayed confirmations now. Call it before the connection changes its subscriptions or
-   * detaches.
+   * Proposes now the delayed commands that mark the connection's new subscriptions as fully set up. Call it before the
+   * connection changes its subscriptions or detaches from its session.
    */
   flush({ connection }: SessionHandle): void {
     const waiting = this.#waiting.get(connection)

@@ -182,7 +182,10 @@ export class RangeNode implements MetricSource {
     return this.store.led(service)
   }
 
-  /** Returns the messaging and cluster information that a service needs for its node leases. */
+  /**
+   * Returns the messaging and membership functions that a service needs for node leases, which entitle a node to serve
+   * stored sessions.
+   */
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
     return {
@@ -218,7 +221,10 @@ export class RangeNode implements MetricSource {
     try {
       rules = this.#withValidSplitKeys(rulesOf(this.#options.replication, this.meta.state))
     } catch (error) {
-      this.#options.log.error({ err: error }, 'Invalid balancer rules: keeping the previous ones')
+      this.#options.log.error(
+        { err: error },
+        'Invalid range balancer rules in the cluster metadata: keeping the previous ones',
+      )
       rules = before ?? rulesOf(this.#options.replication, new MetaObserver().state)
     }
     this.#rules = { revision, rules }
@@ -251,7 +257,11 @@ export class RangeNode implements MetricSource {
       'Lease messages dropped because the RPC link did not accept them',
       leases.refused,
     )
-    sink.counter('flockmq_lease_frames_malformed_total', 'Malformed lease frames received', leases.malformed)
+    sink.counter(
+      'flockmq_lease_frames_malformed_total',
+      'Malformed frames of lease messages received from other nodes',
+      leases.malformed,
+    )
   }
 
   /** Transfers this store's leaderships to other nodes where possible. */
@@ -303,7 +313,10 @@ export class RangeNode implements MetricSource {
     })
   }
 
-  /** Opens the cluster's metadata range. The clock of that range's leader defines the cluster time. */
+  /**
+   * Opens the range that stores the cluster's metadata. The clock of that range's leader is the reference to which all
+   * nodes synchronize (the cluster time).
+   */
   #serveMeta(): MetaRanges {
     const { clock } = this.#options
     return this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {

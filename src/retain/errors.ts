@@ -3,7 +3,7 @@ import type { TenantId } from '../base/ids.ts'
 
 /** The tenant has reached its quota of retained messages. */
 export class RetainFull extends BrokerError {
-  /** Which quota was exceeded. */
+  /** Which of the tenant's retained message quotas was exceeded. */
   readonly of: 'topics' | 'bytes'
 
   constructor(tenant: TenantId, of: 'topics' | 'bytes', limit: number) {

@@ -14,7 +14,7 @@ import type { MetricSource } from '../base/metrics.ts'
  */
 export type LinkKind = 'raft' | 'deliveries' | 'bulk'
 
-/** Encodes and decodes the values of a channel. Values sent to the local node bypass it. */
+/** Encodes and decodes the values sent on an RPC channel. Values sent to the local node bypass it. */
 export interface Codec<Value> {
   /** Returns the exact number of bytes that {@link write} produces. */
   bytes(value: Value): number
@@ -63,7 +63,7 @@ export interface StreamChannel<Request, Chunk> extends ChannelBase {
 }
 
 export type DiscardReason =
-  /** The peer has restarted or was removed. The message may have arrived. */
+  /** The message was discarded because the peer node has restarted or was removed. It may have arrived before that. */
   | 'incarnation-gone'
   /**
    * The peer no longer has the state that is needed to resume the RPC link after a reconnect. The message may have
@@ -105,44 +105,52 @@ export interface CallOptions {
   deadlineMs: number
 }
 
-/** A request in flight. */
+/** The caller's handle on an RPC request in flight. */
 export interface PendingCall {
-  /** Fails the call with CANCELLED and notifies the handler. Does nothing once the call has completed. */
+  /** Fails the RPC call with CANCELLED and notifies its remote handler. Does nothing once the call has completed. */
   cancel(): void
 }
 
-/** The handler's side of a request. Only the first `answer` or `fail` has an effect. */
+/** The handler's side of an RPC request, used to respond. Only the first call of `answer` or `fail` has an effect. */
 export interface IncomingCall<Response> {
   readonly from: NodeId
-  /** The monotonic time at which the caller stops waiting. */
+  /** The monotonic time in ms at which the caller of this RPC request stops waiting for the response. */
   readonly deadlineMs: number
   /** True once the caller has cancelled the request, the deadline has passed, or the caller's node is gone. */
   readonly cancelled: boolean
-  /** The handler may set this to be notified when the call is cancelled. */
+  /** A callback that the RPC handler may set, to be notified when the call is cancelled. */
   onCancel: (() => void) | null
   answer(value: Response): void
-  /** Fails the call. The caller receives the error's code, message and hint. */
+  /**
+   * Fails the RPC call. The caller receives the error's code, message and `hint` (details such as the current leader).
+   */
   fail(error: BrokerError): void
 }
 
 export type RequestHandler<Request, Response> = (request: Request, call: IncomingCall<Response>) => void
 
 export interface StreamOptions {
-  /** Initial credit in bytes. At least one chunk can always be sent. */
+  /** The initial flow control credit of an RPC stream, in bytes. At least one chunk can always be sent. */
   creditBytes: number
-  /** The stream fails with TIMEOUT if no chunk arrives for this long while the sender has credit. */
+  /**
+   * Idle timeout in ms: the RPC stream fails with TIMEOUT if no chunk arrives for this long while the sender has flow
+   * control credit.
+   */
   idleMs: number
 }
 
-/** The callbacks that receive a stream. */
+/** The callbacks that receive the chunks and the end of a streamed RPC response. */
 export interface StreamReceiver<Chunk> {
-  /** Called for each chunk. After processing it, pass `bytes` to {@link StreamCall.grant} to return the credit. */
+  /**
+   * Called for each chunk of an RPC stream. After processing it, pass its size `bytes` to {@link StreamCall.grant}, so
+   * that the sender may send more.
+   */
   chunk(chunk: Chunk, bytes: number): void
-  /** Called once, when the stream ends. A null error means that it ended normally and all chunks arrived. */
+  /** Called once, when the RPC stream ends. A null error means that it ended normally and all chunks arrived. */
   ended(error: BrokerError | null): void
 }
 
-/** The receiver's handle on an open stream. */
+/** The receiver's handle on an open RPC stream, with which it grants flow control credit or cancels the stream. */
 export interface StreamCall {
   grant(bytes: number): void
   cancel(): void
@@ -153,9 +161,9 @@ export interface StreamSink<Chunk> {
   readonly from: NodeId
   readonly cancelled: boolean
   onCancel: (() => void) | null
-  /** Called when the stream can accept chunks again, that is, when {@link ready} changes back to true. */
+  /** Called when the RPC stream can accept chunks again, that is, when {@link ready} changes back to true. */
   onReady: (() => void) | null
-  /** True while the stream has flow control credit and buffer space. Write chunks only while it is true. */
+  /** True while the RPC stream has flow control credit and buffer space. Write chunks only while it is true. */
   readonly ready: boolean
   write(chunk: Chunk): void
   end(): void
@@ -176,7 +184,7 @@ export type LinkState =
   | 'idle'
   | 'connecting'
   | 'open'
-  /** Backing off before the next connection attempt. */
+  /** The RPC link is backing off before its next connection attempt. */
   | 'waiting'
   /**
    * The peer refused the handshake, for example for a wrong secret, a wrong cluster or a stale incarnation. The link
@@ -234,7 +242,7 @@ export interface Peers extends MetricSource {
    */
   alive(node: NodeId): void
 
-  /** Registers the only handler of a channel. Call it before the first message can arrive. */
+  /** Registers the only handler of an RPC channel. Call it before the first message can arrive. */
   handleMessages<Message>(channel: MessageChannel<Message>, handler: MessageHandler<Message>): void
   handleRequests<Request, Response>(
     channel: RequestChannel<Request, Response>,

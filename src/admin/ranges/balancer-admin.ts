@@ -41,7 +41,8 @@ export interface RuleInfo {
   value: string
   source: 'default' | 'configuration' | 'set'
   /**
-   * The rule's value from the configuration or the defaults, which applies when the rule is not set through the API.
+   * The balancer rule's value from the configuration or the defaults, which applies when the rule is not set through
+   * the API.
    */
   otherwise: string
 }
@@ -64,7 +65,7 @@ export interface PlanItem {
 
 export interface BalancerList {
   balancers: BalancerInfo[]
-  /** The actions that the balancers would take now, from a dry run over the whole cluster. */
+  /** The actions that the range balancers would take now, from a dry run over the whole cluster. */
   plan: PlanItem[]
   rules: RuleInfo[]
 }
@@ -106,7 +107,7 @@ export class BalancerAdmin {
     return { balancers, plan, rules: infos }
   }
 
-  /** Returns all effective rules. */
+  /** Returns the rules of the range balancers, each with the value that is in effect. */
   rules(): RuleInfo[] {
     const { replication, state, rules } = this.#options
     const built = new Map(textsFrom(rulesFromTexts(null, []), SERVICES))
@@ -119,13 +120,15 @@ export class BalancerAdmin {
     })
   }
 
-  /** Sets a rule. Throws CONFIG_INVALID for an invalid name or value, and CONFLICT after a concurrent change. */
+  /**
+   * Sets a balancer rule. Throws CONFIG_INVALID for an invalid name or value, and CONFLICT after a concurrent change.
+   */
   async set(name: string, text: string): Promise<RuleInfo> {
     this.#checkName(name)
     if (text.length > VALUE_CHARS_MAX) {
       throw new BrokerError(
         'CONFIG_INVALID',
-        `The value of rule "${name}" is longer than ${VALUE_CHARS_MAX} characters`,
+        `The value of balancer rule "${name}" is longer than ${VALUE_CHARS_MAX} characters`,
       )
     }
     const value = canonicalRuleText(name, text)
@@ -138,7 +141,7 @@ export class BalancerAdmin {
     return { ...shown, value, source: 'set' }
   }
 
-  /** Resets a rule to its configured or default value. */
+  /** Resets a balancer rule to its configured or default value. */
   async unset(name: string): Promise<RuleInfo> {
     this.#checkName(name)
     const { replication, state, meta } = this.#options
@@ -146,7 +149,8 @@ export class BalancerAdmin {
       replication,
       textsOf(state()).filter(([other]) => other !== name),
     )
-    // Read the rule from the leader of the metadata range, because this node's copy may not have it yet.
+    // Read the balancer rule from the leader of the metadata range, because this node's copy of the metadata may not
+    // have it yet.
     const response = await meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
     const current = response.type === 'setting' ? response.setting : null
     if (current !== null) await this.#write(name, null, current.version)
@@ -165,6 +169,6 @@ export class BalancerAdmin {
   #checkName(name: string): void {
     const known = this.rules().map((rule) => rule.name)
     if (known.includes(name)) return
-    throw new BrokerError('CONFIG_INVALID', `Unknown rule "${name}"; the rules are ${known.join(', ')}`)
+    throw new BrokerError('CONFIG_INVALID', `Unknown balancer rule "${name}"; the rules are ${known.join(', ')}`)
   }
 }

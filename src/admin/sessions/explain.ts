@@ -11,7 +11,7 @@ import type { SessionRpcResponses } from './rpc-handlers.ts'
 
 export interface ExplainOptions {
   control: AdminRpc
-  /** Broadcasts a request to all nodes with the `mqtt` role. */
+  /** Broadcasts a request to all nodes with the `mqtt` role, which are those that accept clients. */
   broadcast: ClusterBroadcast
   names: NodeNames
   /**
@@ -20,7 +20,7 @@ export interface ExplainOptions {
    */
   dist: Dist | null
   inbox: Inbox
-  /** Returns the gossiped reports of the leaders of the ranges that store persistent sessions. */
+  /** Returns the status reports that are gossiped by the leaders of the ranges that store persistent sessions. */
   gossiped(): readonly ReportedRange[]
 }
 
@@ -36,7 +36,7 @@ interface Context {
 interface Queue {
   queuedMessages: number | null
   queuedBytes: number | null
-  /** The inbox range that stores the queue, and its leader. Null if this node does not know them. */
+  /** The range that stores the session's or group's queue, and its leader. Null if this node does not know them. */
   range: string | null
   leader: string | null
 }
@@ -44,9 +44,12 @@ interface Queue {
 export type Receiver =
   /** Clients with clean sessions on one node: their total number, and the first few client ids. */
   | { kind: 'clients'; filter: string; node: string; total: number | null; clients: string[] }
-  /** A persistent session. `node` is where its client is connected. */
+  /** A persistent session that subscribes to the topic. `node` is the node that its client is connected to. */
   | ({ kind: 'session'; filter: string; qos: number; client: string; node: string | null } & Queue)
-  /** A shared subscription, where one member gets each message. The queue belongs to its persistent members. */
+  /**
+   * A shared subscription, in which one member gets each message. Its `queue` is the stored queue of the members that
+   * have persistent sessions.
+   */
   | ({ kind: 'group'; filter: string; group: string; ordered: boolean; members: GroupPart[] } & Queue)
   | { kind: 'plugin'; filter: string; broker: string; receiver: string }
 
@@ -60,7 +63,7 @@ interface GroupPart {
 
 export interface Explanation {
   topic: string
-  /** The node whose copy of the subscriptions was searched. */
+  /** The node whose copy of the subscriptions was searched for the topic's subscribers. */
   node: string
   /**
    * False if the node has no lease that confirms its copy of the subscriptions is current. Subscriptions may then be
@@ -78,13 +81,16 @@ const RECEIVERS_MAX = 100
 const CLIENTS_MAX = 20
 const HEAD_MS = 1_000
 /**
- * Timeout for an explain request that is forwarded to another node. It is long enough for that node to time out on an
- * unresponsive third node and still respond.
+ * Timeout for a `flockmq explain` request that is forwarded to another node. It is long enough for that node to time
+ * out on an unresponsive third node and still respond.
  */
 const FORWARD_TIMEOUT_MS = 2_500
 const NO_QUEUE: Queue = { queuedMessages: null, queuedBytes: null, range: null, leader: null }
 
-/** Explains who receives a topic's messages, by matching it as a publish on this node would. */
+/**
+ * Lists the subscribers that would receive a message on a topic, by matching the topic against the subscriptions as a
+ * publish on this node would.
+ */
 export class Explain {
   readonly #options: ExplainOptions
 

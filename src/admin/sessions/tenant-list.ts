@@ -51,7 +51,10 @@ export class TenantLister {
     return { ...mergeTenants(pages, page.limit), silent: [...silent.values()] }
   }
 
-  /** Lists the tenants in the ranges that this node leads and in its own settings, which may differ between nodes. */
+  /**
+   * Lists the tenants that have data in the ranges that this node leads, or an entry in this node's settings. Other
+   * nodes may list different tenants.
+   */
   #localTenants({ after, limit }: Page): TenantParts {
     const { sessions, retained } = this.#options.services.storedByTenant()
     const configured = this.#options.settings.named()

@@ -30,7 +30,10 @@ export function followRules(meta: Pick<MetaObserver, 'watch'>, directory: Servic
     if (change.type !== 'setting' || change.setting.section !== TRAFFIC_SECTION) return
     const rule = decodeRule(change.setting)
     if (rule !== null) return directory.set(rule)
-    log.warn({ prefix: change.setting.name }, 'Ignoring a traffic rule that this version does not support')
+    log.warn(
+      { prefix: change.setting.name },
+      'Ignoring a traffic rule (`flockmq traffic`) that this version does not support',
+    )
     directory.unset(change.setting.name)
   })
 }

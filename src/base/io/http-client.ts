@@ -32,9 +32,9 @@ export interface HttpClientOptions {
   environment?: HttpEnvironment | undefined
   /** Extra request headers in wire format, such as `Authorization: Bearer ...`. */
   headers?: readonly string[]
-  /** Time limit for a call, up to the last byte of the response. */
+  /** Time limit in ms for an HTTP call, up to the last byte of the response. */
   deadlineMs: number
-  /** Maximum concurrent calls. Each uses one connection, which is kept alive for later calls. */
+  /** Maximum concurrent HTTP calls. Each uses one connection, which is kept alive for later calls. */
   connectionsMax: number
   responseBytesMax: number
   /** Truncate a response that is too long instead of failing. For callers that only need the status. */
@@ -119,8 +119,8 @@ export class HttpClient {
           if (isStale && this.#inFlight.has(fail)) send()
           else fail(error)
         })
-        // Detect a refused CONNECT here, because the proxy agent would present the proxy's refusal as a response from
-        // the target server.
+        // Detect here that the proxy refused the HTTP CONNECT request. Otherwise the proxy agent would present that
+        // refusal as a response from the target server.
         sent.on('proxyConnect', ({ statusCode }: { statusCode: number }) => {
           if (statusCode !== 200) fail(this.#error('UNAVAILABLE', `the proxy refused with status ${statusCode}`))
         })
@@ -137,7 +137,7 @@ export class HttpClient {
     })
   }
 
-  /** Fails the calls in flight and closes the connections. */
+  /** Fails the HTTP calls in flight and closes their connections. */
   close(): void {
     for (const fail of this.#inFlight) fail(this.#error('UNAVAILABLE', 'the node is stopping'))
     this.#route.options.agent.destroy()
@@ -188,7 +188,7 @@ export function isRedirect(status: number): boolean {
   return status >= 300 && status < 400
 }
 
-/** Describes a status for the log, such as `status 503`. */
+/** Describes an HTTP status code for the log, such as `status 503`. */
 export function describeStatus(status: number): string {
   return isRedirect(status)
     ? `status ${status} (redirects are not followed: configure the final URL)`
@@ -264,7 +264,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
   }
 }
 
-/** Returns the header for the user name and password of a URL, if it has any. */
+/** Returns the Basic authentication header for the user name and password in a URL, if it has any. */
 function basicCredentials(header: string, { username, password }: URL): Record<string, string> {
   if (username === '' && password === '') return {}
   return {

@@ -55,7 +55,8 @@ async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null
 }
 
 /**
- * Handles the stop of the node that serves the API requests, which is expected if it is the node being decommissioned.
+ * Called when the node that serves this command's API requests has stopped. That is expected if it is the node being
+ * decommissioned.
  */
 function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
   if ((plan?.replicas ?? 0) > 0)

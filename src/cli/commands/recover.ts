@@ -20,7 +20,7 @@ export interface RecoverFlags {
 interface Recovered {
   path: string
   hostId: string
-  /** The selected ranges, whether or not they were recovered. */
+  /** The ranges selected for recovery from quorum loss, whether or not they were recovered. */
   ranges: readonly Recovery[]
   done: boolean
 }
@@ -81,7 +81,8 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
       })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
-    // Write all ranges in one atomic batch: a partly recovered range would be worse than an unrecovered one.
+    // Write the recovered state of all ranges in one atomic batch: a partly recovered range would be worse than an
+    // unrecovered one.
     const writes = todo.flatMap((recovery) => recoveryWrites(engine, dataDir.hostId, recovery))
     await engine.write({ writes, sync: true })
     return { ranges, done: true }
@@ -90,7 +91,10 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
   }
 }
 
-/** Returns the names, by id, of the other replicas' nodes that accept connections. */
+/**
+ * Returns the nodes that hold other replicas of the ranges and currently accept connections, as a map from node id to
+ * name.
+ */
 async function runningNodes(dataDir: DataDirectory, ranges: readonly Recovery[]): Promise<Map<string, string>> {
   const holders = new Set(ranges.flatMap(({ others }) => others))
   const nodes = readAddresses(dataDir.path).filter(({ id }) => holders.has(id))

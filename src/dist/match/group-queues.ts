@@ -3,7 +3,10 @@ import type { GroupQueues, Route, SharedGroup } from '../contract.ts'
 
 type Listener = (incarnation: number | null) => void
 
-/** Index of the routes that lead to the queue of a shared group. The route table keeps it up to date. */
+/**
+ * An index of the subscription routes whose target is the stored queue of a shared subscription group. The route table
+ * keeps it up to date.
+ */
 export class GroupQueueIndex implements GroupQueues {
   readonly #incarnations = new Map<string, number>()
   readonly #listeners = new Map<string, Set<Listener>>()
@@ -19,7 +22,10 @@ export class GroupQueueIndex implements GroupQueues {
     }
   }
 
-  /** Records that the route to a shared group's queue was added or removed. Routes of other kinds are ignored. */
+  /**
+   * Records that a subscription route to a shared group's stored queue was added or removed. Routes with other targets
+   * are ignored.
+   */
   update({ tenant, filter, receiver, incarnation }: Route, exists: boolean): void {
     if (receiver.kind !== 'group' || receiver.member.kind !== 'inbox') return
     this.#set(nameOf(tenant, receiver.group, filter, receiver.ordered), exists ? incarnation : null)

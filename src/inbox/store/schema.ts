@@ -49,12 +49,14 @@ const NODE = 0x02
 /** The empty key, which is the start key of the first range. */
 const NO_BYTES = Buffer.alloc(0)
 
-/** Returns the common prefix of an inbox's keys, which is also a valid split key. */
+/**
+ * Returns the common prefix of all keys of one stored session or group queue. A range may be split at such a prefix.
+ */
 export function inboxStart(tenant: TenantId, inbox: InboxId): Buffer {
   return Buffer.from(`${tenant}\0${inbox}\0`)
 }
 
-/** Returns the exclusive upper bound of the keys of the inbox with the prefix `start`. */
+/** Returns the exclusive upper bound of the keys of one stored session or group queue, given its key prefix `start`. */
 export function inboxEnd(start: Uint8Array): Buffer {
   return withKind(start, KIND_END)
 }
@@ -64,18 +66,24 @@ export function nameOf(start: Uint8Array): string {
   return asBuffer(start).toString('latin1')
 }
 
-/** The inverse of {@link inboxStart}. */
+/**
+ * Parses the key prefix of a stored session or group queue, as built by {@link inboxStart}, into its tenant and name.
+ */
 export function parseStart(start: Uint8Array): InboxKey {
   const bytes = asBuffer(start)
   const cut = bytes.indexOf(0)
-  if (cut <= 0 || bytes.length < cut + 3 || bytes[bytes.length - 1] !== 0) throw damaged('a key contains no inbox')
+  if (cut <= 0 || bytes.length < cut + 3 || bytes[bytes.length - 1] !== 0)
+    throw damaged('a key contains no tenant and session name')
   return {
     tenant: bytes.toString('utf8', 0, cut) as TenantId,
     inbox: bytes.toString('utf8', cut + 1, bytes.length - 1) as InboxId,
   }
 }
 
-/** Returns the inbox prefix of a stored key, or null for the first range's metadata keys. */
+/**
+ * Returns the prefix that identifies the stored session or group queue that a key belongs to, or null for the first
+ * range's metadata keys.
+ */
 export function startOf(key: Uint8Array): Buffer | null {
   const bytes = asBuffer(key)
   const cut = bytes.indexOf(0)
@@ -92,7 +100,7 @@ export function cutNear(key: Uint8Array): Buffer | null {
   return tenant ? Buffer.from(`${tenant}\0${inbox || GROUP_MARK}\0`, 'latin1') : null
 }
 
-/** Returns the key bounds of the tenant's inboxes whose names begin with `prefix` and sort after `after`. */
+/** Returns the key bounds of a tenant's stored sessions whose names begin with `prefix` and sort after `after`. */
 export function pageBounds(tenant: TenantId, prefix: string, after: string | null): { start: Buffer; end: Buffer } {
   const first = Buffer.from(`${tenant}\0${prefix}`)
   const behind = after === null ? first : Buffer.from(`${tenant}\0${after}\x01`)
@@ -101,7 +109,7 @@ export function pageBounds(tenant: TenantId, prefix: string, after: string | nul
   return { start: Buffer.compare(first, behind) > 0 ? first : behind, end }
 }
 
-/** Returns the key of a record that exists once per inbox. */
+/** Returns the key of a record that exists once per stored session, such as its will or its queue state. */
 export function withKind(start: Uint8Array, kind: number): Buffer {
   const key = Buffer.allocUnsafe(start.length + 1)
   key.set(start)
@@ -117,12 +125,15 @@ export function firingKey(start: Uint8Array, number: number): Buffer {
   return key
 }
 
-/** Returns the bounds [start, end) of all keys that belong to one incarnation of an inbox. */
+/**
+ * Returns the bounds [start, end) of the keys that belong to one incarnation of a stored session, such as its queue and
+ * subscriptions.
+ */
 export function partsBounds(start: Uint8Array, incarnation: number): { start: Buffer; end: Buffer } {
   return { start: incarnationStart(start, incarnation, 0), end: incarnationStart(start, incarnation + 1, 0) }
 }
 
-/** Returns the key prefix of one part of an inbox, such as its queue. */
+/** Returns the key prefix of one part of a stored session, such as its queue. */
 export function partStart(start: Uint8Array, incarnation: number, part: number): Buffer {
   const key = incarnationStart(start, incarnation, 1)
   key[key.length - 1] = part
@@ -178,11 +189,11 @@ export interface Timer {
   dueMs: number
   kind: TimerKind
   /**
-   * For a `firing` timer, which retries publishing a will: the number that identifies that will in its inbox. Otherwise
-   * 0.
+   * For a timer that retries publishing a will (kind `firing`): the number that identifies that will within its stored
+   * session. Otherwise 0.
    */
   number: number
-  /** The key prefix ({@link inboxStart}) of the inbox that the timer belongs to. */
+  /** The key prefix ({@link inboxStart}) of the stored session that the timer belongs to. */
   start: Uint8Array
 }
 
@@ -211,21 +222,21 @@ export function readTimer(key: Uint8Array, timersStart: Uint8Array): Timer {
   const bytes = asBuffer(key)
   const at = timersStart.length
   const kind = TIMERS[bytes[at + 8] ?? 255]
-  if (kind === undefined) throw damaged('a time index key is malformed')
+  if (kind === undefined) throw damaged('a key in the index of session timers is malformed')
   return { dueMs: readU64(bytes, at), kind, number: readU64(bytes, at + 9), start: bytes.subarray(at + 17) }
 }
 
 /**
- * Returns the first key after the metadata at the start of an inbox range. That metadata consists of the timer index
- * and the fencing record of each node.
+ * Returns the first key after the metadata at the start of a range that stores sessions. That metadata consists of the
+ * timer index and, for each node, a record of whether it may serve the range's sessions.
  */
 export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX + 1])
 }
 
 /**
- * Returns the key prefix of the records in which a range tracks which nodes may attach sessions and which are fenced:
- * see `fencing.ts`.
+ * Returns the key prefix of a range's per-node records. They track which nodes may serve the range's sessions, and
+ * which are fenced (barred after losing their lease): see `fencing.ts`.
  */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
@@ -235,15 +246,23 @@ export function nodeKey(rangeStart: Uint8Array | undefined, node: string): Buffe
   return textKey(nodesStart(rangeStart), node)
 }
 
-/** Prefix of the inbox names of shared groups. Client ids must not begin with it. */
+/**
+ * The name prefix that distinguishes the stored queues of shared subscriptions from clients' sessions. Client ids must
+ * not begin with it.
+ */
 export const GROUP_MARK = '\u0001'
 
-/** Returns the name of a group's inbox. It is unambiguous because group names cannot contain `/`. */
+/**
+ * Returns the name under which a shared subscription's queue is stored. It is unambiguous because group names cannot
+ * contain `/`.
+ */
 export function groupInbox(group: GroupKey): InboxId {
   return `${GROUP_MARK}${group.ordered ? 'o' : 's'}${group.group}/${group.filter}` as InboxId
 }
 
-/** Returns the display name of an inbox: the client id, or the shared subscription as clients write it. */
+/**
+ * Returns the display name of a stored queue's owner: the client id, or the shared subscription as clients write it.
+ */
 export function ownerNameOf(inbox: InboxId): string {
   return inbox.startsWith(GROUP_MARK) ? `${inbox[1] === 'o' ? '$oshare' : '$share'}/${inbox.slice(2)}` : inbox
 }
@@ -266,12 +285,15 @@ export function isTransientMember({ inbox }: { inbox: string }): boolean {
   return inbox.startsWith(GROUP_MARK)
 }
 
-/** Whether the inbox with the key prefix `start` belongs to a shared group. */
+/**
+ * Whether the stored queue with the key prefix `start` belongs to a shared subscription rather than to one client's
+ * session.
+ */
 export function isGroupStart(start: Uint8Array): boolean {
   return start[start.indexOf(0) + 1] === 1
 }
 
-/** Whether the inbox with the key prefix `start` belongs to an ordered shared group (`$oshare`). */
+/** Whether the stored queue with the key prefix `start` belongs to an ordered shared subscription (`$oshare`). */
 export function isOrderedGroup(start: Uint8Array): boolean {
   const at = start.indexOf(0) + 1
   return start[at] === 1 && start[at + 1] === 0x6f // 0x6f is the letter "o", which marks an ordered group.

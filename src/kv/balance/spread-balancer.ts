@@ -4,7 +4,7 @@ import { crowding, least, leastCrowding } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
-/** Spreads a range's voters over zones, by moving one out of a zone that has more than its share. */
+/** Spreads a range's voters evenly over zones, by moving one out of a zone that has too many. */
 export function zoneStep(view: ClusterView, range: RangeView): Step | null {
   if (!view.isStable(range)) return null
   const { service } = range.descriptor

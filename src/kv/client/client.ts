@@ -12,8 +12,8 @@ export interface RangeClient<Command, Response, Query, QueryResult> {
   /** Runs `command` on the range that contains `key`. Commands for the same key are applied in call order. */
   mutate(key: Uint8Array, command: Command, options?: MutateOptions): Promise<Response>
   /**
-   * Like {@link mutate}, but without a promise per command. `done` is called once, in apply order, and is passed `tag`
-   * so that one callback can serve many commands.
+   * Runs a command on the range that contains its key, with a callback instead of the promise of {@link mutate}. `done`
+   * is called once, in apply order, and is passed `tag` so that one callback can serve many commands.
    */
   mutateWith(key: Uint8Array, command: Command, done: Done<Response>, options?: MutateOptions, tag?: number): void
   /** Reads from the range that holds `key`. */
@@ -25,11 +25,14 @@ export interface RangeClient<Command, Response, Query, QueryResult> {
   locate(key: Uint8Array): RangeDescriptor
   /** Returns the store believed to lead the range that contains `key`, or '' if the range is unknown. */
   leader(key: Uint8Array): string
-  /** Rejects new calls and fails pending ones with CLOSED. */
+  /** Closes the range client: rejects new calls and fails pending ones with CLOSED. */
   close(): Promise<void>
 }
 
-/** A command's completion callback. `error` is null on success. It is called once, outside the range's loop. */
+/**
+ * The completion callback of a command sent to a range. `error` is null on success. It is called once, and never from
+ * within the loop that runs the replicas.
+ */
 export type Done<Response> = (error: Error | null, response: Response | null, tag: number) => void
 
 /**
@@ -48,8 +51,8 @@ export interface CallOptions {
 
 export interface MutateOptions extends CallOptions {
   /**
-   * Requests an early acknowledgement. For a command that succeeds, it is called once: when a quorum has received the
-   * command in memory, or at the latest just before the response.
+   * A callback that requests an early acknowledgement. For a command that succeeds, it is called once: when a quorum
+   * has received the command in memory, or at the latest just before the response.
    */
   received?: Received | undefined
 }

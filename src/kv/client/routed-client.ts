@@ -15,7 +15,10 @@ import { type RangeTransport, refusesGrowth } from './transport.ts'
 export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
   service: ServiceName
   transport: RangeTransport<Command, Response, Query, QueryResult>
-  /** A globally unique id, used as the prefix of this client's stream ids. */
+  /**
+   * A globally unique id of this range client. It prefixes the ids of the numbered command sequences (streams) by which
+   * ranges detect duplicates.
+   */
   incarnation: string
   clock: Clock
   random: Random
@@ -46,7 +49,7 @@ export interface ClientLimits {
   /** Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 65,536 and 64 MiB. */
   commandsMax: number
   bytesMax: number
-  /** Maximum commands and bytes per batch. Default 4,096 and 1 MiB. */
+  /** Maximum number of commands, and of bytes, in one batch sent to a range. Default 4,096 and 1 MiB. */
   batchCommandsMax: number
   batchBytesMax: number
   /**
@@ -70,7 +73,7 @@ export const CLIENT_LIMITS: ClientLimits = {
   windowBytesMax: 2 * MIB,
 }
 
-/** Interval for checking deadlines and response timeouts, in ms. */
+/** Interval in ms at which the range client checks its pending calls for expired deadlines and missing responses. */
 const TICK_MS = 100
 const REFRESH_INTERVAL_MS = 100
 
@@ -99,8 +102,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   /** Monotonic time, cached for the current loop iteration; 0 if not read yet. */
   #nowMs = 0
   /**
-   * The earliest time for the next error-triggered cache refresh. It is rate limited because errors can arrive by the
-   * thousand.
+   * The earliest time at which an error may next trigger a refresh of the cached range descriptors. Refreshes are rate
+   * limited because errors can arrive by the thousand.
    */
   #nextRefreshMs = 0
 
@@ -259,13 +262,16 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const { service } = this.#options
     if (this.#closed) return this.#closedError()
     if (stream === null)
-      return new BrokerError('RANGE_NOT_FOUND', `Cannot run a command: no known range of "${service}" contains its key`)
+      return new BrokerError('RANGE_NOT_FOUND', `Cannot write to service "${service}": no known range contains the key`)
     const message = `Range "${stream.descriptor.id}" is overloaded: ${stream.length} commands (${stream.bytes} bytes) are pending`
     return new BrokerError('OVERLOADED', message)
   }
 
   #closedError(): BrokerError {
-    return new BrokerError('CLOSED', `The client of "${this.#options.service}" is closed`)
+    return new BrokerError(
+      'CLOSED',
+      `Cannot reach the ranges of service "${this.#options.service}": this node's client for them is closed`,
+    )
   }
 
   #markDirty(stream: ProposalStream<Command, Response>): void {
@@ -324,7 +330,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     this.#release(stream)
   }
 
-  /** Delivers responses in order, up to the first call that is still pending. */
+  /** Passes a range's responses to their callers in call order, stopping at the first call that is still pending. */
   #release(stream: ProposalStream<Command, Response>): void {
     for (let call = stream.shiftAnswered(); call !== null; call = stream.shiftAnswered()) {
       if (call.response === LOST) this.#finish(call, this.#lostResponseError(stream), null)
@@ -344,15 +350,15 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Handles a failed batch of commands. `answered` is the stream's last acknowledged sequence number at the time the
-   * batch was sent.
+   * Handles a batch of commands that failed at a range. `answered` is the last command sequence number that the range
+   * had acknowledged when the batch was sent.
    */
   #failed(stream: ProposalStream<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     stream.lastError = error
     const growth = refusesGrowth(error)
     if (ERRORS[error.code].retry === 'never' || growth) {
-      // If the disk is full, fail all later commands that need space too. Otherwise they could overtake the callers'
-      // retries once space is freed.
+      // If the disk is full, also fail all later commands that need space. Otherwise they could be applied before the
+      // retries of the failed commands once space is freed.
       const to = growth ? Number.POSITIVE_INFINITY : run.first + run.count
       const failed = stream.extract(
         ({ number, answered, command }) =>
@@ -361,9 +367,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // A range deduplicates commands by remembering the last applied sequence number of each client stream. If it
-      // reports a lower number than it had already acknowledged, it has evicted this stream rather than missed a batch.
-      // None of the pending commands was applied there, so they can be resent on a new stream.
+      // A range deduplicates commands by remembering the last applied number of each stream (one sender's numbered
+      // sequence of commands). If it reports a lower number than it had already acknowledged, it has forgotten this
+      // stream rather than missed a batch. None of the pending commands was applied there, so they can be resent on a
+      // new stream.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
@@ -375,8 +382,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Resends from the first pending call: immediately if the error brought new routing information, otherwise after a
-   * backoff.
+   * Resends a range's commands, starting with the first pending one: immediately if the error brought new routing
+   * information, otherwise after a backoff.
    */
   #retry(stream: ProposalStream<Command, Response>, learned: boolean): void {
     if (stream.closed) return
@@ -407,7 +414,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     return full * (0.5 + this.#options.random.float() / 2)
   }
 
-  /** Updates the range and leader caches from an error. Returns true if either changed. */
+  /**
+   * Updates the cached range descriptors and leaders from the routing information in an error response. Returns true if
+   * either changed.
+   */
   #learn(error: BrokerError | null): boolean {
     const hint = (error?.hint ?? {}) as { descriptors?: RangeDescriptor[] }
     const learned = this.#leaders.learn(error)
@@ -431,8 +441,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Responses are delivered in call order. Deliver those that were blocked by an earlier call which has now moved to
-    // another range's stream.
+    // Responses are delivered in call order. Deliver those that were waiting behind an earlier call which has now been
+    // rerouted to another range.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -445,8 +455,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     for (const stream of [...this.#proposalStreams.all()]) {
       if (stream.length === 0) continue
       const isCutOff = this.#queries.isCutOff(stream.descriptor, nowMs - stream.answeredMs)
-      // Extend the deadline while the range is making progress. Failing calls that are about to be served would only
-      // cause retries.
+      // Extend the calls' deadline while the range keeps responding to earlier calls. Failing calls that are about to
+      // be served would only cause retries.
       const isProgressing = stream.servedMs > 0 && nowMs - stream.servedMs < this.#limits.attemptMs
       const dueMs = isProgressing ? nowMs - 2 * this.#limits.deadlineMs : nowMs
       if (isCutOff || stream.overdue(dueMs))
@@ -459,7 +469,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
         this.#retry(stream, false)
       }
     }
-    // Check for pending commands last, because the range cache updates above may have moved commands to new streams.
+    // Check for pending commands last, because the range cache updates above may have moved commands to the queues of
+    // other ranges.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
     // A callback above may have made a new call and so already restarted the timer.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
@@ -474,8 +485,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Fails all pending commands for a range after a timeout, along with those in the streams that are ordered behind it.
-   * If the later commands stayed pending, they could overtake the callers' retries.
+   * Fails all pending commands for a range after a timeout, along with the commands for other ranges that must be
+   * applied after them. If those stayed pending, they could be applied before the retries of the failed ones.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`
@@ -511,7 +522,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   #logCallbackError(cause: unknown): void {
     this.#options.log.error(
       { err: cause, service: this.#options.service },
-      'A range command callback threw an exception',
+      'Internal error: the completion callback of a write to a range threw an exception',
     )
   }
 }

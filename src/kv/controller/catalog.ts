@@ -20,7 +20,7 @@ export interface CatalogOptions {
 
 /** The part of the key space for which no leader is known. */
 export interface Leaderless {
-  /** The newest known descriptor of each range. It may be out of date. */
+  /** The newest known descriptor of each range that has no leader. It may be out of date. */
   ranges: RangeDescriptor[]
   /** Services with keys that belong to no known range, because all replicas of that range are down. */
   gaps: ServiceName[]
@@ -28,7 +28,7 @@ export interface Leaderless {
 
 /** The prefix of the gossip keys that advertise ranges without a leader. Older releases ignore these keys. */
 const LEADERLESS = 'leaderless/'
-/** A range that lacks a leader for longer than this is not in an ordinary election. */
+/** If a range has no leader for longer than this, the cause is assumed to be more than an ordinary election. */
 const ELECTION_MS = 3_000
 /**
  * Maximum number of leaderless ranges that one node advertises by gossip. Any further ones are reported as gaps in the
@@ -46,7 +46,10 @@ export class RangeCatalog {
   readonly #services = new Map<ServiceName, Coverage>()
   /** When each range was first seen without a leader, in monotonic ms. */
   #sinceMs = new Map<string, number>()
-  /** The leaderless ranges that this node has advertised by gossip, with the epoch of each advertisement. */
+  /**
+   * The leaderless ranges that this node has advertised by gossip, each with the range epoch (version of its boundaries
+   * and replica set) that was advertised.
+   */
   readonly #published = new Map<string, string>()
 
   constructor(options: CatalogOptions) {
@@ -99,7 +102,8 @@ export class RangeCatalog {
       const epoch = `${range.epoch.version}/${range.epoch.confVersion}`
       if (this.#published.get(id) === epoch) continue
       this.#published.set(id, epoch)
-      // Advertise only the voters. There may be a learner on every node, and learners do not count towards a quorum.
+      // Advertise only the range's voters by gossip, not its learners. There may be a learner on every node, and
+      // learners do not count towards a quorum.
       const replicas = range.replicas.filter(({ role }) => role === 'voter')
       keys.set(LEADERLESS + id, encodeDescriptor({ ...range, replicas }))
     }
@@ -122,8 +126,8 @@ export class RangeCatalog {
       try {
         return [decodeDescriptor(value)]
       } catch {
-        // The advertisement uses the format of a later release. Ignore it, so that the range is reported as a gap in
-        // the key space.
+        // Another node's gossip about a leaderless range uses the format of a later release. Ignore it, so that the
+        // range is reported as a gap in the key space.
         return []
       }
     })
@@ -132,7 +136,7 @@ export class RangeCatalog {
 
 interface Coverage {
   advertised: readonly RangeDescriptor[]
-  /** The keys that no advertised range covers. */
+  /** The parts of the key space that are not covered by any range that a leader advertises by gossip. */
   holes: Bounds[]
   /**
    * The descriptors seen in gossip since the advertised ranges last covered the whole key space. They identify the

@@ -1,10 +1,10 @@
 /** What a node gossips about its own faults. A node without faults, or of an older release, publishes no report. */
 export interface NodeReport {
-  /** The node cannot accept clients at all, regardless of the state of other nodes. */
+  /** True if the reporting node cannot accept clients at all, regardless of the state of other nodes. */
   blocked: boolean
   /** The nodes that are alive in gossip but that this node cannot connect to. */
   failedLinks: readonly string[]
-  /** Ranges whose local replica has halted. */
+  /** The ranges whose replica on the reporting node has halted and serves no more requests. */
   halted: readonly string[]
 }
 
@@ -14,7 +14,7 @@ export const NO_FAULTS: NodeReport = { blocked: false, failedLinks: [], halted: 
 const LINKS_MAX = 256
 const HALTED_MAX = 64
 
-/** Encodes the report as JSON, so that a later release can add fields. */
+/** Encodes a node's fault report as JSON, so that a later release can add fields. */
 export function encodeReport({ blocked, failedLinks, halted }: NodeReport): string {
   return JSON.stringify({ blocked, failedLinks: failedLinks.slice(0, LINKS_MAX), halted: halted.slice(0, HALTED_MAX) })
 }

@@ -5,15 +5,15 @@ import { type LeaseOptions, NODE_LEASE } from './options.ts'
 interface Tracked {
   incarnation: number
   /**
-   * True if the node has a session in this range. When the leases of such a node expire, the leader fences it and
-   * detaches its sessions.
+   * True if the node serves a session stored in this range. When such a node's leases expire, the range's leader fences
+   * it (rejects its further requests) and detaches its sessions.
    */
   attached: boolean
-  /** The time by which any lease that another leader granted to this node has expired. */
+  /** The time by which every lease that an earlier leader of the range granted to the tracked node has expired. */
   untilMs: number
   /**
-   * True once the leader has decided to fence the node. The decision cannot be undone, because the proposed Raft entry
-   * may still commit.
+   * True once the leader has decided to fence the node, that is, to bar it from serving the range's sessions. The
+   * decision cannot be undone, because the proposed Raft entry may still commit.
    */
   fencing: boolean
 }
@@ -32,9 +32,12 @@ export class NodeLeader {
   readonly #grants: LeaseGrants
   readonly #electedMs: number
   readonly #nodes = new Map<string, Tracked>()
-  /** Old incarnations of restarted nodes that still have sessions here. */
+  /** Earlier incarnations (processes) of restarted nodes that still have sessions attached in this range. */
   #replaced: NodeIncarnation[] = []
-  /** The highest fenced incarnation number of each node. All lower incarnations of that node are fenced too. */
+  /**
+   * For each node, the highest incarnation number that is fenced, that is, barred from serving the range's sessions.
+   * All lower incarnations of that node are fenced too.
+   */
   readonly #fenced = new Map<string, number>()
   #ready = false
   #version = 0
@@ -47,10 +50,10 @@ export class NodeLeader {
   }
 
   /**
-   * Lets this leader start granting node leases. Call it once the first Raft entry of its term is applied.
-   *
+   * Lets this leader start granting node leases, which entitle nodes to serve the range's sessions. Call it once the
+   * first Raft entry of its term is applied.
    * @param attached the nodes that have sessions in the range
-   * @param fenced the highest fenced incarnation of each node
+   * @param fenced for each node, the highest incarnation that is barred from serving sessions
    * @param version the version of the range's boundaries
    */
   ready(attached: readonly NodeIncarnation[], fenced: readonly NodeIncarnation[], version: number): void {
@@ -67,7 +70,7 @@ export class NodeLeader {
 
   /**
    * Call this when the leader's clock may have stalled or lease requests may be waiting unread. Every node then gets a
-   * full lease period before it is fenced, as after an election.
+   * full lease period to renew before the leader takes its sessions away, as after an election.
    */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
@@ -118,7 +121,7 @@ export class NodeLeader {
     return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
   }
 
-  /** Records that the node's first session in this range was attached. */
+  /** Records that a node has started serving its first session stored in this range. */
   attached(host: string, incarnation: number): void {
     if (incarnation <= (this.#fenced.get(host) ?? -1)) return
     const node = this.#nodes.get(host)
@@ -132,7 +135,10 @@ export class NodeLeader {
     this.#nodes.get(host)!.attached = true
   }
 
-  /** Records that a node has no more sessions in this range. It then need not be fenced when its lease expires. */
+  /**
+   * Records that a node serves no more sessions of this range. The leader then has no sessions to take from it when its
+   * lease expires.
+   */
   detached(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation && !node.fencing) node.attached = false
@@ -140,8 +146,8 @@ export class NodeLeader {
   }
 
   /**
-   * Fences a node's incarnation before its lease has expired. The caller must know that the node has already suspended
-   * its sessions.
+   * Fences a node's incarnation (bars it from serving the range's sessions) before its lease has expired. The caller
+   * must know that the node has already suspended those sessions.
    */
   fenceEarly(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
@@ -149,8 +155,8 @@ export class NodeLeader {
   }
 
   /**
-   * Returns the nodes for which the leader must propose a fence entry. Each node is returned again until that entry is
-   * applied.
+   * Returns the nodes that must be barred from serving the range's sessions, for each of which the leader proposes a
+   * Raft entry (a fence). Each node is returned again until its entry is applied.
    */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
@@ -167,7 +173,10 @@ export class NodeLeader {
     return gone
   }
 
-  /** Records that the Raft entry that fences this incarnation of a node, and all earlier ones, has been applied. */
+  /**
+   * Records that the Raft entry that fences a node's incarnation has been applied. That incarnation and all earlier
+   * ones may no longer serve the range's sessions.
+   */
   fenced(host: string, incarnation: number): void {
     this.#fenced.set(host, Math.max(incarnation, this.#fenced.get(host) ?? incarnation))
     if ((this.#nodes.get(host)?.incarnation ?? Number.POSITIVE_INFINITY) <= incarnation) this.#nodes.delete(host)
@@ -175,8 +184,8 @@ export class NodeLeader {
   }
 
   /**
-   * Returns the next time at which a node's lease expires, so that the node may have to be fenced. Null if there is no
-   * such time.
+   * Returns the next time at which some node's lease expires, when the leader may have to take that node's sessions
+   * away. Null if there is no such time.
    */
   nextMs(nowMs: number): number | null {
     const ends: number[] = []
@@ -204,7 +213,7 @@ export class NodeLeader {
 
   /**
    * Starts tracking the leases of a node's incarnation. If an older incarnation of that node still has sessions, it is
-   * queued for fencing.
+   * queued to be fenced, which detaches them.
    */
   #track(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)

@@ -9,7 +9,7 @@ export class DiskStallTracker {
   #tick = 0
   /** For each Raft tick with pending disk writes, the number of the last write started in that tick. Oldest first. */
   #pending: { tick: number; write: number }[] = []
-  /** The number of the last pending disk write that contains a Raft vote; 0 if all votes are on disk. */
+  /** The sequence number of the last pending disk write that contains a Raft vote; 0 if all votes are on disk. */
   #vote = 0
 
   tick(): void {
@@ -24,7 +24,7 @@ export class DiskStallTracker {
     else this.#pending.push({ tick: this.#tick, write })
   }
 
-  /** Records that this write and all earlier ones have completed. */
+  /** Records that the given Raft disk write and all earlier ones have completed. */
   finished(write: number): void {
     if (write >= this.#vote) this.#vote = 0
     while (this.#pending.length > 0 && this.#pending[0]!.write <= write) this.#pending.shift()

@@ -13,7 +13,7 @@ import type { Reader } from './coprocessor.ts'
 export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
-  /** The cached first key of the index: no key exists between `#start` and it. Undefined if unknown. */
+  /** The cached first key of the scanned key span: no key exists between `#start` and it. Undefined if unknown. */
   #head: Uint8Array | undefined
   /** True if the cached first key (`#head`) is known to exist in storage. */
   #headExists = false
@@ -27,8 +27,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Opens a cursor that starts from the cached first key. It is not a snapshot until it moves past that key, so it
-   * could see later writes. Use it only within one event loop iteration.
+   * Opens a cursor that starts at the cached first key without reading storage. It takes its storage snapshot only when
+   * it moves past that key, and could see writes made until then. Use it only within one event loop iteration.
    */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds
@@ -46,7 +46,7 @@ export class HeadCachedReader implements Reader {
     })
   }
 
-  /** Updates the cached first key for writes that have just become visible in the underlying reader. */
+  /** Updates this reader's cached first key to reflect writes that have just become visible in storage. */
   wrote(writes: readonly Write[]): void {
     for (const write of writes) {
       if (this.#head === undefined) return
@@ -70,8 +70,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Returns the first key of the index before `end`, according to the cache. Returns null if there is no such key, and
-   * undefined if the cache cannot tell.
+   * Returns the cached first key of the scanned key span, if it lies before `end`. Returns null if there is no such
+   * key, and undefined if the cache cannot tell.
    */
   #known(end: Uint8Array): Uint8Array | null | undefined {
     if (this.#head === undefined) return undefined
@@ -84,8 +84,8 @@ interface HeadCursorOptions {
   known: Uint8Array | null | undefined
   open(): Cursor
   /**
-   * Called with the first key that {@link Cursor.next} finds, or null if there is none, so that the reader can cache
-   * it.
+   * Called with the first key that the storage cursor finds, or null if there is none, so that the key can be cached
+   * for later scans.
    */
   found(key: Uint8Array | null): void
 }
@@ -98,7 +98,7 @@ class HeadCursor implements Cursor {
   #below: Cursor | null = null
   /** True until the cursor is first moved. */
   #fresh = true
-  /** The current key, while it comes from the cache and the underlying cursor is not open. */
+  /** The cursor's current key while it is served from the cached first key, before a storage cursor is opened. */
   #known: Uint8Array | null = null
 
   constructor(options: HeadCursorOptions) {

@@ -24,10 +24,13 @@ export interface MergeState {
   frozen: Frozen | null
 }
 
-/** The left range's record of an attempt to absorb its right neighbour. */
+/** A range's record of its attempt to merge with its right-hand neighbour by absorbing that range's keys. */
 export interface MergeAttempt {
   right: string
-  /** The boundary version of the right-hand range. Together with the two range ids, it identifies the merge attempt. */
+  /**
+   * In an attempt to merge two adjacent ranges, the version of the right-hand range's key boundaries. Together with the
+   * two range ids, it identifies the attempt.
+   */
   version: number
   /** The stores that hold the replicas of the two ranges being merged. */
   stores: readonly string[]
@@ -35,8 +38,8 @@ export interface MergeAttempt {
 }
 
 /**
- * Records that a range was frozen for a merge by the log entry at `index`. After that entry, only a `thaw` entry takes
- * effect.
+ * Records that the log entry at `index` froze a range, which stops serving so that it can be merged. After that entry,
+ * only a `thaw` entry, which undoes the freeze, takes effect.
  */
 export interface Frozen {
   left: string
@@ -70,7 +73,10 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
   const reader = createEntryReader(bytes)
   const format = reader.u8()
   if (format !== FORMAT) {
-    throw new BrokerError('STORAGE_FAILED', `Cannot read a merge state: unsupported format ${format}`)
+    throw new BrokerError(
+      'STORAGE_FAILED',
+      `Cannot read the stored state of a range merge: this version does not support its format ${format}`,
+    )
   }
   const bits = reader.u8()
   const cancelled = (bits & 4) !== 0
@@ -86,8 +92,8 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
 }
 
 /**
- * Applies a merge entry. Returns the new descriptor and state, or the reason why the entry is rejected. The caller has
- * already checked the boundary version.
+ * Applies a Raft entry that is a step of a range merge. Returns the new range descriptor and merge state, or the reason
+ * why the entry is rejected. The caller has already checked the version of the range's boundaries.
  */
 export function applyMerge(
   descriptor: RangeDescriptor,
@@ -132,7 +138,7 @@ export function applyMerge(
   }
 }
 
-/** Returns the reason why the merge with `right` cannot be committed, or null if it can. */
+/** Returns the reason why range `left` cannot commit its merge with range `right`, or null if it can. */
 function commitObjection(left: RangeDescriptor, taking: MergeAttempt | null, right: RangeDescriptor): string | null {
   if (!isAttempt(taking, { right: right.id, version: right.epoch.version }) || taking.cancelled) {
     return 'the merge was already committed or cancelled'

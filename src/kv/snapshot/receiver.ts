@@ -87,8 +87,8 @@ export class SnapshotReceiver {
     this.#recordBounds = { start: prefix, end: afterPrefix(prefix) }
     const marker = { replica: to, snapshot, boundaries: [...boundaries, { start, end }] }
     this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true }]
-    // Acknowledge the snapshot offer without allowing any chunks yet, so that the sender does not time out while the
-    // old data is being deleted.
+    // Acknowledge the leader's snapshot offer without allowing any chunks yet, so that the sender does not time out
+    // while this replica's old data is being deleted.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
     this.#lastActivityMs = nowMs
   }
@@ -116,10 +116,10 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Returns the next batch to write, or null if one is in flight or none is ready. */
+  /** Returns the next batch of snapshot data to write to disk, or null if one is being written or none is ready. */
   next(nowMs: number): Batch | null {
     if (this.outcome === null && nowMs - this.#lastActivityMs >= this.#options.limits.silenceMsMax) {
-      if (this.#batches.length === 0 && !this.#inFlight) this.cancel('timed out waiting for the sender')
+      if (this.#batches.length === 0 && !this.#inFlight) this.cancel('timed out waiting for the sender of the snapshot')
     }
     if (this.outcome !== null || this.#inFlight) return null
     const batch = this.#batches.shift() ?? null
@@ -127,7 +127,10 @@ export class SnapshotReceiver {
     return batch
   }
 
-  /** Reports that the last batch from {@link next} is in the engine, and durable if it was synced. */
+  /**
+   * Reports that the batch of snapshot data last returned by {@link next} has been written to the storage engine, and
+   * is durable if it was synced.
+   */
   persisted(nowMs: number): void {
     assert(this.#inFlight, 'A batch completed although none was in flight')
     this.#inFlight = false
@@ -144,12 +147,12 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Returns the next message for the sender, or null. */
+  /** Returns the next message to send to the snapshot's sender, or null if there is none. */
   answer(): SnapshotMessage | null {
     return this.#answers.shift() ?? null
   }
 
-  /** Aborts the install and notifies the sender. */
+  /** Aborts the installation of the snapshot and notifies its sender. */
   cancel(reason: string): void {
     if (this.outcome !== null) return
     this.#answers.push({ type: 'cancel', stream: this.#options.offer.stream, reason })
@@ -162,15 +165,16 @@ export class SnapshotReceiver {
     this.#batches = []
   }
 
-  /** Validates and unpacks a chunk. Returns an error message, or null. */
+  /** Validates and unpacks a chunk of a snapshot. Returns an error message, or null if the chunk is valid. */
   #handleChunk({ number, bytes, checksum }: SnapshotChunk): string | null {
     const { limits } = this.#options
-    if (this.#end !== null) return `chunk ${number} comes after the end`
-    if (number !== this.#arrived + 1) return `chunk ${number} does not follow chunk ${this.#arrived}`
-    if (number > this.#written + limits.windowChunks) return `chunk ${number} exceeds the granted credit`
+    if (this.#end !== null) return `chunk ${number} comes after the end of the snapshot`
+    if (number !== this.#arrived + 1) return `snapshot chunk ${number} does not follow chunk ${this.#arrived}`
+    if (number > this.#written + limits.windowChunks)
+      return `snapshot chunk ${number} exceeds the granted flow control credit`
     if (bytes.length === 0 || bytes.length > limits.chunkBytes) return `chunk ${number} has ${bytes.length} bytes`
     this.#sum = this.#options.checksum(bytes, this.#sum)
-    if (this.#sum !== checksum) return `chunk ${number} has a wrong checksum`
+    if (this.#sum !== checksum) return `snapshot chunk ${number} has a wrong checksum`
     this.#arrived++
     let outside: string | null = null
     this.#writes = []
@@ -183,11 +187,12 @@ export class SnapshotReceiver {
 
   #takePair({ of, key, value }: Pair): string | null {
     const { service } = this.#options.offer.descriptor
-    if (!within(key, of === 'data' ? this.#bounds : this.#recordBounds)) return `a ${of} key is outside the range`
+    if (!within(key, of === 'data' ? this.#bounds : this.#recordBounds))
+      return `a ${of} key in the snapshot is outside the range`
     const before = this.#before[of]
-    if (before !== null && compareBytes(before, key) >= 0) return `${of} keys are out of order`
+    if (before !== null && compareBytes(before, key) >= 0) return `the snapshot's ${of} keys are out of order`
     if (of === 'record' && (isLast(key, service) || isMarker(key, service)))
-      return 'a final record or marker arrived in a chunk'
+      return 'a final record or marker arrived in a chunk of snapshot data'
     this.#before[of] = key
     this.#writes.push({ family: of === 'data' ? service : 'meta', write: { type: 'put', key, value } })
     return null
@@ -195,10 +200,10 @@ export class SnapshotReceiver {
 
   #handleEnd(end: SnapshotEnd): string | null {
     if (this.#end !== null) return 'duplicate end message'
-    if (end.chunks !== this.#arrived) return `not all ${end.chunks} chunks arrived`
+    if (end.chunks !== this.#arrived) return `not all ${end.chunks} chunks of the snapshot arrived`
     if (end.checksum !== checksumOfLast(end.last, this.#sum, this.#options.checksum))
-      return 'the end message has a wrong checksum'
-    if (!this.#unpacker.whole) return 'the data ends in the middle of a key-value pair'
+      return "the snapshot's end message has a wrong checksum"
+    if (!this.#unpacker.whole) return 'the snapshot data ends in the middle of a key-value pair'
     const problem = this.#checkLast(end)
     if (problem !== null) return problem
     this.#end = end
@@ -220,11 +225,12 @@ export class SnapshotReceiver {
     const { limits, offer } = this.#options
     const { service, id } = offer.descriptor
     const bytes = last.reduce((sum, { key, value }) => sum + key.length + value.length, 0)
-    if (bytes > limits.lastBytesMax) return `the final records are too large: ${bytes} bytes`
+    if (bytes > limits.lastBytesMax) return `the snapshot's final metadata records are too large: ${bytes} bytes`
     const find = (key: Uint8Array) => last.find((record) => compareBytes(record.key, key) === 0)?.value
     const descriptor = find(descriptorKey(service, id))
     const applied = find(appliedKey(service, id))
-    if (descriptor === undefined || applied === undefined) return 'the descriptor or the applied state is missing'
+    if (descriptor === undefined || applied === undefined)
+      return "the snapshot's range descriptor or the applied state is missing"
     const known = 2 + (find(configKey(service, id)) === undefined ? 0 : 1)
     if (last.length !== known) return 'unexpected final record'
     return this.#checkAgainstOffer(descriptor, applied)
@@ -237,12 +243,12 @@ export class SnapshotReceiver {
       const { index } = decodeApplied(applied)
       const { id, service, start, end } = offer.descriptor
       const same = read.id === id && read.service === service && isSame(read.start, start) && isSame(read.end, end)
-      if (!same) return 'the descriptor differs from the offered one'
+      if (!same) return "the snapshot's range descriptor differs from the offered one"
       return index === offer.snapshot.index
         ? null
         : `the applied index is ${index}, but the offer was for ${offer.snapshot.index}`
     } catch (error) {
-      if (error instanceof BrokerError) return 'the final records cannot be decoded'
+      if (error instanceof BrokerError) return "the snapshot's final metadata records cannot be decoded"
       throw error
     }
   }

@@ -34,7 +34,7 @@ export function encodeSnapshotMessage(message: SnapshotMessage): Uint8Array {
   return bytes.view()
 }
 
-/** Decodes a message. Throws a BrokerError if it is malformed. */
+/** Decodes a message of a snapshot transfer. Throws a BrokerError if it is malformed. */
 export function decodeSnapshotMessage(frame: Uint8Array): SnapshotMessage {
   const cursor = createFrameReader(frame, 'a snapshot message')
   const version = cursor.u8()

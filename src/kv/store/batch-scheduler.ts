@@ -40,8 +40,8 @@ export class BatchScheduler {
   /** Whether the next write batch is ready and waits only for the batch in flight to complete. */
   #due = false
   /**
-   * The monotonic time by which the collected batch must be written, if it holds only writes that may be deferred. 0 if
-   * no such deadline is set.
+   * The monotonic time by which the pending write batch must go to disk, if it holds only writes that may be deferred.
+   * 0 if no such deadline is set.
    */
   #lazyMs = 0
   #stopTimer: (() => void) | null = null
@@ -55,7 +55,7 @@ export class BatchScheduler {
     return hasWrites(this.writeBatch)
   }
 
-  /** Adds writes to the end of the next batch, which will be synced. */
+  /** Adds writes to the end of the storage engine's next write batch, and marks that batch to be synced to disk. */
   writeLast(writes: readonly FamilyWrite[]): void {
     for (const write of writes) this.writeBatch.last.push(write)
     this.writeBatch.sync = true
@@ -73,7 +73,7 @@ export class BatchScheduler {
     this.write()
   }
 
-  /** Writes the collected batch, unless one is already in flight. */
+  /** Writes the collected batch of writes to the storage engine, unless another batch is still being written. */
   write(): void {
     const { writeBatch } = this
     if (this.writing || !hasWrites(writeBatch)) return
@@ -119,7 +119,7 @@ export class BatchScheduler {
     this.#meter.collect(sink)
   }
 
-  /** Cancels the timer that would write a deferred batch. */
+  /** Cancels the timer that would send a deferred write batch to the storage engine. */
   stop(): void {
     this.#stopTimer?.()
     this.#stopTimer = null

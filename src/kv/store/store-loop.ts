@@ -94,8 +94,8 @@ export class StoreLoop implements BatchListener {
     if (this.#state.phase === 'closed') return
     for (const callback of callbacks) callback()
     this.#batches.follow()
-    // Advance the replicas now, so that requests waiting for this write batch do not also wait for the next loop
-    // iteration. New commands keep accumulating.
+    // Process the replicas' Raft output now, so that requests waiting for the completed write batch do not also wait
+    // for the next loop iteration. New commands are not proposed yet and keep accumulating.
     this.#advance(this.#options.clock.now(), false)
     this.#afterIteration()
   }

@@ -2,18 +2,24 @@ import { hashClaim, Rendezvous } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
 export interface ClaimantOptions {
-  /** Maximum time that a CONNECT waits for the client id's owner node. After that it is accepted without a response. */
+  /**
+   * Maximum time that a CONNECT waits for the node that checks its client id for duplicates. After that the CONNECT is
+   * accepted without a response.
+   */
   responseTimeoutMs: number
   /**
    * Interval in ms at which this node sends each other node a checksum of the client ids that it has registered there.
    * A mismatch reveals lost registry messages.
    */
   digestMs: number
-  /** Number of client id registrations that are checked per tick for a new owner node, after a membership change. */
+  /**
+   * After a membership change, the number of client id registrations that are checked per tick for whether they must
+   * move to another node.
+   */
   sweepSlice: number
 }
 
-/** The count and checksum of the client ids that this node has registered at one owner node. */
+/** The count and checksum of the client ids that this node has registered at one other node for duplicate detection. */
 interface Claims {
   readonly owner: string
   count: number
@@ -24,7 +30,9 @@ interface LocalClaim<Token> {
   readonly token: Token
   time: number
   at: Claims | null
-  /** True while the connection's CONNECT waits for a response from the node that owns its client id. */
+  /**
+   * True while the connection's CONNECT waits for a response from the node that checks its client id for duplicates.
+   */
   awaitsGrant: boolean
   requestedMs: number
   restamps: number
@@ -33,7 +41,10 @@ interface LocalClaim<Token> {
 
 export interface ClaimantOutcome<Token> {
   granted(token: Token): void
-  /** Called when a connection's claim on a client id is refused, because a later CONNECT with the same id won first. */
+  /**
+   * Called when the cluster-wide client registry refuses a connection, because a later CONNECT with the same client id
+   * was registered first.
+   */
   refused(token: Token): void
   /**
    * Called when a later CONNECT with the same client id has taken over. The driver must close the connection and then
@@ -45,15 +56,15 @@ export interface ClaimantOutcome<Token> {
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * Maximum number of times that a CONNECT repeats its claim on a client id with a later timestamp. A repeat is needed
- * when another node's clock is ahead, so that its older claim looks newer. Each further one means that another CONNECT
- * came in between.
+ * Maximum number of times that a CONNECT retries registering its client id with a later timestamp. One retry is needed
+ * when another node's clock is ahead, so that an older connection there looks newer. Each further retry means that
+ * another CONNECT came in between.
  */
 const RESTAMPS_MAX = 8
 
 /**
- * The claimant side of the client registry: registers (claims) the client id of each local connection at the node that
- * owns that id by hash.
+ * The connection's side of the client registry, which allows one connection per client id in the cluster. It registers
+ * (claims) each local connection's client id at the node that the id hashes to.
  */
 export class ClientClaimant<Token> {
   members = new Rendezvous([])
@@ -61,7 +72,9 @@ export class ClientClaimant<Token> {
   readonly #emit: Emit
   readonly #outcome: ClaimantOutcome<Token>
   readonly #own = new Map<string, LocalClaim<Token>>()
-  /** The client id claims whose CONNECT is waiting for the owner node's response. */
+  /**
+   * The client id registrations whose CONNECT is still waiting for a response from the node responsible for that id.
+   */
   readonly #awaitingGrant = new Map<string, LocalClaim<Token>>()
   readonly #claims = new Map<string, Claims>()
   #sweep: Iterator<[string, LocalClaim<Token>]> | null = null
@@ -78,12 +91,18 @@ export class ClientClaimant<Token> {
     return this.#own.size
   }
 
-  /** True while client id claims are being moved to new owner nodes after a membership change. */
+  /**
+   * True while this node's client id registrations are being moved, because a membership change has assigned those ids
+   * to other nodes.
+   */
   get sweeping(): boolean {
     return this.#sweep !== null || this.#sweepAgain
   }
 
-  /** Sets the nodes that can own client ids. All nodes eventually use the same list. */
+  /**
+   * Sets the nodes among which client ids are divided by hash for duplicate detection. All nodes eventually use the
+   * same list.
+   */
   setMembers(members: readonly string[]): void {
     this.members = new Rendezvous(members)
     for (const owner of this.#claims.keys()) if (!members.includes(owner)) this.#claims.delete(owner)
@@ -92,7 +111,7 @@ export class ClientClaimant<Token> {
   }
 
   /**
-   * Claims a client id for a new connection at the id's owner node.
+   * Registers (claims) a new connection's client id at the node that the id hashes to.
    * @param time the hybrid logical clock timestamp of the CONNECT
    */
   claim(key: string, token: Token, time: number, nowMs: number): void {
@@ -157,16 +176,16 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // The owner node has refused this claim as older than another. A CONNECT that is still waiting claims again with a
-    // later timestamp. A connection that was already accepted, because the owner node did not respond in time, cannot
-    // prove that it is the newer one and is closed.
+    // The node responsible for this client id has refused its registration as older than another. A CONNECT that is
+    // still waiting registers again with a later timestamp. A connection that was already accepted, because that node
+    // did not respond in time, cannot prove that it is the newer one and is closed.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
     this.#place(key, own)
   }
 
-  /** Sends a client id's claim to the node that currently owns the id, unless that node already has it. */
+  /** Sends a client id's registration to the node that the id currently hashes to, unless that node already has it. */
   #place(key: string, own: LocalClaim<Token>): void {
     const owner = this.members.ownerOf(key)
     const at = owner === null ? null : this.#claimsAt(owner)
@@ -188,8 +207,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // No `withdraw` message is needed if the node that held the claim has left, or if a `reset` message has already
-    // made it discard all of this node's claims.
+    // There is no need to withdraw the client id's registration if the node that stored it has left, or if a `reset`
+    // message has already made it discard all of this node's registrations.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

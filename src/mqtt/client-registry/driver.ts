@@ -19,13 +19,16 @@ const CLIENTS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
-/** The part of a connection that the registry needs. */
+/**
+ * The part of a client connection that is needed by the client registry, which allows one connection per client id in
+ * the cluster.
+ */
 export interface ClaimedConnection {
   /** True once the client has published a message that may be forwarded to other nodes. */
   readonly hasForwarded: boolean
   /**
-   * The connection's claim on its client id, from {@link ClusterClients.claim} until it is released. Only the client
-   * registry sets this field.
+   * The registration (claim) of this connection's client id in the cluster-wide client registry, from {@link
+   * ClusterClients.claim} until it is released. Only the registry sets this field.
    */
   token: Token | null
   /**
@@ -34,7 +37,10 @@ export interface ClaimedConnection {
   takeOver(): Promise<void>
 }
 
-/** The cluster-wide client registry, as used while handling a CONNECT. */
+/**
+ * The operations that a CONNECT needs from the client registry, which ensures that each client id has only one
+ * connection in the cluster.
+ */
 export interface ClusterClients {
   /**
    * Claims a client id before CONNACK. Resolves with true when all other connections with that id are closed, or after
@@ -43,13 +49,14 @@ export interface ClusterClients {
    */
   claim(tenant: TenantId, clientId: string, connection: ClaimedConnection, time: number): Promise<boolean>
   /**
-   * Cancels a client id claim that has not been granted yet, which resolves {@link claim} with false. Called when the
-   * client disconnects before CONNACK.
+   * Cancels the pending registration of a client id, which resolves {@link claim} with false. Called when the client
+   * disconnects before CONNACK.
    */
   abandon(connection: ClaimedConnection): void
   /**
-   * Releases the claim of a closed connection whose session is detached. The claim is withdrawn only after its
-   * publishes have reached the other nodes, so that a later connection cannot overtake them.
+   * Releases the client id registration of a closed connection whose session is detached. The registration is withdrawn
+   * only after the connection's publishes have reached the other nodes, so that a later connection cannot overtake
+   * them.
    */
   release(connection: ClaimedConnection): void
 }
@@ -89,8 +96,8 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   readonly #reachable = new ReachableMembers()
   readonly #unwatch: () => void
   /**
-   * Client id claims that are kept after their connection has closed, because its publishes are still in flight to
-   * other nodes.
+   * Client id registrations that are kept after their connection has closed, because its publishes are still in flight
+   * to other nodes.
    */
   readonly #leaving = new Map<string, Token>()
   #flushScheduled = false
@@ -169,7 +176,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     )
     sink.counter(
       'flockmq_clients_refused_total',
-      'CONNECTs refused because a later CONNECT on another node took over',
+      'CONNECTs refused because a later CONNECT with the same client id on another node took over',
       this.refused,
     )
     sink.counter(

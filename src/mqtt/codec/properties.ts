@@ -125,7 +125,7 @@ function readValue(reader: ByteReader, { wire, name, rule }: PropertyRow): unkno
   if (wire === 'string') {
     const text = reader.string(name)
     if (rule === 'topic' && reader.failure === 0 && !isValidTopicName(text)) {
-      reader.malformed(`${name} is not a valid topic name`) // [MQTT-3.3.2-14]
+      reader.malformed(`${name} is not a valid topic name`) // A Response Topic must not contain wildcards [MQTT-3.3.2-14].
     }
     return text
   }

@@ -307,7 +307,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.resume()
   }
 
-  /** True while the broker has paused reads, so the client must not be blamed for being silent. */
+  /** True while the broker has paused reading from the client. The client's silence then does not count against it. */
   get paused(): boolean {
     return this.#pauses > 0
   }
@@ -493,8 +493,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Checks a frame that is incomplete or that the reader rejected. An invalid first byte takes precedence over an
-   * invalid length.
+   * Checks the fixed header of an MQTT packet that is incomplete or that the parser rejected. An invalid first byte is
+   * reported in preference to an invalid length.
    */
   #checkUnfinished(status: FrameStatus): void {
     const reader = this.#reader

@@ -38,7 +38,10 @@ export class ByteCache<Value> {
     return null
   }
 
-  /** Caches the value under a copy of the bytes, evicting another entry if the set is full. */
+  /**
+   * Caches `value` under a copy of the key bytes. The cache is set-associative, so this evicts another entry if the
+   * key's set is full.
+   */
   keep(source: Uint8Array, start: number, end: number, value: Value): void {
     if (end - start > KEY_BYTES_MAX) return
     const hash = hashBytes(source, start, end)

@@ -18,7 +18,10 @@ import { BatchReader, readTopicBlock } from './batch-reader.ts'
 import { type BatchTopic, BatchWriter, type TopicNames, topicBlock } from './batch-writer.ts'
 
 export interface NodeLimits {
-  /** Maximum batch size, chosen to fit in one RPC frame. A larger message gets a batch of its own. */
+  /**
+   * Maximum bytes in a batch of messages forwarded to another node, chosen to fit in one RPC frame. A larger message
+   * gets a batch of its own.
+   */
   batchBytes: number
   /** When more bytes than this are buffered for the node, QoS 0 messages are dropped. */
   qos0BytesMax: number
@@ -32,7 +35,10 @@ export interface NodeLimits {
    * refused.
    */
   waitingBytesMax: number
-  /** Maximum time in ms that a QoS 1 or 2 message waits for space in the link before it is refused. */
+  /**
+   * Maximum time in ms that a QoS 1 or 2 message waits for space in the RPC link to another node. After that it is
+   * refused.
+   */
   waitMsMax: number
 }
 
@@ -46,21 +52,26 @@ export const NODE_LIMITS: NodeLimits = {
 
 /** What a {@link PeerSender} needs from its environment: the link to the target node, a clock and callbacks. */
 export interface NodeLink {
-  /** Sends a batch. The caller may reuse the buffer as soon as this returns. */
+  /**
+   * Sends a batch of forwarded messages to the target node. The caller may reuse the buffer as soon as this returns.
+   */
   send(batch: Buffer): SendResult
   /** Returns the number of bytes in the send buffer of the link to the target node. */
   bufferedBytes(): number
   /** Returns the monotonic time in ms. */
   nowMs(): number
-  /** Schedules the sender's `flush` for the end of this event loop turn. */
+  /** Schedules a flush of the batch of messages for the target node, at the end of this event loop turn. */
   pending(sender: PeerSender): void
   /**
-   * Reports that messages are waiting for the link. The implementation must then call {@link PeerSender.tick}, which
-   * retries them.
+   * Reports that forwarded messages are waiting for space in the RPC link. The implementation must then call {@link
+   * PeerSender.tick}, which retries them.
    */
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
-  /** Redelivers a shared group's message to another member, because the target node cannot be reached. */
+  /**
+   * Redelivers a shared subscription message to another group member, because the node that it was meant for cannot be
+   * reached.
+   */
   redeliver(message: UnackedSharedMessage): void
 }
 
@@ -79,7 +90,7 @@ interface Waiting {
   done: (error: Error | null) => void
 }
 
-/** Estimated memory overhead of a waiting message. */
+/** Estimated memory overhead in bytes of each message that waits to be forwarded to another node. */
 const WAITING_BYTES = 200
 
 const scratch = new Publication()
@@ -99,7 +110,7 @@ export class PeerSender {
   #unsentBytes = 0
   readonly #waiting = new Fifo<Waiting>()
   #waitingBytes = 0
-  /** Bytes buffered in the link when the current batch was started. */
+  /** The bytes that were in the RPC link's send buffer when the current batch of forwarded messages was started. */
   #linkBytes = 0
   #flushScheduled = false
 
@@ -114,7 +125,10 @@ export class PeerSender {
     return new NodeTopic(this, names)
   }
 
-  /** The size in bytes of the messages that this sender has accepted but not yet passed to the link. */
+  /**
+   * The total bytes of the messages that are accepted for forwarding to the target node but not yet passed to the RPC
+   * link.
+   */
   get heldBytes(): number {
     return this.#batch.bytes + this.#unsentBytes
   }
@@ -123,7 +137,7 @@ export class PeerSender {
     return this.#waiting.length
   }
 
-  /** True while batches or messages wait for the link, so that {@link tick} must be called. */
+  /** True while messages wait for space in the RPC link. The caller must then call {@link tick} to retry them. */
   get busy(): boolean {
     return this.#waiting.length > 0 || this.#unsent.length > 0
   }
@@ -172,7 +186,7 @@ export class PeerSender {
     this.#link.waiting()
   }
 
-  /** Passes the collected batch of messages to the link to the target node. */
+  /** Passes the collected batch of messages to the RPC link, to be sent to the target node. */
   flush(): void {
     this.#flushScheduled = false
     if (!this.#batch.empty) this.#handOver()
@@ -201,8 +215,8 @@ export class PeerSender {
   gone(): void {
     this.state = 'gone'
     if (!this.#batch.empty) this.#discard(this.#batch.take())
-    // Free the batch buffer instead of keeping it for the node's return: in a cluster whose nodes are replaced often,
-    // most never return.
+    // Free the buffer for messages to the departed node instead of keeping it for the node's return: in a cluster whose
+    // nodes are replaced often, most never return.
     this.#batch.freeBuffer()
     for (const batch of this.#unsent) this.#discard(batch)
     this.#unsent = []
@@ -221,11 +235,11 @@ export class PeerSender {
   }
 
   #hasCapacity(size: number, bytesMax: number): boolean {
-    // Read the link's buffered byte count only once per batch. Until the batch is sent, only this sender adds to that
-    // count.
+    // Read the size of the RPC link's send buffer only once per batch of messages. Until the batch is sent, only this
+    // sender adds to that buffer.
     if (this.#batch.empty) this.#linkBytes = this.#link.bufferedBytes()
     const held = this.#linkBytes + this.#batch.bytes + this.#unsentBytes
-    // If nothing is buffered, one message of any size is accepted.
+    // If the link's send buffer is empty, accept one message of any size.
     return held === 0 || held + size <= bytesMax
   }
 

@@ -1,8 +1,8 @@
 /**
- * Delivers batches from other nodes to this node's subscribers.
+ * Delivers batches of messages from other nodes to this node's subscribers.
  *
- * Hot path: a topic's subscribers are cached by its encoded bytes until a subscription changes. A run of QoS 0 packets
- * is appended to plain subscribers unchanged (bench/micro/deliver.ts).
+ * Hot path: a topic's subscribers are cached by its encoded bytes until a subscription changes. Consecutive QoS 0
+ * packets are copied unchanged to subscribers that need no individual encoding (bench/micro/deliver.ts).
  */
 
 import { hlcToMs } from '../../base/hlc.ts'
@@ -25,15 +25,18 @@ import { ByteCache } from './byte-cache.ts'
 /** Cache sizes, which must be powers of two. */
 const TOPICS = 1 << 15
 const PUBLISHERS = 1 << 12
-/** Maximum memory of the cached subscriber lists. Above it, the cache is cleared. */
+/** Maximum memory in bytes of the per-topic subscriber lists that are cached. Above it, the cache is cleared. */
 const CACHE_BYTES_MAX = 64 * 1024 * 1024
-/** The largest packet that MQTT can encode. */
+/** The size in bytes of the largest packet that MQTT can encode. */
 const PACKET_BYTES_MAX = 268_435_460
 
 /** First byte of a PUBLISH without DUP and RETAIN. */
 const QOS0_PUBLISH = PACKET.PUBLISH << 4
 
-/** The response for each shared-group message: delivered, no member with capacity, or no member on this node. */
+/**
+ * The outcome that a node reports for each shared subscription message forwarded to it: delivered, no member with
+ * capacity, or no member on this node.
+ */
 export const OUTCOME = { taken: 0, full: 1, absent: 2 } as const
 
 export interface ReceiverParts {
@@ -44,10 +47,10 @@ export interface ReceiverParts {
    * topic changes.
    */
   matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
-  /** Milliseconds since the Unix epoch, for message expiry. */
+  /** Returns the time in ms since the Unix epoch, which is used to check message expiry. */
   nowMs: () => number
   dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) => void
-  /** Redelivers a message for an ordered group that no longer has a member on this node. */
+  /** Redelivers a message for an ordered shared subscription (`$oshare`) that no longer has a member on this node. */
   redeliver: (message: UnackedSharedMessage) => void
 }
 
@@ -90,15 +93,18 @@ const publication = new Publication()
 export class Receiver {
   messages = 0
   delivered = 0
-  /** Number of batches ignored because they came from an earlier incarnation of the sender. */
+  /**
+   * Number of batches of forwarded messages that were ignored because the sending node has restarted since it sent
+   * them.
+   */
   stale = 0
-  /** Number of batches that were wholly or partly malformed. */
+  /** Number of batches of messages from other nodes that were wholly or partly malformed. */
   malformed = 0
   readonly #parts: ReceiverParts
   readonly #topics = new ByteCache<ReceivedTopic>(TOPICS)
   #cacheBytes = 0
   readonly #publishers = new ByteCache<string>(PUBLISHERS)
-  /** The highest incarnation seen from each node. */
+  /** The highest incarnation number seen from each node that forwards messages here. */
   readonly #incarnations = new Map<string, number>()
   /** The topics of the batch being decoded, indexed by the number with which its messages refer to them. */
   readonly #numbered: ReceivedTopic[] = []
@@ -107,19 +113,19 @@ export class Receiver {
     this.#parts = parts
   }
 
-  /** Drops the stored incarnation of a node that is dead or has left. */
+  /** Forgets the last incarnation number seen from a node, once that node is dead or has left. */
   forget(node: string): void {
     this.#incarnations.delete(node)
   }
 
-  /** Delivers all messages of a batch. */
+  /** Delivers all messages of a batch from another node to local subscribers. */
   received(from: string, batch: Buffer): void {
     this.#walk(from, batch, null)
   }
 
   /**
-   * Delivers a batch of shared-group messages and returns an {@link OUTCOME} for each. Returns null if the batch is
-   * stale or malformed.
+   * Delivers a batch of shared subscription messages from another node and returns an {@link OUTCOME} for each. Returns
+   * null if the batch is malformed or its sender has since restarted.
    */
   receivedShared(from: string, batch: Buffer): number[] | null {
     const outcomes: number[] = []
@@ -222,7 +228,10 @@ export class Receiver {
     outcomes?.push(OUTCOME.taken)
   }
 
-  /** Redelivers or drops a group message whose sender did not know yet that the last local member had left. */
+  /**
+   * Redelivers or drops a shared subscription message that another node sent here before it learned that the group's
+   * last member on this node had left.
+   */
   #redeliver({ tenant, names }: ReceivedTopic): void {
     const { qos, force } = reader
     if (qos === 0 || force) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
@@ -242,7 +251,10 @@ export class Receiver {
     return OUTCOME.taken
   }
 
-  /** Delivers a run of raw QoS 0 packets. Returns false if they are invalid. */
+  /**
+   * Delivers consecutive encoded QoS 0 PUBLISH packets from another node to local subscribers. Returns false if they
+   * are invalid.
+   */
   #packets(topic: ReceivedTopic, publisher: string): boolean {
     const { batch, start, end, version, count, timestamp } = reader
     const packets = batch.subarray(start, end)
@@ -267,8 +279,8 @@ export class Receiver {
   }
 
   /**
-   * Delivers a run of raw QoS 0 packets one by one, for subscribers that need individual encoding or another protocol
-   * version.
+   * Delivers consecutive encoded QoS 0 packets one by one, for subscribers that need individual encoding or another
+   * protocol version.
    */
   #oneByOne(packets: Buffer, topic: ReceivedTopic, publisher: string): void {
     const { version, timestamp } = reader

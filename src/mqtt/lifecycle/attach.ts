@@ -44,11 +44,14 @@ export type AttachServices = Services<
   | 'routes'
 > & { deferredCleanStarts: DeferredCleanStarts; localClients: Pick<LocalClients, 'claim' | 'release'> }
 
-/** An authenticated client whose session is being attached. */
+/** An authenticated client whose connection is being bound to its session, before CONNACK. */
 export interface AttachingClient extends Client, LocalClient, ClaimedConnection {
-  /** Sets or clears the controller that is aborted if the connection closes. */
+  /** Sets or clears the AbortController that is aborted if the client's connection closes. */
   abortOnClose(controller: AbortController | null): void
-  /** Stops or resumes both reading from and writing to the client, while this node's lease on the session is overdue. */
+  /**
+   * Stops or resumes both reading from and writing to the client. They are stopped while this node's lease, its
+   * time-limited right to serve the stored session, is overdue for renewal.
+   */
   suspend(isSuspended: boolean): void
 }
 
@@ -96,10 +99,10 @@ const TAKEN_OVER: Refusal = {
 
 /**
  * Makes a connection the owner of its session. When this resolves, any older connection with the same client id is
- * closed and the attachment is committed in the inbox service. Never rejects.
+ * closed and the new owner is committed in the replicated session store. Never rejects.
  *
- * A session with no expiry and no will is not stored in the inbox service. A session that an earlier connection stored
- * there is still resumed, or deleted by Clean Start.
+ * A session with no expiry and no will is not stored there. A session that an earlier connection stored is still
+ * resumed, or deleted by Clean Start.
  */
 export async function attach(
   services: AttachServices,
@@ -123,12 +126,13 @@ export async function attach(
     const older = services.localClients.claim(client.tenant, agreement.clientId, client)
     if (older !== null) await older
     const startedMs = services.clock.monotonic()
-    // A single node has no cluster-wide client registry.
+    // A standalone node needs no cluster-wide check for duplicate client ids, so it has no client registry.
     if (services.clients !== undefined && !(await isLatest(services, services.clients, client, agreement.clientId)))
       return TAKEN_OVER
     return await attachSession(services, client, reads, { agreement, connect, startedMs })
   } catch (error) {
-    // These errors are caused by the client and are not logged, because a client could fill the log by reconnecting.
+    // These CONNECT failures are the client's fault and are not logged, because a client could fill the log by
+    // reconnecting.
     if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return RESERVED_CLIENT_ID
     if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
     services.log.warn(
@@ -237,8 +241,8 @@ async function attachSession(
         'This node lost contact with the session store (its lease expired): reconnect',
       ),
   }
-  // Count the session against the tenant's quota now, because many clients may connect before the store reports the new
-  // session count.
+  // Count the new persistent session against the tenant's quota now, because many clients may connect before the
+  // session store reports the new count.
   persistentSessions.claim(1)
   const closed = new AbortController()
   client.abortOnClose(closed)
@@ -285,7 +289,7 @@ async function keepAllowed(
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
 }
 
-/** Whether the session must be stored in the inbox service: it has an expiry interval or a will. */
+/** Whether the session must be kept in the replicated session store, because it has an expiry interval or a will. */
 function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): boolean {
   return expirySeconds > 0 || will !== null
 }

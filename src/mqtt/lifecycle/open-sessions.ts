@@ -15,7 +15,7 @@ export interface OpenSession {
   address: string
   listener: string
   protocol: 3 | 4 | 5
-  /** True if the session's subscriptions and message queue are stored in the inbox service. */
+  /** True if the session's subscriptions and message queue are kept in the replicated session store. */
   persistent: boolean
   /** When the client connected, in milliseconds since the Unix epoch. */
   connectedAtMs: number
@@ -51,7 +51,7 @@ export interface TenantPage {
 /** The server reference sent to an MQTT 5 client that is redirected. */
 export interface RedirectTarget {
   reference: string
-  /** True sends 0x9D (Server moved) instead of 0x9C (Use another server). */
+  /** If true, the redirected client gets reason code 0x9D (Server moved) instead of 0x9C (Use another server). */
   permanent: boolean
 }
 

@@ -7,7 +7,10 @@
  */
 import { type OnReadOpts, type Server, Socket } from 'node:net'
 
-/** Maximum accepted sockets that wait for the read scheduler. */
+/**
+ * Maximum number of accepted sockets that wait for their turn to be handled. Above it, new ones are handled
+ * immediately.
+ */
 const WAITING_MAX = 256
 
 /** The libuv handle of an accepted connection. Methods that return a number return 0 or a libuv error. */
@@ -16,7 +19,7 @@ export interface Handle {
   readonly fd: number
   /** The callback for each read from the socket. It gets the read's result from {@link lastRead}. */
   onread: (this: Handle) => undefined
-  /** Makes all reads use this buffer instead of allocating one each. */
+  /** Makes all reads from the socket use the given buffer instead of allocating one each. */
   useUserBuffer(buffer: Buffer): void
   readStart(): number
   readStop(): number
@@ -56,8 +59,9 @@ const streams = findStreams()
 const nothing = () => {}
 
 /**
- * Intercepts a listening server's connections. Returns false if this Node version lacks the required internals. The
- * server does not count intercepted connections, so closing it does not wait for them.
+ * Takes over a listening server's accepted connections before Node.js wraps them in sockets. Returns false if this
+ * Node.js version lacks the required internals. The server does not count these connections, so closing it does not
+ * wait for them.
  */
 export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
   const handle = (server as unknown as { _handle?: ServerHandle | null })._handle
@@ -87,7 +91,7 @@ export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
   return new Socket(options as ConstructorParameters<typeof Socket>[0])
 }
 
-/** The remote end; empty for a unix socket and for a connection that is already reset. */
+/** The remote address of the connection; empty for a unix socket and for a connection that is already reset. */
 export function peerOf(handle: Handle): { address?: string; port?: number } {
   const peer = {}
   handle.getpeername?.(peer)

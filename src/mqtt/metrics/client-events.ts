@@ -58,13 +58,17 @@ export class ClientEvents {
     })
   }
 
-  /** Reports the end of an accepted connection, and counts it towards flapping detection. */
+  /**
+   * Emits the event for the end of an accepted connection, and counts it towards the detection of clients that
+   * reconnect too often.
+   */
   ended(client: ClientInfo, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
     const { events } = this.#services
     const { tenant, clientId } = client
     const { reasonCode, initiator } = effect
-    // Disconnects caused by the broker do not count as flapping, so that its faults never get clients banned. These
-    // include an exceeded quota, because overload and a full disk are reported as one.
+    // Disconnects caused by the broker do not count towards the limit on reconnects (flapping), so that the broker's
+    // faults never get clients banned. That includes "quota exceeded", because overload and a full disk are also
+    // reported with that reason.
     const isFault = isTemporaryReason(reasonCode) || reasonCode === REASON.QUOTA_EXCEEDED
     const causedByBroker = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || this.#services.stopping()
     const abrupt = reasonCode !== REASON.SUCCESS && !causedByBroker
@@ -85,7 +89,7 @@ export class ClientEvents {
         connectedMs: Math.round(this.#services.clock.monotonic() - openedAtMs),
       })
     }
-    // For a stored session, the inbox service emits `session.stopped` when the session ends.
+    // For a persistent session, the session store emits `session.stopped` itself when the session ends.
     if (client.owner === null && events.enabled('session.stopped')) {
       events.report('session.stopped', tenant, clientId, 0, { reason: 'disconnected' })
     }
@@ -119,7 +123,10 @@ export class ClientEvents {
     for (const filter of filters) events.report('unsubscribe.acknowledged', tenant, clientId, 0, { filter })
   }
 
-  /** Reports the outcome of a publish. Called only if it failed or if per-message events have a listener. */
+  /**
+   * Emits the event for the outcome of a publish. Called only if the publish failed or if per-message events have a
+   * listener.
+   */
   published(client: ClientInfo, { topic, qos, bytes }: PublishedMessage, error: Error | null, receivers: number): void {
     const { events } = this.#services
     const { tenant, clientId, session } = client
@@ -182,7 +189,7 @@ function withoutToken(username: string): string {
   return /(?<![\w-])e[wy][\w-]{14,}\.[\w-]+\./.test(username) ? '[token]' : username
 }
 
-/** Appends the name of the reason code to the reason text, unless the two are the same. */
+/** Appends the name of an MQTT reason code to the text that explains it, unless the two are the same. */
 function withReasonName(reason: string, reasonCode: number): string {
   const name = reasonName(reasonCode)
   return reason === name ? reason : `${reason} (${name})`

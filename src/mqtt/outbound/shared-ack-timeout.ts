@@ -9,9 +9,10 @@ const CHECK_INTERVAL_MS = 1_000
 export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
 
 /**
- * Detects a clean session in an ordered shared group that has stopped acknowledging. Each publisher is pinned to one
- * member, so such a member would block its publishers' messages. After `groupSilenceSecondsMax` its messages go to
- * other members until it acknowledges again. Persistent members are monitored by their group's feed instead.
+ * Detects a clean session in an ordered shared subscription that has stopped acknowledging. Each publisher is pinned to
+ * one member, so such a member would block its publishers' messages. After `groupSilenceSecondsMax` its messages go to
+ * other members until it acknowledges again. Members with persistent sessions are monitored by the reader of the
+ * group's stored queue instead.
  */
 export class SharedAckTimeout {
   readonly #client: ClientInfo
@@ -56,12 +57,13 @@ export class SharedAckTimeout {
     const { session } = this.#client
     const { acknowledged, inFlight } = this.#sender.outbound
     const nowMs = this.#services.clock.monotonic()
-    // While reads are paused, the broker could not have seen an acknowledgement, so that time does not count.
+    // Time during which reads from the client are paused does not count towards the acknowledgement timeout, because
+    // the broker could not have seen an acknowledgement.
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // The timeout is extended by one check interval, because the first unacknowledged message may have been sent just
-    // before a check.
+    // Allow one check interval more than the acknowledgement timeout, because the first unacknowledged message may have
+    // been sent just before a check.
     if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
     else if (this.#isSilent) this.#reinstate()
   }
@@ -80,7 +82,8 @@ export class SharedAckTimeout {
     for (const group of groups) this.#services.table.setSuspended(group, this.#sender, true)
     const unfinished = this.#sender.outbound.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
-      const text = 'Ordered group member is not acknowledging: sending its messages to other members until it does'
+      const text =
+        'Member of an ordered shared subscription is not acknowledging: sending its messages to other members until it does'
       this.#services.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true

@@ -20,7 +20,7 @@ export class Template {
   buffer: Buffer = NO_BUFFER
   start = 0
   end = 0
-  /** Offset of the packet id from `start`, or -1 if the packet has none. */
+  /** Offset in bytes of the packet id from the start of the encoded PUBLISH, or -1 if the packet has none. */
   packetIdAt = -1
   valid = false
 }
@@ -36,13 +36,13 @@ export class Publication {
   payloadBuffer: Uint8Array = NO_BUFFER
   payloadStart = 0
   payloadEnd = 0
-  /** The encoded properties that are forwarded to subscribers. */
+  /** The message's encoded MQTT 5 properties that are forwarded to subscribers. */
   properties: Uint8Array = NO_BYTES
   qos: QoS = 0
   retain = false
   /**
    * `expirySeconds` is the remaining Message Expiry Interval, which outgoing packets carry. `originalExpirySeconds` is
-   * the interval that the publisher set, counted from `timestamp`.
+   * the interval that the publisher set, counted from the message's `timestamp`.
    */
   expirySeconds = NO_EXPIRY
   originalExpirySeconds = NO_EXPIRY
@@ -111,8 +111,8 @@ export class Publication {
   }
 
   /**
-   * Returns a copy of the message that outlives the read buffer, for inboxes, the retained store and queues. It is
-   * created once.
+   * Returns a copy of the message that outlives the socket read buffer, for persistent sessions, the retained store and
+   * queues. The copy is created only once.
    */
   message(): Message {
     this.#message ??= {

@@ -66,8 +66,9 @@ export class GroupDelivery {
   }
 
   /**
-   * Delivers a message to one member of a shared group.
-   * @param again true if the message may be a duplicate; it then goes only to the group's inbox, which can deduplicate
+   * Delivers a message to one member of a shared subscription group.
+   * @param again true if the message may be a duplicate; it then goes only to the group's stored queue, which can
+   * deduplicate
    */
   deliver(
     tenant: TenantId,
@@ -194,13 +195,16 @@ function hasInbox(group: MatchedGroup): boolean {
   return group.members.some((member) => member.kind === 'inbox')
 }
 
-/** Delivers to a group member, or counts a drop if the tenant's fan-out rate is exceeded. */
+/**
+ * Delivers a message to a member of a shared subscription, or counts it as dropped if the tenant's fan-out rate limit
+ * is exceeded.
+ */
 export function deliverToMember({ rate }: LocalGroup, publication: Publication, member: LocalTarget): void {
   if (rate.take(publication.payloadBytes)) deliverTo(publication, member)
   else member.subscriber.dropped(1, 'quota', publication.topic, publication.qos)
 }
 
-/** Delivers to a member on this node. Returns false if none could take the message. */
+/** Delivers a shared subscription message to a group member on this node. Returns false if none could take it. */
 function deliverToLocalMember(
   local: LocalGroup | undefined,
   publication: Publication,

@@ -11,14 +11,14 @@ import type { TopicEntry } from '../../dist/index.ts'
 import type { ReservedTopics } from '../../events/index.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 
-/** Number of slots, a power of two. With topics of 256 bytes the cache takes about 20 MB. */
+/** Capacity of the topic cache in entries, a power of two. With topics of 256 bytes the cache takes about 20 MB. */
 const SLOTS = 1 << 15
 const WAYS = 4
 const SET_MASK = (SLOTS - 1) & ~(WAYS - 1)
 /** Maximum length in bytes of a cached topic. Longer topics are not cached. */
 const TOPIC_BYTES_MAX = 256
 
-/** A validated topic, with its bytes and its routes. */
+/** A topic cache entry: a validated topic, with its bytes and the subscription routes that match it. */
 export interface TopicSlot {
   tenant: TenantId
   bytes: Uint8Array
@@ -34,7 +34,10 @@ export interface TopicSlot {
 
 export class TopicCache {
   readonly #slots: (TopicSlot | undefined)[] = new Array(SLOTS)
-  /** The topic hash of each cache slot. A separate typed array lets a miss touch one CPU cache line and no object. */
+  /**
+   * The topic hash of each cache entry. The hashes are in a separate typed array, so that a miss touches one CPU cache
+   * line and no object.
+   */
   readonly #hashes = new Int32Array(SLOTS)
   readonly #reserved: Pick<ReservedTopics, 'has'>
   hits = 0
@@ -61,8 +64,8 @@ export class TopicCache {
   }
 
   /**
-   * Caches a topic's routes, keyed by a copy of the topic's bytes. It overwrites a stale slot in the topic's cache set
-   * if there is one, and otherwise an arbitrary slot in that set.
+   * Caches a topic's subscription routes, keyed by a copy of the topic's bytes. The cache is set-associative: the new
+   * entry replaces a stale one in the topic's set if there is one, and otherwise an arbitrary one.
    */
   keep(tenant: TenantId, buffer: Uint8Array, start: number, end: number, entry: TopicEntry): TopicSlot {
     const reserved = this.#reserved.has(tenant, entry.topic)

@@ -49,7 +49,10 @@ export interface AdminSubscription extends Subscription {
   subscriptionId: number
 }
 
-/** Checks an operator's subscription like {@link checkSubscribe}, with MQTT 5 options whatever the client's version. */
+/**
+ * Checks a subscription that an operator adds for a client against the tenant's settings and the authorization result,
+ * as for a SUBSCRIBE. MQTT 5 options apply whatever the client's version.
+ */
 export function checkAdminSubscription(
   request: AdminSubscription,
   allowed: SubscribeDecision,

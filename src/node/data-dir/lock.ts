@@ -105,8 +105,8 @@ export function acquireLock(directory: string): DirectoryLock {
 }
 
 /**
- * The process that holds the data directory, or null if none does. Throws if the holder is in another container or on another
- * machine: its pid and its loopback address would name something else here.
+ * Returns the process that has locked the data directory, or null if none has. Throws if that process is in another
+ * container or on another machine, because its pid and its loopback address would name something else here.
  */
 export function findHolder(directory: string): LockHolder | null {
   const locked = isLocked(join(directory, KERNEL_LOCK_FILE), 'shared')
@@ -137,7 +137,8 @@ function takeKernelLock(directory: string): number | null {
   for (let attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
     const fd = openLockFile(directory, path)
     const result = tryLock(fd, 'exclusive')
-    // The previous holder deletes the file before it unlocks it, and a lock on a deleted file excludes no other process.
+    // Check that the locked file still exists. The process that last held the lock deletes the file before unlocking
+    // it, and a lock on a deleted file excludes no other process.
     if (result === 'locked' && statSync(path, { throwIfNoEntry: false })?.ino === fstatSync(fd).ino) return fd
     closeSync(fd)
     if (result === 'unsupported') return null
@@ -254,7 +255,8 @@ function readFile(directory: string, name: string): LockHolder | null {
 
 function ageMs(file: string): number {
   try {
-    // Use the absolute age, because a modification time in the future means that the clock was set back.
+    // Use the absolute value of the file's age, because a modification time in the future means that the clock was set
+    // back.
     return Math.abs(Date.now() - statSync(file).mtimeMs)
   } catch {
     return Number.POSITIVE_INFINITY

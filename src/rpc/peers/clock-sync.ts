@@ -27,7 +27,8 @@ export const clockReportCodec: Codec<ClockReport> = {
   read(source) {
     const field = (index: number): number => {
       const value = source.readDoubleBE(index * 8)
-      if (!Number.isSafeInteger(value)) throw new RangeError(`Field ${index} of a clock report is not an integer`)
+      if (!Number.isSafeInteger(value))
+        throw new RangeError(`Field ${index} of another node's clock synchronization message is not an integer`)
       return value
     }
     return { rank: field(0), timeMs: field(1), timestamp: field(2), wallMs: field(3) }
@@ -59,8 +60,9 @@ const SYNC_MS = 1_000
 const ROUND_MS_MAX = 100
 
 /**
- * Keeps cluster time equal on all nodes. The link handshake aligns two nodes before they exchange anything else. This
- * class corrects drift, and lets a caller wait until the other nodes have seen this node's timestamps.
+ * Keeps the cluster time, a clock that all nodes share, equal on all nodes. The RPC link handshake aligns two nodes
+ * before they exchange anything else. This class corrects drift, and lets a caller wait until the other nodes have seen
+ * this node's timestamps.
  */
 export class ClockSync {
   /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
@@ -72,8 +74,8 @@ export class ClockSync {
   #cancelTimer: () => void = () => {}
   #isRunning = false
   /**
-   * Shared by the callers that wait for the next round of clock synchronization, which starts when the current one
-   * ends.
+   * The promise shared by all callers that wait for the next round of clock synchronization, which starts when the
+   * current one ends.
    */
   #next: { done: Promise<void>; resolve: () => void } | null = null
 
@@ -160,8 +162,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Advance the local hybrid logical clock to the peer's timestamp only if both nodes' cluster times have the same
-    // rank (precedence). Otherwise the lower-ranked time is about to be replaced anyway.
+    // Advance the local hybrid logical clock to the peer's timestamp only if both nodes follow cluster-wide clocks of
+    // the same rank (precedence). Otherwise the node with the lower rank is about to replace its time anyway.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -45,8 +45,8 @@ type LinkWatcher = (node: NodeId, kind: LinkKind, state: LinkState) => void
 const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
 
 /**
- * Implements {@link Peers} with one link per kind to each node, dialled on first use. Calls to the local node bypass
- * the links.
+ * Implements the node-to-node RPC interface ({@link Peers}) with one link per traffic class to each node, dialled on
+ * first use. Calls to the local node bypass the links.
  */
 export class LinkedPeers implements Peers {
   readonly node: NodeId
@@ -223,8 +223,8 @@ export class LinkedPeers implements Peers {
   }
 
   /**
-   * Starts rejecting new calls. Returns true once no incoming call is pending and connected peers have acknowledged
-   * everything.
+   * Starts rejecting new RPC calls, for a shutdown. Returns true once no incoming call is pending and connected peers
+   * have acknowledged all messages sent to them.
    */
   drain(): boolean {
     this.#draining = true
@@ -302,8 +302,8 @@ export class LinkedPeers implements Peers {
     this.#beforeFrames = []
     for (const callback of callbacks) callback()
     this.#flushPlanned = false
-    // A callback that just ran may have registered another callback to run before frames are sent. Schedule one more
-    // flush, so that it runs too.
+    // A callback that just ran may have registered another one that must run before outgoing RPC frames are sent.
+    // Schedule one more flush, so that it runs too.
     if (this.#beforeFrames.length > 0) this.#planFlush()
     const senders = this.#flushing
     this.#flushing = []

@@ -104,8 +104,8 @@ test.each([
   ['enabled.merge', 'maybe', /"enabled.merge" is "maybe" and must be true or false/],
   ['enabled.catch-up', 'false', /cannot be disabled/],
   ['services.inbox.mergeBytes', '536870912', /must not be above half of splitBytes/],
-  ['services.moon.voters', '3', /Unknown rule "services.moon.voters"; the rules are enabled.drain, /],
-  ['coolDown', '3', /Unknown rule "coolDown"; the rules are .*coolDownMs/],
+  ['services.moon.voters', '3', /Unknown balancer rule "services.moon.voters"; the rules are enabled.drain, /],
+  ['coolDown', '3', /Unknown balancer rule "coolDown"; the rules are .*coolDownMs/],
 ])('%s = %s is refused before anything is proposed', async (name, value, message) => {
   const { balancerAdmin, written } = world()
   await expect(balancerAdmin.set(name, value)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })

@@ -314,7 +314,7 @@ describe('the receiver aborts', () => {
     [
       'a corrupt final record',
       atEnd((end) => ({ ...end, last: end.last.map((each) => ({ ...each, value: flip(each.value, 0) })) })),
-      'the end message has a wrong checksum',
+      "the snapshot's end message has a wrong checksum",
     ],
     ['a state at another index', last(0, new Uint8Array([58, 5, 6])), 'is 58, but the offer was for 57'],
     ['an undecodable descriptor', last(2, new Uint8Array([9])), 'cannot be decoded'],
@@ -372,7 +372,7 @@ describe('the receiver aborts', () => {
       sum = checksum(chunk, sum)
       receiver.receive({ type: 'chunk', stream: 1, number, bytes: chunk, checksum: sum }, 0)
     }
-    expect(receiver.reason).toContain('exceeds the granted credit')
+    expect(receiver.reason).toContain('exceeds the granted flow control credit')
   })
 
   const end = {
@@ -401,7 +401,7 @@ describe('the receiver aborts', () => {
     const snapshot = { ...place, config: { ...config, voters: [1, 3] } }
     const receiver = receiverOf(LIMITS, { ...offerOf(1), snapshot })
     receiver.receive(chunk, 0)
-    expect(receiver.reason).toBe('chunk 1 has a wrong checksum')
+    expect(receiver.reason).toBe('snapshot chunk 1 has a wrong checksum')
   })
 
   test('at a truncated pair', () => {
@@ -415,7 +415,7 @@ describe('the receiver aborts', () => {
   test('at oversized final records', () => {
     const receiver = receiverOf({ ...LIMITS, lastBytesMax: 50 })
     receiver.receive(end, 0)
-    expect(receiver.reason).toContain('the final records are too large')
+    expect(receiver.reason).toContain("the snapshot's final metadata records are too large")
   })
 
   test('if the sender is silent, but not while its own disk is busy', () => {
@@ -427,7 +427,7 @@ describe('the receiver aborts', () => {
     receiver.next(10_999)
     expect(receiver.outcome).toBeNull()
     receiver.next(11_000)
-    expect([receiver.outcome, receiver.reason]).toEqual(['failed', 'timed out waiting for the sender'])
+    expect([receiver.outcome, receiver.reason]).toEqual(['failed', 'timed out waiting for the sender of the snapshot'])
   })
 
   test('when the sender cancels', () => {

@@ -6,7 +6,9 @@ import type { Message, Position } from './message.ts'
 import type { OverlayOptions } from './options.ts'
 import { encodePayload } from './wire.ts'
 
-/** State shared by the components of one overlay instance. */
+/**
+ * State shared by the components of one node's gossip overlay, which replicates node state on top of SWIM membership.
+ */
 export interface Context {
   readonly options: OverlayOptions
   readonly random: Random
@@ -14,7 +16,7 @@ export interface Context {
   readonly outbox: Outbox
 }
 
-/** Collects outgoing payloads and events for the driver. */
+/** Collects the gossip state machine's outgoing payloads and events, for its I/O driver to send and emit. */
 export class Outbox {
   payloads: Payload[] = []
   events: OverlayEvent[] = []

@@ -12,7 +12,7 @@ export type SwimInput =
    * `request` number.
    */
   | { type: 'request'; request: number; packet: Packet }
-  /** The response to a TCP exchange, or null if it failed. */
+  /** The response to a gossip request sent over TCP, or null if the request failed. */
   | { type: 'exchanged'; exchange: number; packet: Packet | null }
   /**
    * The addresses to contact. A seed is pinged whenever it is not a live member, and a remembered peer only while no

@@ -29,7 +29,8 @@ export class StateFile {
   }
 
   /**
-   * Returns null if the file does not exist. Throws if it is unreadable, so that the cluster id is never lost silently.
+   * Reads the saved membership state. Returns null if the file does not exist. Throws if it is unreadable, so that the
+   * cluster id is never lost silently.
    */
   read(): SavedState | null {
     let text: string
@@ -47,7 +48,7 @@ export class StateFile {
     )
   }
 
-  /** Writes the state synchronously and durably. */
+  /** Writes the membership state to its file, synchronously and durably. */
   writeNow(state: SavedState): void {
     this.#version++
     const file = `${this.#path}.now`
@@ -66,7 +67,10 @@ export class StateFile {
     }
   }
 
-  /** Writes the state in the background. Writes happen in order, and one that has been superseded is skipped. */
+  /**
+   * Writes the membership state to its file in the background. Writes happen in order, and one that has been superseded
+   * is skipped.
+   */
   writeInBackground(state: SavedState, failed: (error: Error) => void): void {
     const version = ++this.#version
     this.#writing = this.#writing.then(() => this.#writeBehind(state, version)).catch(failed)
@@ -87,7 +91,8 @@ export class StateFile {
     } finally {
       await handle.close()
     }
-    // Skip the rename if a synchronous write has stored a newer state while this background write was running.
+    // Do not rename the temporary file over the state file if a synchronous write has stored a newer state while this
+    // background write was running.
     if (version === this.#version) renameSync(file, this.#path)
   }
 }

@@ -16,7 +16,7 @@ const SEALED_FRAME_BYTES_MAX = FRAME_BYTES_MAX + SEAL_BYTES
 export interface TransportHandlers {
   datagram(from: Address, bytes: Uint8Array): void
   request(request: number, bytes: Uint8Array, from: string): void
-  /** Called with the response to a TCP exchange, or with null if it failed. */
+  /** Called with the response to a gossip request sent over TCP, or with null if the request failed. */
   exchanged(exchange: number, bytes: Uint8Array | null): void
   refused(fault: DecryptFault, from: string): void
 }

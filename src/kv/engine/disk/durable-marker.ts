@@ -4,11 +4,14 @@ import { crc32 } from 'node:zlib'
 import { syncDirectory } from '../../../base/io/sync-directory.ts'
 
 /**
- * The file stores the last durable batch number in two slots. Each is: batch number u64 LE | magic u32 | CRC-32 of the
- * preceding bytes u32.
+ * The file stores two copies of the last durable write batch's number. Each is: batch number u64 LE | magic u32 |
+ * CRC-32 of the preceding bytes u32.
  */
 const SLOT_BYTES = 16
-/** The two copies of the batch number are in different disk sectors, so that a torn write damages only one. */
+/**
+ * Distance in bytes between the file's two copies of the last durable batch number. They lie in different disk sectors,
+ * so that a torn write damages only one.
+ */
 const SLOT_DISTANCE = 512
 const MAGIC = 0x464d5131
 
@@ -22,7 +25,10 @@ const MAGIC = 0x464d5131
 export class DurableMarker {
   readonly #file: number
   #nextSlot = 0
-  /** The last durable batch number that the file records, or null if both of its copies are invalid. */
+  /**
+   * Returns the sequence number of the last durable write batch as recorded in the marker file, or null if both copies
+   * in the file are invalid.
+   */
   number: number | null = null
 
   constructor(path: string) {

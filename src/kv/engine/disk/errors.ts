@@ -16,7 +16,10 @@ export function readFailed(cause: unknown): BrokerError {
   return error
 }
 
-/** True only for errors from {@link readFailed}, and not for other problems with stored data. */
+/**
+ * Whether an error reports a failed database read, as created by {@link readFailed}. False for other problems with
+ * stored data.
+ */
 export function isReadFailure(error: unknown): error is BrokerError {
   return error instanceof BrokerError && readFailures.has(error)
 }

@@ -34,9 +34,9 @@ export type OnFailure = (error: Error) => void
 const SHARED_BUFFER_BYTES = 4 * 1024 * 1024
 
 /**
- * Starts the storage worker thread and sends it groups to write.
+ * Starts the storage worker thread and sends it groups of write batches to write.
  *
- * Groups are passed through shared memory. Buffers are never transferred, because once a thread has detached any
+ * The groups are passed through shared memory. Buffers are never transferred, because once a thread has detached any
  * buffer, V8 checks for that on every typed array access, which slows byte loops by up to 50 %.
  */
 export class WorkerWriter implements Writer {

@@ -45,15 +45,15 @@ export function lmdbKeyOf(node: number, key: Uint8Array): Buffer {
   return lmdbKey
 }
 
-/** Returns the length of the prefix that all LMDB keys of one tree node start with. */
+/**
+ * Returns the length in bytes of the prefix shared by all LMDB keys of one node in the tree that stores long keys in
+ * chunks.
+ */
 export function prefixBytes(node: number): number {
   return node === ROOT ? 1 : 1 + NODE_BYTES
 }
 
-/**
- * Returns the exclusive upper bound of the LMDB keys that belong to one node of the key tree (see the top of this
- * file).
- */
+/** Returns the exclusive upper bound of the LMDB keys of one node in the tree that stores long keys in chunks. */
 export function endOf(node: number): Buffer {
   return node === ROOT ? Buffer.from([2]) : lmdbKeyOf(node + 1, NOTHING)
 }

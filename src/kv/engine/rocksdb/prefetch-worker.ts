@@ -5,8 +5,8 @@ import type { Scan } from '../engine.ts'
 type Request = Scan & { family: string }
 
 /**
- * The largest read-ahead of a RocksDB cursor. Prefetching loads this much beyond the requested keys, because a cursor
- * may read that far.
+ * The largest read-ahead of a RocksDB cursor. A prefetch into the block cache loads this much beyond the requested
+ * keys, because a cursor may read that far.
  */
 const STEP_ROWS = 128
 const STEP_BYTES = 64 * 1024

@@ -15,7 +15,7 @@ export interface UsageSource {
   cursor(family: Family): Cursor
 }
 
-/** Estimates the size of each family, and reports the compaction backlog. */
+/** Estimates the size of each RocksDB column family, and reports the compaction backlog. */
 export class Usage {
   readonly #source: UsageSource
   /** The bytes written to each column family since startup, in the order of FAMILIES. */
@@ -32,8 +32,8 @@ export class Usage {
   }
 
   /**
-   * Returns a family's size, exactly if it is small. Otherwise it is the size of its SST files, which are compressed
-   * below level 1, plus an estimate of its memtables. Takes up to 50 us.
+   * Returns a RocksDB column family's size in bytes, exactly if it is small. Otherwise it is the size of its SST files,
+   * which are compressed below level 1, plus an estimate of its memtables. Takes up to 50 us.
    */
   bytes(family: Family): number {
     const counted = countFirst(this.#source.cursor(family))

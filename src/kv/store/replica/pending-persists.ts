@@ -13,7 +13,7 @@ interface PendingPersist {
   applied: number
 }
 
-/** The methods of `Replica` that are called once a write batch is durable. */
+/** The methods of a range's replica that are called once a write batch is durable. */
 export interface PersistingReplica {
   send(message: Message): void
   onPersisted(persisted: Persisted | null, applied: number): void
@@ -41,8 +41,8 @@ export class PendingPersists {
   }
 
   /**
-   * Records that the next write batch contains only the results of applied entries up to `applied`, which need no
-   * fsync.
+   * Records that this replica's part of a write batch holds only the results of applying Raft entries up to index
+   * `applied`, which need no fsync.
    */
   appliedOnly(writeBatch: WriteBatch, applied: number): void {
     this.#register(writeBatch, { persisted: null, messages: [], applied })

@@ -17,7 +17,8 @@ export class PendingReads {
   }
 
   /**
-   * Runs the reads that are ready. On a halted range all reads run, so that each fails instead of waiting indefinitely.
+   * Runs the linearizable reads that the replica can now serve. If the replica has halted, all reads run, so that each
+   * fails instead of waiting indefinitely.
    */
   run(applied: number, established: boolean, halted: boolean): void {
     if (this.#reads.length === 0) return

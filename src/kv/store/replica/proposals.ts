@@ -9,7 +9,7 @@ import type { RaftGroup } from './raft-group.ts'
 interface ProposedBatch {
   batch: CommandBatch<unknown>
   answer: BatchCallback<unknown>
-  /** Whether the client wants an early acknowledgement when a quorum has received the entry. */
+  /** Whether the caller wants an early acknowledgement, sent when a quorum has received the Raft entry in memory. */
   early: boolean
 }
 
@@ -71,17 +71,19 @@ export class Proposals {
     return this.#waiting.commands >= FULL_COMMANDS || this.#waiting.bytes >= FULL_BYTES
   }
 
-  /** Whether a queued batch wants an acknowledgement as soon as a quorum has received it in memory. */
+  /**
+   * Whether a queued batch of commands asks to be acknowledged early, as soon as a quorum has received it in memory.
+   */
   get wantsEarlyAck(): boolean {
     return this.#waiting.early > 0
   }
 
-  /** The number and total size of the commands that are queued or in flight. */
+  /** The number and total bytes of the commands that are queued for proposal to Raft or in flight. */
   get load(): { commands: number; bytes: number } {
     return { commands: this.#commands, bytes: this.#bytes }
   }
 
-  /** Queues a client's batch of commands. Returns an error if the batch is rejected, and otherwise null. */
+  /** Queues a batch of commands for proposal to Raft. Returns an error if the batch is rejected, and otherwise null. */
   push(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): BrokerError | null {
     const error = this.#range.check(batch.epochVersion, batch.keys)
     if (error !== null) return error
@@ -96,8 +98,8 @@ export class Proposals {
   }
 
   /**
-   * Queues the range's time-triggered commands, ignoring the queue limits. The commands were due at `nowMs` and stay
-   * due even if the clock is set back.
+   * Queues the range's time-triggered commands, such as session expiries, ignoring the queue limits. They were due at
+   * `nowMs` and stay due even if the clock is set back.
    */
   pushScheduled(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>, nowMs: number): void {
     this.#dueMs = Math.max(this.#dueMs, nowMs)
@@ -118,8 +120,8 @@ export class Proposals {
   }
 
   /**
-   * Sends the responses for an applied proposal to its clients. If the service uses leases, the replica's watcher may
-   * hold the responses back until it is safe to acknowledge the write.
+   * Sends the responses for an applied Raft proposal to its callers. If the service uses leases, the responses may be
+   * held back until those leases make it safe to acknowledge the write.
    */
   answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
@@ -148,7 +150,8 @@ export class Proposals {
   }
 
   /**
-   * Fails all queued proposals because the replica is closing, and notifies the replica's lease watcher, if it has one.
+   * Fails all queued Raft proposals because the replica is closing, and notifies the component that manages the range's
+   * leases, if there is one.
    */
   close(error: BrokerError): void {
     this.failQueued(error)
@@ -199,7 +202,8 @@ export class Proposals {
       if (full && count > 0) break
       this.#queue.shift()
       this.#countWaiting(batch, -1)
-      // Check again: the range may have been split, merged or halted while the batch was queued.
+      // Check the batch of commands again before proposing it: the range may have been split, merged or halted while
+      // the batch was queued.
       const error = this.#range.check(batch.epochVersion, batch.keys)
       if (error !== null) {
         this.#release(batch)

@@ -26,7 +26,10 @@ export interface RaftGroupOptions {
   config: ConfState
   /** The lowest replica id that has never been used. */
   nextReplica: number
-  /** The log position of the snapshot for which this replica's data was cleared; see {@link RaftOptions.emptiedFor}. */
+  /**
+   * The log position of the snapshot whose installation cleared this replica's data and has not finished; see {@link
+   * RaftOptions.emptiedFor}.
+   */
   emptiedFor?: { index: number; term: number } | null
   /** Index of the last entry applied. */
   applied: number
@@ -35,7 +38,10 @@ export interface RaftGroupOptions {
 }
 
 const NO_WRITES: Write[] = []
-/** Multiplier for the log size limit while a follower receives a snapshot and catches up after it. */
+/**
+ * The factor by which a Raft log may exceed its size limit while a follower receives a snapshot and catches up after
+ * it.
+ */
 const SENDING_LOG_FACTOR = 4
 
 /**
@@ -55,7 +61,10 @@ export class RaftGroup {
   readonly replica: number
   readonly log: RangeLog
   nextReplica: number
-  /** Set whenever a Raft message arrives for this replica. The periodic check for stale replicas clears the flag. */
+  /**
+   * True if a Raft message has arrived for this replica since the last periodic check for stale replicas, which clears
+   * the flag.
+   */
   receivedMessage = false
   /** Receives the group's leadership and commit events. */
   watcher: ReplicaWatcher | null = null
@@ -127,7 +136,7 @@ export class RaftGroup {
     return voters.length === 1 && voters[0] === this.replica && outgoing.length === 0
   }
 
-  /** Whether this is the only replica, without even learners, so that it exchanges no messages. */
+  /** Whether this is the Raft group's only replica, learners included. Such a replica exchanges no Raft messages. */
   get singleReplica(): boolean {
     return this.singleVoter && this.#config.learners.length === 0
   }
@@ -296,8 +305,8 @@ export class RaftGroup {
   }
 
   /**
-   * Returns the log index that all replicas have, for the leader to announce to its followers, or 0 if there is nothing
-   * new to announce.
+   * Returns the Raft log index up to which all replicas have the log, for the leader to announce to its followers.
+   * Returns 0 if there is nothing new to announce.
    */
   takeReplicatedIndex(): number {
     const index = Math.min(this.#replicatedIndex, this.log.firstIndex() - 1)

@@ -39,7 +39,10 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly queries: Queries
   readonly applier: Applier
   readonly merger: Merger = new Merger(this)
-  /** During a merge, the replica of the left-hand range, which is woken whenever this replica advances. */
+  /**
+   * While this range is being merged into its left-hand neighbour, the local replica of that neighbour. It is woken
+   * whenever this replica makes progress.
+   */
   awaitedBy: ReplicaHandle | null = null
   readonly #context: StoreContext
   readonly #coprocessor: ErasedCoprocessor
@@ -109,7 +112,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     return this.#proposals.batchFull && this.#mayPropose
   }
 
-  /** The number and total size of the commands that are queued or in flight. */
+  /** The number and total bytes of the commands that are queued for proposal to Raft or in flight in this range. */
   get load(): { commands: number; bytes: number } {
     return this.#proposals.load
   }
@@ -305,8 +308,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // There is no error if this replica is the only voter. It is then re-elected immediately, so its pending requests
-    // stay valid.
+    // A leadership change fails no requests if this replica is the only voter. It is then re-elected immediately, so
+    // its pending requests stay valid.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)

@@ -11,22 +11,25 @@ export class LinkMetrics {
   bytesReceived = 0
   messagesSent = 0
   messagesReceived = 0
-  /** Frames sent again after a reconnect. */
+  /** The number of RPC frames that were sent again after a reconnect. */
   framesResent = 0
-  /** Duplicate frames that were dropped. */
+  /** The number of received RPC frames that were dropped as duplicates. */
   framesDuplicate = 0
   acksAlone = 0
   connectionsOpened = 0
   connectionsBroken = 0
   attemptsFailed = 0
-  /** Protocol violations. Each one closes its connection. */
+  /** The number of protocol violations on RPC links. Each one closes its connection. */
   violations = 0
   refusals = 0
   sessionsLost = 0
-  /** Messages discarded because their link session was lost. They may or may not have reached the peer. */
+  /**
+   * The number of RPC messages discarded because their link could not be resumed after a reconnect. They may or may not
+   * have reached the peer.
+   */
   messagesDiscarded = 0
   bytesDiscarded = 0
-  /** Messages rejected because the send buffer was full. */
+  /** The number of RPC messages rejected because the link's send buffer was full. */
   messagesRefused = 0
   /** Time from queuing a frame's first message until the frame was first written to a connection. */
   readonly queueSeconds = new Histogram(SECONDS)

@@ -6,11 +6,11 @@ import { FIXED64, FieldReader, FieldWriter, LENGTH, VARINT } from './protobuf.ts
 /** One message of the gRPC stream: `flockmq.link.v1.Packet` in proto/flockmq/link.proto. */
 export type Packet = FramePacket | HelloPacket | ChallengePacket | SealedTerms | RefusalPacket
 
-/** A numbered frame, or a standalone acknowledgement if `number` is 0. */
+/** An RPC link packet that carries a numbered frame of messages, or only an acknowledgement if `number` is 0. */
 export interface FramePacket {
   type: 'frame'
   number: number
-  /** The highest frame number received in order. */
+  /** The cumulative acknowledgement: the highest RPC frame number that was received in order. */
   ack: number
   /**
    * Flow control credit: the total number of body bytes that the receiver of this packet may send, counted from the
@@ -29,7 +29,7 @@ export interface FramePacket {
    * otherwise.
    */
   wallMs: number
-  /** The frame's body, as a view into the received packet. */
+  /** The body of an RPC link frame, as a view into the received packet. */
   body: Buffer
 }
 
@@ -40,7 +40,10 @@ export interface HelloPacket {
   cluster: string
   node: string
   incarnation: number
-  /** The id of the node that the initiator expects, because another node may have taken over the address. */
+  /**
+   * The id of the node that the dialling node expects to reach. It is checked because another node may have taken over
+   * the address.
+   */
   target: string
   kind: LinkKind
   nonce: Buffer
@@ -51,15 +54,18 @@ export interface ChallengePacket {
   node: string
   incarnation: number
   nonce: Buffer
-  /** The acceptor's wall clock in ms since 1970, or 0 if not sent. */
+  /** The wall clock of the node that accepted the connection, in ms since 1970, or 0 if not sent. */
   wallMs: number
-  /** The accepting node's cluster time. Earlier releases do not send this field, and ignore it when they receive it. */
+  /**
+   * The accepting node's reading of the clock that all nodes synchronize (the cluster time). Earlier releases do not
+   * send this field, and ignore it when they receive it.
+   */
   time?: ClockSample | undefined
 }
 
 /**
- * A handshake packet with one side's encoded session parameters ({@link Terms}), and a MAC over the hello, the
- * challenge and those parameters.
+ * A packet of the RPC link handshake. It carries one side's encoded session parameters ({@link Terms}), and a MAC over
+ * those and the earlier hello and challenge packets.
  */
 export interface SealedTerms {
   type: 'proof' | 'welcome'
@@ -68,11 +74,14 @@ export interface SealedTerms {
 }
 
 export interface Terms {
-  /** The random session id, which stays the same across reconnects. */
+  /** The random id of the RPC link's session, which stays the same across reconnects. */
   session: number
-  /** Number of the last frame received. */
+  /** The sequence number of the last frame that the sender of this handshake packet has received on the RPC link. */
   seen: number
-  /** The flow control credit granted to the other side. See {@link FramePacket.credit}. */
+  /**
+   * The flow control credit granted to the other end of the RPC link: the total body bytes that it may send since the
+   * session began.
+   */
   credit: number
   /**
    * The state of the RPC link's session, as reported in the handshake. The dialling node sends true if the session was
@@ -80,9 +89,12 @@ export interface Terms {
    * false if it no longer has it.
    */
   established: boolean
-  /** The initiator's wall clock in ms since 1970, or 0 if not sent. */
+  /** The wall clock of the node that opened the connection, in ms since 1970, or 0 if not sent. */
   wallMs: number
-  /** The initiator's cluster time. See {@link ChallengePacket.time}. */
+  /**
+   * The dialling node's reading of the clock that all nodes synchronize (the cluster time). See {@link
+   * ChallengePacket.time}.
+   */
   time?: ClockSample | undefined
 }
 
@@ -102,7 +114,7 @@ export interface RefusalPacket {
 }
 
 export const LINK_VERSION = 1
-/** Size of a frame's header. */
+/** Size in bytes of the header of an RPC link frame. */
 export const FRAME_HEADER_BYTES = 34
 export const NONCE_BYTES = 16
 const BODY_FIELD = 5
@@ -138,7 +150,10 @@ export function stampFrame(
   target[at + 33] = (length >>> 21) & 0x7f
 }
 
-/** Encodes the wall clock field, which is appended to a standalone acknowledgement. */
+/**
+ * Encodes the protobuf field with this node's wall clock, which is appended to RPC link packets that carry only an
+ * acknowledgement.
+ */
 export function encodeWall(wallMs: number): Buffer {
   const field = Buffer.alloc(9)
   field[0] = WALL_FIELD * 8 + FIXED64
@@ -195,7 +210,7 @@ export function encodeRefusal(reason: RefusalReason): Buffer {
   return new FieldWriter().message(10, new FieldWriter().text(1, reason).finish()).finish()
 }
 
-/** Decodes a packet, or returns null if it is malformed. Byte fields are views into `bytes`. */
+/** Decodes an RPC link packet, or returns null if it is malformed. Byte fields are views into `bytes`. */
 export function decodePacket(bytes: Buffer): Packet | null {
   const reader = new FieldReader(bytes)
   const frame: FramePacket = {
@@ -284,11 +299,14 @@ function decodeHello(fields: Fields): HelloPacket | null {
 interface Fields {
   number(field: number): number
   bytes(field: number): Buffer
-  /** Returns a string field, truncated to the maximum name length. */
+  /** Returns a string field of a decoded RPC link packet, truncated to the maximum length allowed for names. */
   text(field: number): string
 }
 
-/** Indexes the fields of a small message. If a field is repeated, the last value wins, as in proto3. */
+/**
+ * Indexes the fields of a small protobuf message by field number. If a field is repeated, the last value wins, as in
+ * proto3.
+ */
 function collect(source: Buffer): Fields | null {
   const numbers = new Map<number, number>()
   const views = new Map<number, Buffer>()
