@@ -1,6 +1,6 @@
 import { run } from './cli/index.ts'
 
-// Restores the variables that the shell launcher would drop: see .build.js.
+// Restores the environment variables that the shell launcher, which .build.js generates, would otherwise drop.
 for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'base64')
   .toString()
   .split('\0')) {

@@ -98,7 +98,7 @@ function validationError(part: 'query' | 'body', error: ErrorObject): BrokerErro
   return new BrokerError('INVALID_ARGUMENT', explain(part, error))
 }
 
-/** Describes a validation error. It never quotes the value, which may be a secret. */
+/** Describes why an API request failed validation. The text never quotes the rejected value, which may be a secret. */
 function explain(
   part: 'query' | 'body',
   { keyword, instancePath, params, parentSchema, message }: ErrorObject,

@@ -23,7 +23,7 @@ export const FLAPPING_OPTIONS = {
     min: 1,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'Length of the window in which abnormal disconnects are counted.',
+    sentence: "Length of the time window in which a client's abnormal disconnects are counted towards a ban.",
   },
   banSeconds: {
     type: 'integer',
@@ -39,7 +39,8 @@ export const FLAPPING_OPTIONS = {
     min: 100,
     max: 10_000_000,
     unit: 'count',
-    sentence: 'Maximum number of tracked clients. The one whose last abnormal disconnect is oldest is evicted first.',
+    sentence:
+      'Maximum clients whose abnormal disconnects are tracked. Above it, the client whose last abnormal disconnect is oldest is forgotten.',
   },
 } as const satisfies OptionTable
 

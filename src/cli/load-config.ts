@@ -49,7 +49,10 @@ export function loadFlags(flags: ConfigFlags, only?: readonly string[]): LoadedC
   }
 }
 
-/** Like {@link loadFlags}, but returns the problems instead of throwing. */
+/**
+ * Loads the configuration from the command line, the environment and the file. Returns any problems instead of
+ * throwing.
+ */
 export function inspectFlags(flags: ConfigFlags): ReturnType<typeof inspectConfig> {
   return inspectConfig(requestOf(flags))
 }

@@ -83,9 +83,10 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
   withConfig(program.command('start'))
     .description('Start a node, in the foreground or with --daemon in the background.')
     .addOption(
-      new Option('--seed <host:port>', 'node to join through; may be repeated; overrides cluster.seeds').argParser(
-        collect,
-      ),
+      new Option(
+        '--seed <host:port>',
+        'address of a cluster node to join; may be repeated; overrides cluster.seeds',
+      ).argParser(collect),
     )
     .option('--daemon', 'run in the background; wait until the node is ready, then print its pid')
     .option('--accept-loss', 'accept data loss: start even though the disk has lost acknowledged writes')
@@ -109,7 +110,7 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
 function addControl(program: Command, finish: (exitCode: number) => void): void {
   withConfig(program.command('stop'))
     .description('Stop the node that uses a data directory, and wait for it to exit.')
-    .option('--timeout <seconds>', 'how long to wait for the exit', integerFrom(1), 30)
+    .option('--timeout <seconds>', 'how long to wait for the node to exit', integerFrom(1), 30)
     .addHelpText('after', examples('flockmq stop', 'flockmq stop --data /var/lib/flockmq --timeout 60'))
     .action(async (flags) => finish(await stop(flags)))
   withNode(program.command('status'))
@@ -166,7 +167,7 @@ function addPasswd(program: Command, finish: (exitCode: number) => void): void {
     .description('Add, update or delete a user in a users file (plugins.auth: file).')
     .argument('<file>', 'users file; created if it does not exist')
     .argument('<user>', 'login name: NAME or TENANT/NAME')
-    .option('--tenant <tenant>', 'tenant of the user; the name may then contain /')
+    .option('--tenant <tenant>', 'tenant of the user; with this option, the user name may contain /')
     .option('--delete', 'delete the user')
     .option('--stdin', 'read the password from the first line of standard input')
     .addHelpText(
@@ -190,7 +191,10 @@ function addConfig(program: Command, finish: (exitCode: number) => void): void {
     })
   withConfig(config.command('check'))
     .description('Validate the configuration and the files that it refers to, without starting a node.')
-    .option('--no-files', 'skip certificates, users, plugins and the data directory, which may be on another machine')
+    .option(
+      '--no-files',
+      'do not check certificates, users, plugins and the data directory, which may be on another machine',
+    )
     .addHelpText('after', examples('flockmq config check -c my.yml', 'flockmq config check -c my.yml --no-files'))
     .action(async (flags) => finish(await configCheck(flags)))
   config

@@ -20,14 +20,17 @@ import {
   withKind,
 } from './store/schema.ts'
 
-/** Interval between scans of all groups. A scan costs one short read per member. */
+/** Interval between scans of all shared subscriptions for stale members. A scan costs one short read per member. */
 const CHECK_MS = 5 * 60_000
 /**
  * Number of shared groups (or tenants without any) that one step of the background scan visits: about 1 ms of reads.
  */
 const SLICE = 64
 
-/** An inbox range that this node leads, and therefore scans for stale members of shared groups. */
+/**
+ * A range (shard) of the session store that this node leads, and therefore scans for stale members of shared
+ * subscriptions.
+ */
 export interface LedRange {
   bounds: Bounds
   reader: Reader
@@ -99,7 +102,8 @@ export class GroupMemberGc {
     const key = inboxStart(session.tenant, session.inbox)
     const head = (await ranges.query(key, { type: 'head', key })) as InboxHead | null
     if (head === null || head.incarnation > incarnation) return false
-    // A connected member with an open feed is subscribed. For other members, check the stored subscriptions.
+    // A member whose current connection is reading the shared subscription's queue is still subscribed. For other
+    // members, check the stored subscriptions.
     if (head.connection !== null && head.connection === connection) return true
     const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
       InboxQueryResult,
@@ -110,8 +114,8 @@ export class GroupMemberGc {
 }
 
 /**
- * Returns the next slice of groups and the key to continue from. A tenant's groups sort before its sessions, which are
- * skipped.
+ * Returns the keys of the next batch of shared subscription groups, and the key to continue from. A tenant's groups
+ * sort before its sessions, which are skipped.
  */
 function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buffer | null } {
   const groups: Buffer[] = []
@@ -121,7 +125,8 @@ function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buf
     for (let left = SLICE; more; left--) {
       const own = startOf(cursor.key)
       if (own === null) {
-        // Skip to the first tenant key. The first range also holds metadata keys, which sort before it.
+        // Skip to the first key that belongs to a tenant. The first range also holds metadata keys, which sort before
+        // all tenants.
         more = cursor.seek(rangeMetadataEnd(undefined))
         continue
       }

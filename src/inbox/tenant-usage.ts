@@ -21,13 +21,13 @@ import {
 } from './store/schema.ts'
 
 /**
- * Number of inboxes that one step of the usage scan counts (about 1 ms of reads). Steps are short because routes, which
- * publishers wait for, are loaded at the same time.
+ * Number of stored sessions that one step of the tenant usage scan counts (about 1 ms of reads). Steps are short so
+ * that they do not delay the concurrent loading of subscription routes, which publishers wait for.
  */
 const SLICE = 64
 /**
- * Maximum number of keys that the usage scan steps over to reach the next inbox before it seeks instead. A cursor step
- * costs a tenth of a seek.
+ * Maximum number of keys that the tenant usage scan steps over to reach the next stored session, before it seeks
+ * instead. A cursor step costs a tenth of a seek.
  */
 const STEPS_BEFORE_SEEK = 8
 
@@ -51,14 +51,17 @@ function isNothing({ sessions, attached, messages, bytes, subscriptions, members
 /** The usage of one range, by tenant. Tenants without usage are omitted. */
 type RangeStored = Map<TenantId, InboxUsage>
 
-/** Tracks per-tenant usage in the `inbox` ranges that are open on this node. */
+/**
+ * Tracks each tenant's sessions, queued messages and subscriptions in the session store's ranges that are open on this
+ * node.
+ */
 export class InboxUsageTracker implements InboxUsageByTenant {
   readonly #ranges = new Map<string, RangeStored>()
-  /** Tenants whose inbox usage has changed since the last call of {@link changes}. */
+  /** Tenants whose usage of the session store has changed since the last call of {@link changes}. */
   #changed = new Set<TenantId>()
   #lastRanges: ReadonlySet<string> = new Set()
 
-  /** Resets a range's usage to zero. */
+  /** Starts tracking the per-tenant usage of a range, with all counters at zero. */
   open(range: string): void {
     this.close(range)
     this.#ranges.set(range, new Map())
@@ -79,14 +82,14 @@ export class InboxUsageTracker implements InboxUsageByTenant {
     this.#changed.add(tenant)
   }
 
-  /** Moves the usage of `right` into `left` after a merge. */
+  /** Adds the per-tenant usage counters of range `right` to those of range `left`, after the two ranges have merged. */
   join(left: string, right: string): void {
     for (const [tenant, stored] of this.#ranges.get(right) ?? []) this.add(left, tenant, stored)
     this.close(right)
   }
 
   /**
-   * Returns the inbox usage of all tenants together.
+   * Returns the session store usage (sessions, queued messages, subscriptions), summed over all tenants.
    * @param ranges the ranges to count; default: all
    */
   sum(ranges?: ReadonlySet<string>): InboxUsage {
@@ -136,18 +139,19 @@ export class InboxUsageTracker implements InboxUsageByTenant {
 }
 
 /**
- * Scans the usage of a newly opened range in background slices, so that startup does not wait for it. The cursor reads
- * a snapshot, and effects add the changes applied since. Queue entries are not read.
+ * Counts each tenant's sessions and queued messages in a newly opened range, in background steps so that startup does
+ * not wait. The scan reads a snapshot, and later changes are added as they are applied. Individual queue entries are
+ * not read.
  */
 export class InboxUsageScan {
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
   readonly #defer: (callback: () => void) => void
-  /** The range to whose totals the scanned usage is added, or null if that range has been closed. */
+  /** The id of the range whose per-tenant totals receive this scan's counts, or null if that range has been closed. */
   #range: string | null
   /**
-   * When the scanned range was just split off another: that parent range, from whose totals the scanned usage is
-   * subtracted. Otherwise null.
+   * If the scanned range was just split off from another range, the id of that parent; otherwise null. The scanned
+   * usage is subtracted from the parent's totals.
    */
   #from: string | null
   #more: boolean
@@ -172,8 +176,8 @@ export class InboxUsageScan {
   }
 
   /**
-   * Tells this scan of tenant usage that `range` was merged into the range `to`, which now receives its counts, or was
-   * closed (`to` is null).
+   * Notifies this tenant usage scan that `range` no longer exists. `to` is the range that it was merged into, which now
+   * receives the counts, or null if it was closed.
    */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to
@@ -207,7 +211,7 @@ export class InboxUsageScan {
       return
     }
     const { length } = start
-    // Skip the range's time index. It precedes the first inbox and has the same key prefix.
+    // Skip the range's index of timer deadlines. It precedes the first stored session and has the same key prefix.
     if (cursor.key[length] === KIND_INDEX) {
       this.#more = cursor.seek(withKind(start, KIND_SESSION))
       return
@@ -216,7 +220,7 @@ export class InboxUsageScan {
     const { tenant, inbox } = parseStart(start)
     const stored = emptyInboxUsage()
     const isAt = (kind: number) => cursor.key[length] === kind && start.equals(cursor.key.subarray(0, length))
-    // The first two keys of an inbox are its session record and its queue state.
+    // The first two keys of a stored session are its session record and its queue state.
     if (isAt(KIND_SESSION)) {
       const session = decodeSession(cursor.value)
       stored.sessions++

@@ -15,7 +15,7 @@ export const WAIT_MS = 1_000
  */
 interface Calls {
   next: number
-  /** Sequence numbers of unfinished writes, in ascending order. */
+  /** Sequence numbers of the unfinished retained message writes, in ascending order. */
   readonly open: Set<number>
   /**
    * Readers that wait for earlier retained message writes, in ascending order of `before`. Each is notified once all
@@ -35,7 +35,7 @@ export class PendingWrites {
     this.#clock = clock
   }
 
-  /** Registers a write. Call the returned function once, when the write has finished. */
+  /** Registers a retained message write as in flight. Call the returned function once, when the write has finished. */
   begin(tenant: TenantId): () => void {
     let calls = this.#tenants.get(tenant)
     if (calls === undefined) {

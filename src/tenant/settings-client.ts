@@ -59,7 +59,7 @@ export const CLIENT_SETTINGS = {
     choices: ['delay', 'disconnect'],
     live: true,
     sentence:
-      'What happens above publishesPerSecondMax: reads from the client are delayed, or it is disconnected (0x96). MQTT 3.x clients are always delayed.',
+      'What happens when a client publishes faster than publishesPerSecondMax: reads from it are delayed, or it is disconnected (0x96). MQTT 3.x clients are always delayed.',
   },
   readBytesPerSecondMax: {
     type: 'integer',
@@ -206,7 +206,7 @@ export const CLIENT_SETTINGS = {
     unit: 'bytes',
     live: true,
     sentence:
-      'Maximum bytes queued for one session. The default fits the default maximum number of messages at 6 KiB each.',
+      'Maximum bytes queued for one session. The default is enough for a full queue of the default length, at 6 KiB per message.',
   },
   queueDropPolicy: {
     type: 'choice',

@@ -68,7 +68,7 @@ export const PROTOCOL_SETTINGS = {
     default: true,
     live: true,
     sentence:
-      'Refuses a payload that is not valid UTF-8 although its Payload Format Indicator says so. Other messages are not checked.',
+      'Refuses a message whose Payload Format Indicator declares UTF-8 but whose payload is not valid UTF-8. Other messages are not checked.',
   },
   rejectControlCharacters: {
     type: 'boolean',

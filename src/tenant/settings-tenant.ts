@@ -39,7 +39,7 @@ export const TENANT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'Maximum session queues that one message may fan out to. Above it, a QoS 1 or 2 message is rejected (0x97) and a QoS 0 message is not queued; 0 = no limit.',
+      'Maximum persistent sessions that one message may be queued for. Above it, a QoS 1 or 2 message is rejected (0x97) and a QoS 0 message is not queued; 0 = no limit.',
   },
   queueFanoutBytesMax: {
     type: 'integer',
@@ -49,7 +49,7 @@ export const TENANT_SETTINGS = {
     unit: 'bytes',
     live: true,
     sentence:
-      'Maximum payload size times the number of session queues that one message fans out to. Enforced like queueFanoutMax; 0 = no limit.',
+      'Maximum bytes that one message may add to session queues: its payload size times the number of queues. Above it, a QoS 1 or 2 message is rejected (0x97) and a QoS 0 message is not queued; 0 = no limit.',
   },
   groupFanoutMax: {
     type: 'integer',
@@ -59,7 +59,7 @@ export const TENANT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'Maximum shared subscriptions that one message may fan out to. Enforced like queueFanoutMax; 0 = no limit.',
+      'Maximum shared subscriptions that one message may be delivered to. Above it, a QoS 1 or 2 message is rejected (0x97) and a QoS 0 message is not queued; 0 = no limit.',
   },
   groupMembersMax: {
     type: 'integer',
@@ -79,7 +79,7 @@ export const TENANT_SETTINGS = {
     unit: 'seconds',
     live: true,
     sentence:
-      'How long a member of an ordered shared subscription ($oshare) may go without acknowledging anything. Its pending messages and its publishers then move to other members, until it acknowledges again; 0 = no limit.',
+      'How long a member of an ordered shared subscription ($oshare) may go without acknowledging a message. After that, its pending messages and the publishers assigned to it move to other members until it acknowledges again; 0 = no limit.',
   },
   groupStrategy: {
     type: 'choice',

@@ -51,8 +51,8 @@ const CHECK_MS = 1_000
  */
 const EMPTY_CHECKS = 5
 /**
- * Once the cluster metadata lists this many members, long-dead ones that gossip no longer lists are removed to free
- * slots for new nodes.
+ * Once the cluster metadata lists this many members, long-dead ones that gossip no longer lists are removed, so that
+ * new nodes stay within the member limit.
  */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
 /**

@@ -14,7 +14,10 @@ export interface NodeLoad {
   reference: string | null
 }
 
-/** The connections that one node must move in a rebalance, and their targets. The caller chooses the rate. */
+/**
+ * The number of connections that one node must shed in a rebalance, and the nodes to redirect them to. The caller
+ * chooses the rate.
+ */
 export interface Move extends Omit<RedirectRequest, 'perSecond'> {
   from: NodeId
 }
@@ -50,8 +53,8 @@ export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): Redi
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Give each target node a weight of at least 1, even if it is already above the mean. Clients that connect during
-    // the drain also need a node to be redirected to.
+    // In the plan for draining a node, give each target node a weight of at least 1, even if it already has more
+    // connections than the mean. Clients that connect during the drain also need a node to be redirected to.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }

@@ -11,7 +11,7 @@ export interface Top {
   seconds: number
   clients: OnNode<BusyClient>[]
   slow: OnNode<BusyClient>[]
-  /** The busiest tenants, with their traffic summed over all nodes. */
+  /** The tenants with the most traffic, summed over all nodes. */
   tenants: BusyTenant[]
   silent: UnreachableNode[]
 }
@@ -22,7 +22,7 @@ const SAMPLE_MS = 1_000
 export class TopClients {
   readonly #broadcast: ClusterBroadcast
 
-  /** @param sessions null if this node serves no MQTT clients */
+  /** @param sessions the source of this node's client traffic samples, or null if this node serves no MQTT clients */
   constructor(control: AdminRpc, broadcast: ClusterBroadcast, sessions: OpenSessions | null) {
     this.#broadcast = broadcast
     control.handle('busiest', async ({ tenant, limit }) => {

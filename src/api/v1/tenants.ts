@@ -22,7 +22,7 @@ const LIST: Schema = {
     warnings: {
       type: 'array',
       items: { type: 'string' },
-      description: 'Settings that have no effect, with the reason.',
+      description: 'One warning for each setting that has no effect, with the reason.',
     },
   },
 }
@@ -41,7 +41,7 @@ const CHANGE: Schema = {
     version: {
       type: 'integer',
       minimum: 0,
-      description: 'Apply the change only if this is still the current version.',
+      description: 'Apply the change only if the stored settings still have this version.',
     },
   },
 }
@@ -55,21 +55,31 @@ const QUOTAS: Schema = {
       items: {
         type: 'object',
         properties: {
-          name: { type: 'string', description: 'The resource. Its limit is the setting with this name plus "Max".' },
+          name: {
+            type: 'string',
+            description:
+              'Name of the limited resource. The tenant setting that limits it has this name followed by "Max".',
+          },
           kind: {
             type: 'string',
             enum: ['total', 'rate'],
             description: 'Whether the quota limits a total or a rate per second.',
           },
-          used: { type: ['number', 'null'], description: 'Cluster-wide usage, or null if currently unknown.' },
-          limit: { type: ['number', 'null'], description: 'The quota, or null if unlimited.' },
+          used: {
+            type: ['number', 'null'],
+            description: "The tenant's cluster-wide usage of the resource, or null if currently unknown.",
+          },
+          limit: {
+            type: ['number', 'null'],
+            description: "The tenant's limit for the resource, or null if unlimited.",
+          },
         },
       },
     },
     silent: {
       type: 'array',
       items: { type: 'object' },
-      description: 'Nodes that did not respond. Their usage is missing.',
+      description: 'Nodes that did not respond, and whose usage is therefore not included in the totals.',
     },
   },
 }
@@ -96,7 +106,7 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
     {
       ...remove,
       path: `${OWN}/:name`,
-      summary: "Unset one of a tenant's settings, so that the inherited value applies.",
+      summary: "Remove one of a tenant's own settings, so that the default for all tenants applies.",
       handle: (request) => admin.change(tenantIn(request.params), removalIn(request)),
     },
     {
@@ -108,13 +118,14 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
     {
       ...change,
       path: COMMON,
-      summary: 'Change some of the default settings atomically.',
+      summary: 'Change some of the default settings for all tenants, atomically.',
       handle: (request) => admin.change(null, changeIn(request)),
     },
     {
       ...remove,
       path: `${COMMON}/:name`,
-      summary: 'Unset one default setting, so that the configured or built-in value applies.',
+      summary:
+        'Remove one setting from the defaults for all tenants, so that the value from the configuration file, or else the built-in value, applies.',
       handle: (request) => admin.change(null, removalIn(request)),
     },
   ]

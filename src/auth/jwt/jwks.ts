@@ -9,7 +9,7 @@ import { type Key, KeySet, type KeySource } from './keys.ts'
 export interface RemoteKeysOptions {
   clock: Clock
   logger: Logger
-  /** The tracker of valid signing keys. It is given every JWT key set that is fetched. */
+  /** Tracks which JWT signing keys are still valid. It is given every key set that is fetched. */
   signers: SigningKeys
   /** Fetches the key set as text. */
   fetch: () => Promise<string>

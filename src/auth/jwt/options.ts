@@ -57,7 +57,7 @@ export const JWT_OPTIONS = {
     type: 'choice',
     default: 'password',
     choices: ['password', 'username'],
-    sentence: 'The CONNECT field that contains the token.',
+    sentence: 'The CONNECT field that contains the JWT.',
   },
   method: {
     type: 'string',
@@ -68,7 +68,7 @@ export const JWT_OPTIONS = {
     type: 'string',
     default: null,
     absent: 'clients belong to the tenant `default`',
-    sentence: 'Claim that contains the tenant.',
+    sentence: 'JWT claim that contains the tenant name.',
   },
   userClaim: {
     type: 'string',
@@ -79,9 +79,13 @@ export const JWT_OPTIONS = {
     type: 'string',
     default: null,
     absent: 'a token is valid for any client id',
-    sentence: 'Claim that must equal the client id.',
+    sentence: 'JWT claim whose value must equal the MQTT client id.',
   },
-  attributeClaims: { type: 'list', default: [], sentence: 'Claims that are copied to the attributes of the client.' },
+  attributeClaims: {
+    type: 'list',
+    default: [],
+    sentence: "JWT claims that are copied to the authenticated client's attributes.",
+  },
   permissionsClaim: {
     type: 'string',
     default: null,
@@ -95,7 +99,7 @@ export const JWT_OPTIONS = {
     max: 86_400,
     unit: 'seconds',
     sentence:
-      'Interval at which the key set is refreshed in the background. An unknown key id triggers an immediate fetch.',
+      'Interval at which the JWT key set is refreshed in the background. A token with an unknown key id triggers an immediate fetch.',
   },
   staleSecondsMax: {
     type: 'integer',
@@ -103,7 +107,8 @@ export const JWT_OPTIONS = {
     min: 10,
     max: 2_592_000,
     unit: 'seconds',
-    sentence: 'Maximum age of a key set that cannot be refreshed. After that, logins fail until a fetch succeeds.',
+    sentence:
+      'How long the cached JWT key set stays in use when it cannot be refreshed. After that, logins fail until a fetch succeeds.',
   },
 } as const satisfies OptionTable
 

@@ -4,8 +4,8 @@ import type { Input } from './core/index.ts'
 type MembershipInput = Extract<Input, { type: 'host-up' | 'host-down' }>
 
 /**
- * Translates a SWIM membership event into an input for the overlay state machine, or returns null if it is irrelevant.
- * Suspect members count as up.
+ * Translates a SWIM membership event into an input for the state machine that replicates gossiped state. Returns null
+ * if the event is irrelevant. Suspect members count as up.
  */
 export function toMembershipInput(notice: UnderlayNotice): MembershipInput | null {
   switch (notice.type) {

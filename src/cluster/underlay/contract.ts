@@ -40,9 +40,9 @@ export interface UnderlayPort {
   /** Replaces this node's metadata, which may be at most METADATA_BYTES_MAX (512) bytes. */
   setMetadata(metadata: Metadata): void
   /**
-   * Sends up to PAYLOAD_BYTES_MAX bytes to the overlay on another node: in a datagram up to PAYLOAD_DATAGRAM_BYTES,
-   * otherwise over TCP. Payloads may be lost, duplicated or reordered, and are dropped and counted unless the node is
-   * alive or suspect. The bytes are copied before the call returns.
+   * Sends an application payload of up to PAYLOAD_BYTES_MAX bytes to another node: in a datagram up to
+   * PAYLOAD_DATAGRAM_BYTES, otherwise over TCP. Payloads may be lost, duplicated or reordered. They are dropped and
+   * counted unless the destination is alive or suspect. The bytes are copied before the call returns.
    */
   sendPayload(to: NodeId, payload: Uint8Array): void
   /**
@@ -88,8 +88,8 @@ export interface UnderlayDriverOptions {
   statePath: string
   metadata: Metadata
   /**
-   * True if the node holds user data when it starts. Such a node never dissolves its own cluster to join another: see
-   * {@link UnderlayDriverOptions.dissolve} and setUserData().
+   * True if the node holds user data when it starts. Such a node never discards the cluster that it founded in order to
+   * join another one. `setUserData()` updates the flag later.
    */
   userData: boolean
   /**
@@ -97,7 +97,10 @@ export interface UnderlayDriverOptions {
    * there is user data, in which case both clusters are kept.
    */
   dissolve: () => Promise<boolean>
-  /** Called if the node id is in use elsewhere or the state cannot be written. The underlay has then stopped. */
+  /**
+   * Called if another process uses this node's id, or the membership state cannot be written to disk. The membership
+   * layer has then stopped.
+   */
   fatal: (error: Error) => void
   log: Logger
   clock: Clock

@@ -7,16 +7,19 @@ import { Interner } from './interner.ts'
 
 /** Field of a route record: the id of the list that holds all routes of the same topic filter. */
 const LIST = 0
-/** Field of a route record: the interned name of the receiver (a node, inbox, plugin's receiver or group member). */
+/**
+ * Field of a subscription route record: the interned name of the receiver, which is a node, a persistent session, a
+ * plugin's subscriber or a shared group member.
+ */
 const NAME = 1
 /**
- * Index of the route record field that packs two values: the kind of receiver (a KIND_ constant) in the low 3 bits, and
- * the interned name of its shared group or plugin above them.
+ * Position of the route record's field that packs two values. The low 3 bits hold the kind of receiver (a KIND_
+ * constant), and the higher bits the interned name of its shared group or plugin.
  */
 const KIND = 2
 /**
- * Field of a route record: the packed subscription options of an inbox, or a node's number of members in a shared
- * group.
+ * Field of a subscription route record. For a persistent session it holds the packed subscription options, and for a
+ * node the number of shared group members on that node.
  */
 const DETAIL = 3
 const INCARNATION_HIGH = 4
@@ -24,7 +27,7 @@ const INCARNATION_LOW = 5
 const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
-/** Field of a route record: the sequence number of the last load from storage that found this route. */
+/** Field of a subscription route record: the number of the last reload from storage in which this route was found. */
 const STAMP = 9
 const STRIDE = 10
 
@@ -39,9 +42,9 @@ const KIND_BITS = 3
 const KIND_MASK = 7
 
 /**
- * The routes of all filters, stored as one doubly linked list per filter and indexed by (list, receiver).
- *
- * No list is ever searched, so a million inboxes on one filter cost the same as a million filters with one inbox each.
+ * The subscription routes of all topic filters, stored as one doubly linked list per filter and indexed by (list,
+ * receiver). No list is ever searched, so a million subscribers of one filter cost the same as a million filters with
+ * one subscriber each.
  */
 export class RouteLists {
   readonly #records = new Records(STRIDE)
@@ -97,8 +100,8 @@ export class RouteLists {
   }
 
   /**
-   * Updates an existing route's options, incarnation and load stamp. Returns true if the update changes what a topic
-   * match returns.
+   * Updates an existing subscription route's options, its version (incarnation) and the number of the reload that last
+   * found it. Returns true if this changes the result of looking up a topic's subscribers.
    */
   update(id: number, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const detail = detailOf(receiver) | 0
@@ -141,8 +144,8 @@ export class RouteLists {
   }
 
   /**
-   * Returns what kind of receiver a route delivers to, as a KIND_ constant: a node, an inbox, a shared group member or
-   * a plugin. The result does not distinguish ordered from unordered shared groups.
+   * Returns what kind of receiver a subscription route delivers to, as a KIND_ constant: a node, a persistent session,
+   * a shared group member or a plugin. The result does not distinguish ordered from unordered shared groups.
    */
   kind(id: number): number {
     const kind = this.#records.get(id, KIND) & KIND_MASK
@@ -153,7 +156,10 @@ export class RouteLists {
     return (this.#records.get(id, KIND) & KIND_MASK) > KIND_GROUP_INBOX
   }
 
-  /** Returns a number that identifies the route's group (name and ordering) for as long as the group has routes. */
+  /**
+   * Returns a number that identifies the route's shared subscription group (its name and whether it is ordered), for as
+   * long as the group has routes.
+   */
   groupKey(id: number): number {
     const kind = this.#records.get(id, KIND)
     return ((kind >>> KIND_BITS) << 1) | ((kind & KIND_MASK) > KIND_GROUP_INBOX ? 1 : 0)
@@ -207,8 +213,8 @@ function hashOf(list: number, name: number, kind: number): number {
 }
 
 /**
- * Whether a topic match reports the route's version (its incarnation) for this kind of receiver. It does for inboxes
- * and plugins, and not for nodes.
+ * Whether the result of a subscription lookup includes the route's version (its incarnation) for this kind of receiver.
+ * It does for persistent sessions and plugins, but not for nodes.
  */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN
@@ -244,7 +250,10 @@ function nameOf(receiver: Receiver): string {
   }
 }
 
-/** Returns the group or plugin broker name of a receiver, or '' if it has neither. */
+/**
+ * Returns the name of the shared subscription group or the plugin that a route's receiver belongs to, or '' if it
+ * belongs to neither.
+ */
 function ownerOf(receiver: Receiver): string {
   if (receiver.kind === 'group') return receiver.group
   return receiver.kind === 'plugin' ? receiver.broker : ''

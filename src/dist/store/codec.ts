@@ -2,7 +2,10 @@ import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
 import type { Route } from '../contract.ts'
 import { readRoute, routeKey, routeValue } from './schema.ts'
 
-/** One route change, both decoded (for the effects) and encoded (for the Raft log and the storage engine). */
+/**
+ * One addition or removal of a subscription route, both decoded (to update memory) and encoded (for the Raft log and
+ * the storage engine).
+ */
 export interface RouteCommand {
   op: 'add' | 'remove'
   route: Route
@@ -26,7 +29,7 @@ const OP_REMOVE = 2
 const COMMAND_OVERHEAD_BYTES = 8
 /** Space for a batch's version and count, plus the 8 spare bytes that the writer reserves before each varint. */
 const HEADER_BYTES = 6 + 8
-const FORMAT = binaryFormat('a batch of route changes', 'STORAGE_FAILED', 4)
+const FORMAT = binaryFormat('a batch of subscription route changes', 'STORAGE_FAILED', 4)
 
 export function routeCommand(op: 'add' | 'remove', route: Route): RouteCommand {
   return { op, route, key: routeKey(route), value: routeValue(route) }
@@ -51,7 +54,10 @@ export function encodeCommands(commands: readonly RouteCommand[]): Uint8Array {
   return writer.view()
 }
 
-/** Decodes the output of {@link encodeCommands}. Throws STORAGE_FAILED if the bytes are not a valid batch. */
+/**
+ * Decodes a Raft log entry into its list of subscription route changes. Throws STORAGE_FAILED if the bytes are not a
+ * valid batch.
+ */
 export function decodeCommands(entry: Uint8Array): RouteCommand[] {
   const reader = new BinaryReader(entry, FORMAT)
   const version = reader.u8()
@@ -63,7 +69,8 @@ export function decodeCommands(entry: Uint8Array): RouteCommand[] {
     const op = reader.u8()
     if (op !== OP_ADD && op !== OP_REMOVE) throw reader.malformed(`unknown operation ${op}`)
     const shared = reader.varint()
-    if (shared > last.length) throw reader.malformed('a shared prefix is longer than the previous key')
+    if (shared > last.length)
+      throw reader.malformed('a key claims to share more bytes with the previous key than that key has')
     const rest = reader.bytes()
     const key = new Uint8Array(shared + rest.length)
     key.set(last.subarray(0, shared))

@@ -3,19 +3,25 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 
 /** The cluster services that node leases depend on. A standalone node does not need them. */
 export interface LeasePorts {
-  /** Returns all `inbox` ranges known to this node, possibly with several versions of the same range. */
+  /**
+   * Returns all ranges (shards) of the session store that this node knows, possibly with several versions of the same
+   * range.
+   */
   gossipedRanges(): readonly RangeDescriptor[]
   send(store: string, range: string, message: MatchMessage): void
   /** Registers the receiver of lease messages from other nodes. */
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
-  /** True if the cluster has never had another node, so that nothing can fence this one. */
+  /** True if the cluster has never had another node, so that no other node can revoke this node's leases. */
   lonely(): boolean
   /**
-   * Whether the feature gate `fast-takeover` is enabled. It lets the clean sessions of a crashed node be taken over
-   * before that node's lease expires.
+   * Whether the feature gate `fast-takeover` is enabled. It lets a client with a clean session reconnect to another
+   * node before the lease of its crashed node expires.
    */
   fastTakeover(): boolean
-  /** Whether the node's host refuses a connection to its RPC port that is opened after this call. */
+  /**
+   * Whether a new connection to the given node's RPC port is refused, which shows that its process is not running. Only
+   * an attempt started after this call counts.
+   */
   refusesConnections(node: string): Promise<boolean>
 }
 

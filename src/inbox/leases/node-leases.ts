@@ -19,8 +19,8 @@ export interface NodeLeasesOptions {
 const TICK_MS = 250
 
 /**
- * Manages node leases, which give a node the right to serve the sessions of an `inbox` range. It runs both sides on
- * this node: granting leases for the ranges that it leads, and holding its own.
+ * Manages node leases, which give a node the right to serve the sessions of one range (shard) of the session store.
+ * This node both grants leases for the ranges that it leads, and holds its own.
  */
 export class NodeLeases {
   readonly leaders: InboxLeaseGrantor

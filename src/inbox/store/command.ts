@@ -16,8 +16,8 @@ import type {
 import type { TimerKind } from './schema.ts'
 
 /**
- * The commands in an `inbox` range's Raft log. `key` is the inbox's key prefix (see `schema.ts`) and selects the range.
- * Every command is idempotent, either by its content or through a sequence number.
+ * The commands in the Raft log of the session store. `key` is the key prefix of a session or shared subscription (see
+ * `schema.ts`), and selects the range. Every command is idempotent, either by its content or through a sequence number.
  */
 export type Command =
   | AttachCommand
@@ -79,8 +79,8 @@ export interface Fenced {
 }
 
 /**
- * Identifies a member of the shared group whose inbox has the key prefix `key`. A command with these fields is accepted
- * only from the connection that is reading the group's queue as that member.
+ * Identifies a member of the shared subscription whose queue is stored under the key prefix `key`. A command with these
+ * fields is accepted only from the connection that is reading that queue as that member.
  */
 export interface Member {
   key: Uint8Array
@@ -93,7 +93,10 @@ export interface AttachCommand {
   key: Uint8Array
   connection: string
   node: string
-  /** The incarnation of the requesting node. The attach is rejected if that incarnation is fenced. */
+  /**
+   * The incarnation of the requesting node. The request to attach the session is rejected if that incarnation has lost
+   * the right to hold sessions.
+   */
   nodeIncarnation: number
   cleanStart: boolean
   expirySeconds: number
@@ -113,8 +116,8 @@ export interface DetachCommand extends Fenced {
   expirySeconds: number | null
   discardWill: boolean
   /**
-   * Set if another node sends the detach because the connection's own node has died. The permission to publish the will
-   * is then checked again.
+   * Set if the connection's node has died and another node detaches the session for it. The client's permission to
+   * publish its will is then checked again.
    */
   abandoned?: true
   sentUpTo: number
@@ -133,13 +136,13 @@ export interface InsertCommand {
 }
 
 /**
- * Deletes the queue entries that the client has acknowledged, and advances the send window so that the session's
- * connection may send further entries.
+ * Deletes the queued messages that the client has acknowledged, and raises the highest sequence number that the
+ * connection may send to it.
  */
 export interface TrimCommand extends Fenced {
   type: 'trim'
   /**
-   * Serial number of this command among the connection's `trim` commands, which delete acknowledged queue entries. It
+   * Serial number of this command among the connection's commands that delete acknowledged messages from the queue. It
    * starts at 1 and ensures that a retried command is applied only once.
    */
   number: number
@@ -156,17 +159,16 @@ export interface TrimCommand extends Fenced {
   bytes: number
   /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /**
-   * The requested end of the send window: the highest queue sequence number that the connection may send to its client.
-   */
+  /** The highest queue sequence number that the connection requests permission to send to its client. */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The incarnation of the member's session and, in `attachment`, its count of attached connections. Together they
-   * order the member's connections, so that an older one cannot replace a newer one in the shared group.
+   * The incarnation of the group member's session and, in `attachment`, the number of connections that this session has
+   * had. Together they order the member's connections, so that an older one cannot replace a newer one in the shared
+   * subscription.
    */
   incarnation: number
   attachment: number
@@ -186,11 +188,17 @@ export interface JoinCommand {
   member: string
   incarnation: number
   options: SubscriptionOptions
-  /** The new limits of the group's queue. Here `filtersMax` is the maximum number of members, and 0 means no limit. */
+  /**
+   * The new limits of the shared subscription's queue. Here `filtersMax` is the maximum number of members, and 0 means
+   * no limit.
+   */
   limits: InboxLimits
 }
 
-/** Fires a timer from the time index. It is checked against the inbox's record, so a stale timer has no effect. */
+/**
+ * Fires a stored timer whose deadline has passed. The timer is checked against the session's current record, so a stale
+ * timer has no effect.
+ */
 export interface DueCommand {
   type: 'due'
   key: Uint8Array
@@ -207,9 +215,9 @@ export type Response =
   | 'none'
   /** The session has ended, or another connection owns it. */
   | 'conflict'
-  /** The group has reached its member limit. */
+  /** The shared subscription has reached its member limit. */
   | 'quota'
-  /** The requesting node is fenced. */
+  /** The requesting node is fenced: it has lost the right to hold sessions, so its commands are rejected. */
   | 'fenced'
   /** Another node still holds the session, and is being notified to close its connection. */
   | 'held'
@@ -242,9 +250,11 @@ export interface InboxRef {
   incarnation: number
 }
 
-/** A connected session, or a connected member of a group. */
+/** A connected session, or a connected member of a shared subscription. */
 export interface Receiver {
-  /** Name of the shared group member, or empty if the receiver is a session's own queue. */
+  /**
+   * Name of the shared subscription member that receives the message, or empty if the receiver is an ordinary session.
+   */
   inbox: string
   node: string
   /**
@@ -255,8 +265,8 @@ export interface Receiver {
 }
 
 /**
- * Where a QoS 0 message for an inbox must go: to one of the connected receivers. If `queue` is true, the message is
- * stored when no receiver takes it.
+ * Where a QoS 0 message for a session or shared subscription must go: to one of the connected receivers. If `queue` is
+ * true, the message is stored when no receiver takes it.
  */
 export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
@@ -270,8 +280,8 @@ export type Query =
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up the nodes to which a QoS 0 message for an inbox must go. `others` adds more inboxes to the same query, and
-   * the response is then of type `locations`. Nodes of earlier releases ignore `others`.
+   * Looks up the nodes to which a QoS 0 message for a session's queue must go. `others` adds more queues to the same
+   * query, and the response is then of type `locations`. Nodes of earlier releases ignore `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /** Lists the sessions in [from, to), up to the end of the range. */
@@ -285,8 +295,8 @@ export type InboxQueryResult =
   | InboxHead
   | FeedStart
   /**
-   * A page of encoded queue entries. The page is complete up to the sequence number `examined`: no requested entry up
-   * to that one is left out.
+   * A page of a session's queued messages, encoded. `examined` is the last sequence number that the page covers: no
+   * requested message up to it is left out.
    */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -294,21 +304,24 @@ export type InboxQueryResult =
   | 'queue'
   | 'will-pending'
   /**
-   * For each requested inbox, the nodes to which its QoS 0 messages must go, or null if the inbox is outside this
-   * range.
+   * For each requested session queue, the nodes to which its QoS 0 messages must go, or null if the queue is stored in
+   * another range.
    */
   | { type: 'locations'; locations: (Location | null)[] }
   /**
-   * The nodes that the session or the group's members are connected to. If `queue` is true, a QoS 0 message is stored
-   * when none of them takes it.
+   * The nodes that a session, or the members of a shared subscription, are connected to. If `queue` is true, a QoS 0
+   * message is stored when none of these nodes takes it.
    */
   | { type: 'online'; nodes: string[]; queue: boolean }
-  /** A page of sessions. `last` is the last inbox that was scanned, or null if there was none. */
+  /**
+   * A page of a session listing. `last` is the last session or shared subscription that was scanned, or null if there
+   * was none.
+   */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | { type: 'queue'; messages: number; bytes: number }
 
-/** The state of a session's queue when a connection starts reading it. `QueueState` describes the fields. */
+/** The state of a session's queue at the moment a connection starts reading it. */
 export interface FeedStart {
   type: 'feed'
   head: number
@@ -320,28 +333,28 @@ export interface FeedStart {
 }
 
 /**
- * An event that results from applying a log entry of an `inbox` range, reported to the observer on this node. `name`
- * identifies the inbox: it is the inbox's key prefix as a string (`nameOf`).
+ * An event that results from applying a Raft log entry of the session store, reported to the observer on this node.
+ * `name` identifies the session or shared subscription: it is its key prefix as a string (`nameOf`).
  */
 export type Effect =
-  /** An entry was appended to the queue of a connected session and can be sent to its client. */
+  /** A message was appended to the queue of a connected session and can be sent to its client. */
   | { type: 'grown'; name: string; incarnation: number; entry: FeedEntry; bytes: number }
   /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A connection has attached to the session or is waiting to attach. `attachment` counts the session's connections,
-   * and any other connection whose count is not higher must release the session.
+   * A connection has attached to the session or is waiting to attach. `attachment` is its serial number among the
+   * session's connections. Any other connection with the same or a lower number must release the session.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
-  /** The session was detached. */
+  /** The session was detached from its connection and is now offline. */
   | { type: 'freed'; name: string }
   | EndedEffect
   | WillEffect
   | NodeEffect
   | ContendedEffect
   /**
-   * Queue entries were dropped. `full-newest`: a full queue rejected the new entry. `full-oldest`: it dropped older
-   * entries to make space. `session-ended`: the last member left the shared group.
+   * Messages were dropped from a queue. `full-newest`: a full queue rejected the new message. `full-oldest`: it dropped
+   * older messages to make space. `session-ended`: the last member left the shared subscription that owned the queue.
    */
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
   /** The changes that a batch of commands made to a tenant's usage counters. */
@@ -356,21 +369,27 @@ export interface WillEffect {
   user: WillOwner['user']
 }
 
-/** The range's record of a node has changed. */
+/** A node's status in this range has changed, such as which of its incarnations may hold sessions. */
 export interface NodeEffect {
   type: 'node'
   node: string
-  /** The incarnation of the node that is currently allowed to attach sessions in this range, or 0 if none is. */
+  /** The incarnation number under which the node may currently attach sessions in this range, or 0 if it may not. */
   present: number
   fenced: number
   owesRoutes: boolean
-  /** True if the node was just fenced, by the range leader or by its own later incarnation. */
+  /**
+   * True if the node has just lost the right to hold sessions (was fenced), by a decision of the range leader or
+   * because it registered a later incarnation.
+   */
   isFence: boolean
-  /** Number of sessions that this log entry detached. */
+  /** Number of sessions that this log entry detached from their node and marked offline. */
   sessions: number
 }
 
-/** An attach was rejected because this incarnation of another node holds the session. */
+/**
+ * A connection could not attach to a session, because another node still holds the session under this incarnation
+ * number.
+ */
 export interface ContendedEffect {
   type: 'contended'
   node: string
@@ -388,7 +407,7 @@ export interface EndedEffect {
    */
   reason: 'expired' | 'removed' | 'replaced'
   subscriptions: InboxSubscription[]
-  /** Number of messages that were still queued. */
+  /** Number of messages that were still queued when the session ended. */
   messages: number
 }
 
@@ -402,7 +421,7 @@ export interface CountEffect {
   bytes: number
   /** Change in the total number of subscriptions of the tenant's sessions. */
   subscriptions: number
-  /** Shared group memberships. A session counts once for each group. */
+  /** Change in the number of shared subscription memberships. A session counts once for each group that it is in. */
   members: number
   inserts: number
   drops: number

@@ -6,12 +6,10 @@ import { detachSession } from './session.ts'
 import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/** Maximum inboxes that one cleanup command scans for the sessions of a fenced node. */
+/** Maximum stored sessions that one cleanup command scans to find those of a node whose lease has expired. */
 const SWEEP_SLICE = 256
 
-/**
- * Marks the next batch of sessions as offline that are still attached to a fenced node (one whose lease has expired).
- */
+/** Marks as offline the next batch of sessions that are still attached to a node whose lease has expired. */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
@@ -19,8 +17,8 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan for the fenced node's sessions does not see unwritten changes. If the current command batch has already
-  // changed that node's record, leave the scan to a later batch.
+  // The scan for the sessions of a node whose lease has expired sees only stored data, not the pending writes of this
+  // command batch. If the batch has already changed that node's record, leave the scan to a later batch.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary

@@ -1,6 +1,6 @@
 /**
- * Queries of an `inbox` range: session state, queue pages and listings. Each response is bounded and says where to
- * continue.
+ * Queries of one range (shard) of the session store: session state, pages of queued messages, and listings. Each
+ * response is limited in size and says where to continue.
  */
 import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
@@ -139,7 +139,10 @@ function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reade
   return { type: 'entries', sequences, values, examined: to }
 }
 
-/** Maximum inboxes scanned for one page of a session listing. Scanning this many takes about 10 ms. */
+/**
+ * Maximum stored sessions and shared subscriptions that are scanned for one page of a session listing. Scanning this
+ * many takes about 10 ms.
+ */
 const SCANNED_MAX = 2_000
 
 function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context: QueryContext): InboxQueryResult {
@@ -151,8 +154,8 @@ function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context
   const stopped = scanInboxes(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
     if (heads.length >= limit || scanned++ >= SCANNED_MAX) return false
     last = start
-    // The session record and the queue state are usually an inbox's first two keys, so read them from the cursor
-    // instead of with point lookups.
+    // The session record and the queue state are usually the first two keys of a stored session, so read them from the
+    // cursor instead of with point lookups.
     const isAt = (kind: number) => cursor.key[start.length] === kind
     const session = isAt(KIND_SESSION) ? decodeSession(cursor.value) : readSession(reader, start)
     if (session !== null && sessionEndMs(session) > context.nowMs && !(detached && session.attached)) {

@@ -3,7 +3,7 @@ import type { ClusterView } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
 import type { Step } from './replica-balancer.ts'
 
-/** Splits a range at a key from the `preSplit` rule. */
+/** Splits a range at one of the keys that the operator listed in the balancer rule `preSplit`. */
 export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
   if (!view.ready(range) || !view.hasTargetReplicas(range)) return null
   const key = view.service(range).preSplit.find((candidate) => isInside(range, candidate))
@@ -25,7 +25,7 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
   const { splitLoad } = view.service(range)
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
-  // Splitting by load gains nothing if only one store can lead the resulting ranges.
+  // Splitting a range because of its load gains nothing if only one node can lead the resulting ranges.
   if (load <= splitLoad || !canShare(view, range) || !maySplit(view, range, key)) return null
   const reason = `splitting because its load of ${Math.round(load)} requests per second exceeds ${splitLoad}`
   return { action: { type: 'split', key }, reason }
@@ -60,7 +60,7 @@ export function rightNeighbours(ranges: readonly RangeView[]): Map<string, Range
   return result
 }
 
-/** True if more than one store could lead the ranges that result from a split. */
+/** True if more than one node could lead the ranges that result from a split. */
 function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
   return view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(descriptor.service)).length > 1
 }

@@ -107,7 +107,13 @@ export class Queries<Query, QueryResult> {
     pending.sentMs = this.#context.now()
     const range = this.#context.locate(pending.key)
     if (range === undefined) {
-      this.#failed(pending, new BrokerError('RANGE_NOT_FOUND', 'Cannot read: no known range contains the key'))
+      this.#failed(
+        pending,
+        new BrokerError(
+          'RANGE_NOT_FOUND',
+          'Cannot read from storage: this node knows no range (shard) that contains the key',
+        ),
+      )
       return
     }
     const { key, query, linearizable, here } = pending

@@ -24,16 +24,22 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
    * delays commands can omit this.
    */
   abandon?(range: RangeDescriptor): void
-  /** Schedules `flush` so that the commands submitted in one event loop iteration are sent together. */
+  /**
+   * Schedules `flush`, which sends the queued commands, so that those submitted in one event loop iteration are sent
+   * together.
+   */
   schedule(flush: () => void): void
 }
 
-/** The detail attached to an OVERLOADED error when a store rejects only commands that need disk space. */
+/**
+ * The detail attached to an OVERLOADED error when a storage node is short of disk space and rejects only commands that
+ * add data.
+ */
 export const GROWTH_REFUSED = { growth: 'refused' } as const
 
 /**
- * Whether an error says that the store rejects only commands that need disk space. The detail is compared by value,
- * because the error may have crossed the network.
+ * Whether an error means that the storage node is short of disk space and rejects only commands that add data. The
+ * error's detail is compared by value, because it may have crossed the network.
  */
 export function refusesGrowth({ code, hint }: BrokerError): boolean {
   return code === 'OVERLOADED' && (hint as Partial<typeof GROWTH_REFUSED> | null)?.growth === GROWTH_REFUSED.growth
@@ -41,13 +47,13 @@ export function refusesGrowth({ code, hint }: BrokerError): boolean {
 
 export interface CommandBatch<Command> {
   range: string
-  /** The version of the range's key boundaries that the client assumed when it routed these commands. */
+  /** The version of the range's key boundaries that the sender used to route this batch of commands. */
   epochVersion: number
   run: Run
   /** The routing key of each command in the batch. */
   keys: readonly Uint8Array[]
   commands: readonly Command[]
-  /** Approximate size of the commands. */
+  /** Approximate total size of the batch's commands, in bytes. */
   bytes: number
   /** Whether the client wants an early acknowledgement as soon as a quorum has the batch in memory. */
   early: boolean
@@ -62,8 +68,9 @@ export interface QueryRequest<Query> {
 }
 
 /**
- * The callback for a batch, with one response per command. For an `early` batch it may first be called once with null
- * responses, meaning that a quorum has received the batch and will apply it.
+ * The callback for a batch of commands sent to a range, with one response per command. If the batch asked for an
+ * `early` acknowledgement, it may first be called once with null responses: a quorum has received the batch and will
+ * apply it.
  */
 export type BatchCallback<Response> = (
   error: BrokerError | null,

@@ -2,15 +2,15 @@ import { assert } from '../../base/assert.ts'
 import { checkOptions, grantMaxMs, type LeaseOptions, onLeadersClock } from './options.ts'
 
 interface Grant {
-  /** The granted lease becomes valid once its holder has applied the Raft log up to this index. */
+  /** The Raft log index that the lease holder must have applied before this lease becomes valid. */
   index: number
   /** The latest time at which the lease can expire, on the leader's clock. */
   endMs: number
 }
 
 /**
- * Maximum leases that the leader tracks per holder. This is ample, because a holder renews only a few times within one
- * lease period.
+ * Maximum unexpired leases that the range leader tracks for one node. This is ample, because a node renews only a few
+ * times within one lease period.
  */
 const GRANTS_MAX = 16
 
@@ -65,7 +65,10 @@ export class LeaseGrants {
     this.#stalledMs = nowMs
   }
 
-  /** Grants a lease and returns its duration on the holder's clock, or null if none can be granted now. */
+  /**
+   * Grants a lease to the node `holder`. Returns its duration in ms on that node's clock, or null if none can be
+   * granted now.
+   */
   grant(holder: string, index: number, nowMs: number): number | null {
     assert(this.#confirmedMs <= nowMs, 'A heartbeat is acknowledged after it was sent')
     if (!this.#ready) return null
@@ -96,7 +99,7 @@ export class LeaseGrants {
     return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
   }
 
-  /** Returns the latest expiry of the holder's leases, or null if it has none. */
+  /** Returns the latest expiry among the leases granted to the node `holder`, or null if it has none. */
   endMs(holder: string, nowMs: number): number | null {
     const ends = this.#unexpired(holder, nowMs).map(({ endMs }) => endMs)
     return ends.length === 0 ? null : Math.max(...ends)
@@ -144,8 +147,8 @@ export class LeaseGrants {
 }
 
 /**
- * Bounds a holder's list of leases by merging the two oldest into one that has the lower log index and the later
- * expiry.
+ * Limits the length of one node's list of granted leases. The two oldest are combined into one, with the lower required
+ * log index and the later expiry.
  */
 function bounded(grants: Grant[]): Grant[] {
   if (grants.length <= GRANTS_MAX) return grants

@@ -12,7 +12,10 @@ export type NodeState =
    * incarnation number.
    */
   | 'fenced'
-  /** The node has a new incarnation and is registering its sessions and routes again. */
+  /**
+   * The node has taken a new incarnation number, and is registering its sessions and subscription routes with the
+   * cluster again.
+   */
   | 'registering'
 
 export interface NodeEffects {
@@ -26,7 +29,9 @@ interface RangeLease {
   version: number
   /** When the lease expires. */
   untilMs: number
-  /** True if open client connections may depend on this lease. They must be closed when it expires. */
+  /**
+   * True if open client connections may depend on this lease. Those connections must be closed when the lease expires.
+   */
   open: boolean
 }
 
@@ -60,17 +65,16 @@ export class NodeHolder {
   }
 
   /**
-   * Whether this node may acknowledge client requests. False from the moment it learns that it is fenced until it has
-   * registered its sessions and routes again.
+   * Whether this node may acknowledge client requests. False from when it learns that it has lost the right to hold
+   * sessions (is fenced) until it has registered its sessions and subscription routes again.
    */
   get mayAcknowledge(): boolean {
     return this.#state === 'serving'
   }
 
   /**
-   * Starts requesting leases from a range in which this node has sessions or is about to attach one.
-   * @param from the range that stored these sessions before a split or merge. The lease from that range still covers
-   * them.
+   * Starts requesting leases from a range that stores sessions which this node serves or is about to serve.
+   * @param from the range that stored these sessions before a split or merge. Its lease still covers them.
    */
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
@@ -133,8 +137,8 @@ export class NodeHolder {
   }
 
   /**
-   * Handles a lease response and returns the ranges whose connections must close. Check {@link state} afterwards for a
-   * fence.
+   * Handles a range leader's response to a lease request, and returns the ranges whose connections must close. Check
+   * {@link state} afterwards, because the response may say that this node has lost the right to hold sessions.
    */
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
@@ -163,8 +167,8 @@ export class NodeHolder {
   }
 
   /**
-   * Switches this node to a new incarnation number after it was fenced. All client connections of the old incarnation
-   * must be closed first.
+   * Switches this node to a new incarnation number after the old one lost the right to hold sessions (was fenced). All
+   * client connections of the old incarnation must be closed first.
    */
   reincarnate(incarnation: number): void {
     assert(this.#state === 'fenced', 'Only a fenced node changes its incarnation without a restart')
@@ -174,7 +178,10 @@ export class NodeHolder {
     for (const held of this.#ranges.values()) held.requests = this.#newRequests()
   }
 
-  /** Records that all routes and sessions of this node are registered under the new incarnation. */
+  /**
+   * Records that this node has registered all its sessions and subscription routes again under its new incarnation
+   * number, and may serve clients.
+   */
   registered(incarnation: number): void {
     if (incarnation === this.#incarnation && this.#state === 'registering') this.#state = 'serving'
   }
@@ -189,9 +196,9 @@ export class NodeHolder {
   }
 
   /**
-   * Returns the time until which this node may read from and write to the connections of the range's sessions. From
-   * then until the lease expires, the connections stay open but suspended, because the range's leader may fence this
-   * node early (see `takeover.ts`).
+   * Returns the time until which this node may read from and write to the connections whose sessions the range stores.
+   * From then until the lease expires, the connections stay open but suspended, because the range's leader may revoke
+   * the lease early (see `takeover.ts`).
    */
   activeUntilMs(range: string): number {
     const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY

@@ -155,7 +155,7 @@ class Entry {
     const known = this.#get(originKey(service))
     const origin = known?.type === 'origin' ? known.origin : null
     if (origin?.created)
-      return this.#refuse('created', `"${origin.store}" has already created the ranges of "${service}"`)
+      return this.#refuse('created', `node "${origin.store}" has already created the ranges of service "${service}"`)
     if (origin?.store === store) return null
     if ((origin?.store ?? null) !== expected) {
       return this.#refuse(
@@ -199,7 +199,10 @@ class Entry {
     }
     const grows = totals.bytes > this.#totals.bytes || totals.settings > this.#totals.settings
     if (grows && (totals.settings > META_LIMITS.settingsMax || totals.bytes > META_LIMITS.settingsBytesMax)) {
-      return this.#refuse('full', `${totals.settings} settings with ${totals.bytes} bytes in total exceed the limit`)
+      return this.#refuse(
+        'full',
+        `the cluster would store ${totals.settings} settings of ${totals.bytes} bytes in total, but the limit is ${META_LIMITS.settingsMax} settings and ${META_LIMITS.settingsBytesMax} bytes`,
+      )
     }
     Object.assign(this.#totals, { settings: totals.settings, bytes: totals.bytes })
     for (const { section, name, value } of changes) this.#putSetting(section, name, value)
@@ -219,7 +222,10 @@ class Entry {
       return this.#refuse('superseded', `node "${host}" has restarted as incarnation ${known.incarnation}`)
     }
     if (known?.fenced && incarnation === known.incarnation) {
-      return this.#refuse('fenced', `incarnation ${incarnation} of node "${host}" is fenced`)
+      return this.#refuse(
+        'fenced',
+        `incarnation ${incarnation} of node "${host}" is fenced: the node must register with a higher incarnation`,
+      )
     }
     const own = [...new Set(features)].sort()
     const lacking = this.#gates().filter((gate) => !own.includes(gate))

@@ -1,17 +1,17 @@
 import type { MetaChange, MetaQuery, MetaQueryResult } from './contract.ts'
 import { difference, MetaState } from './state.ts'
 
-/** The requested size of a snapshot page. */
+/** The size in bytes that is requested for each page of the cluster metadata. */
 const PAGE_BYTES = 256 * 1024
 
 /**
- * Keeps the cluster metadata current on a node without a meta replica. It fetches snapshot pages until it has a
- * complete set of one revision, and then polls for a newer one. The driver periodically sends the query from
+ * Keeps the copy of the cluster metadata current on a node that has no Raft replica of it. It fetches pages until it
+ * has all pages of one revision, and then polls for a newer revision. The driver periodically sends the query from
  * {@link next} and passes back the response.
  */
 export class MetaWatch {
   #state = new MetaState()
-  /** The pages received so far of the snapshot being fetched. */
+  /** The pages received so far of the cluster metadata snapshot that is being fetched. */
   #pages: MetaChange[] = []
   #revision: number | null = null
   #from: Uint8Array | null = null
@@ -38,8 +38,8 @@ export class MetaWatch {
    */
   handleResponse(answer: MetaQueryResult): MetaChange[] {
     if (answer.type !== 'page') return []
-    // Discard the pages if the revision went back or changed between them. The responding replica may lag behind the
-    // one that was queried before.
+    // Discard the fetched pages of cluster metadata if its revision went back or changed between pages. The responding
+    // replica may lag behind the one that was queried before.
     if (answer.revision < this.#state.revision || (this.#from !== null && answer.revision !== this.#revision)) {
       this.#begin()
       return []

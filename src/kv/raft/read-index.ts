@@ -15,7 +15,7 @@ export class ReadIndex {
   readonly #rounds = new Fifo<{ round: number; index: number; contexts: readonly number[] }>()
   #count = 0
 
-  /** The number of pending reads. */
+  /** The number of pending linearizable reads. */
   get count(): number {
     return this.#count
   }

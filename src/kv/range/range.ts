@@ -33,7 +33,7 @@ export interface RangeOptions<Command, Response, Query, QueryResult, Effect> {
    */
   codec: ResponseCodec | null
   limits?: Partial<StreamLimits>
-  /** The stored merge state. Default: no merge in progress. */
+  /** The stored progress of a merge of this range with its neighbour. Default: no merge in progress. */
   merge?: MergeState
 }
 
@@ -47,8 +47,8 @@ export interface FrozenRange {
 }
 
 /**
- * A log entry of the range merge protocol, without the header fields that every entry has (logic version, time and
- * boundary version).
+ * A Raft log entry for one step of merging two ranges, without the header fields that all entries share (state machine
+ * version, time and key boundary version).
  */
 export type MergeProposal = WithoutHead<MergeEntry>
 type WithoutHead<Each> = Each extends unknown ? Omit<Each, 'logic' | 'nowMs' | 'epochVersion'> : never
@@ -91,8 +91,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
   /**
-   * The range descriptors (key boundaries and replicas) against which requests are checked. After a split they change
-   * only once the split is written to the storage engine, because the new range cannot serve requests before then.
+   * The range descriptors (key boundaries and replicas) against which requests are checked. After a range split they
+   * are updated only once the split is written to the storage engine, because the new range cannot serve requests
+   * before then.
    */
   #published: Published
   /**
@@ -106,8 +107,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #reader: Reader
   #headCache: HeadCachedReader
   /**
-   * Two readers for queries, limited to the key boundaries in `#published`. One also sees writes that are applied but
-   * not yet in the storage engine, and the other does not.
+   * Two readers for queries, limited to the key boundaries that clients currently see. One includes writes that are
+   * applied but not yet in the storage engine, and the other does not.
    */
   #publishedReaders: { withPending: Reader; storedOnly: Reader }
   #persistedIndex: number
@@ -139,20 +140,20 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Whether the next log entry may be applied before it is committed, as a single voter does. Applying early restricts
-   * queries to data already in the storage engine, so it is not allowed while committed writes are still only in
-   * memory.
+   * Whether the next log entry may be applied before it is committed, which only a range with a single voter does.
+   * While it does so, queries read only the storage engine. It is therefore not allowed while some committed writes
+   * exist only in memory.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
   }
 
-  /** The descriptor as of the last entry written to the engine. */
+  /** The range's descriptor (key boundaries and replica set) as of the last log entry written to the storage engine. */
   get descriptor(): RangeDescriptor {
     return this.#published.descriptor
   }
 
-  /** The descriptor as of the last applied entry, with the current replica set. */
+  /** The range's descriptor (key boundaries and replica set) as of the last applied log entry. */
   get latest(): RangeDescriptor {
     return this.#descriptor
   }
@@ -166,7 +167,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     return this.#halted
   }
 
-  /** The merge state as of the last applied entry. */
+  /** The progress of this range's merge with a neighbour, as of the last applied log entry. */
   get merge(): MergeState {
     return this.#merge
   }
@@ -176,19 +177,22 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     this.#halted ??= reason
   }
 
-  /** A reader of the range's committed state. The same reader object stays valid when the range's boundary changes. */
+  /**
+   * A reader of the range's committed data. The same reader object stays valid when a split or merge changes the
+   * range's key boundaries.
+   */
   get reader(): Reader {
     return this.#visible
   }
 
-  /** Like {@link reader}, but limited to the boundary of `descriptor`. */
+  /** Returns a reader of the range's committed data, limited to the key boundaries of `descriptor`. */
   readerAs(descriptor: RangeDescriptor): Reader {
     if (descriptor.epoch.version === this.#published.descriptor.epoch.version) return this.#visible
     const { withPending, storedOnly } = this.#readersWithin(descriptor)
     return this.#aheadIndex > this.#persistedIndex ? storedOnly : withPending
   }
 
-  /** Whether the writes of all applied entries are in the engine. */
+  /** Whether the writes of all applied Raft entries have reached the storage engine. */
   get settled(): boolean {
     return this.#persistedIndex >= this.#applied.index
   }
@@ -235,8 +239,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Whether applying this `merge-commit` entry will complete the merge. If so, {@link apply} must be given the frozen
-   * right-hand range.
+   * Whether applying this `merge-commit` log entry will complete the merge of two adjacent ranges. If so, {@link apply}
+   * must be given the right-hand range, which is frozen for the merge.
    */
   takes(entry: MergeCommitEntry): boolean {
     if (this.#halted !== null || entry.logic > this.#coprocessor.version || this.#merge.frozen !== null) return false
@@ -259,8 +263,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // A range that is frozen for a merge rejects the entry and keeps its old timestamp. All replicas thus have
-      // identical state at the merge, even if some have applied more entries since the freeze.
+      // A range that is frozen for a merge with its neighbour rejects the log entry and does not advance its own
+      // timestamp. All its replicas thus have identical state at the merge, even if some have applied more entries
+      // since the freeze.
       return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }
     const nowMs = Math.max(entry.nowMs, this.#applied.nowMs)
@@ -287,8 +292,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     this.#descriptor = { ...this.#descriptor, epoch: { ...epoch, confVersion: epoch.confVersion + 1 }, replicas }
     this.#publishOncePersisted()
     const { taking } = this.#merge
-    // Cancel a pending merge when the replica set changes, because both ranges must be on the same stores. This is a
-    // safeguard: leaders already reject replica changes during a merge.
+    // Cancel a pending merge of two ranges when the replica set changes, because both must have their replicas on the
+    // same nodes. This is a safeguard: leaders already reject replica changes during a merge.
     if (taking !== null) this.#setMerge({ ...this.#merge, taking: { ...taking, cancelled: true } }, outcome)
     const { service, id } = this.#descriptor
     const value = encodeDescriptor(this.#descriptor)
@@ -296,7 +301,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     return this.#advance(outcome, this.#applied.nowMs)
   }
 
-  /** Records that the writes of all entries up to `index` are in the engine. */
+  /** Records that the writes of all log entries up to `index` have reached the storage engine. */
   persisted(index: number): void {
     this.#overlay.persisted(index)
     this.#persistedIndex = Math.max(this.#persistedIndex, index)
@@ -401,7 +406,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     return this.#advance(outcome, nowMs)
   }
 
-  /** Applies an entry of the merge protocol. */
+  /** Applies a Raft log entry that is one step of merging two adjacent ranges. */
   #applyMergeEntry(entry: MergeEntry, nowMs: number, right: FrozenRange | null): ApplyResult<Response, Effect> {
     const before = this.#descriptor
     const next = applyMerge(before, this.#merge, entry, this.#applied.index + 1)

@@ -28,7 +28,8 @@ export interface SnapshotChunk extends InStream {
   number: number
   bytes: Uint8Array
   /**
-   * A running checksum over the offer and all chunks up to this one, so it also detects missing or reordered chunks.
+   * A running checksum over the snapshot transfer's first message and all chunks up to this one, so it also detects
+   * missing or reordered chunks.
    */
   checksum: number
 }
@@ -45,7 +46,7 @@ export interface SnapshotEnd extends InStream {
   last: readonly { key: Uint8Array; value: Uint8Array }[]
 }
 
-/** Flow control: the sender may send chunks up to the number `upTo`. */
+/** Flow control for a snapshot transfer: the sender may send chunks up to the sequence number `upTo`. */
 export interface SnapshotCredit extends InStream {
   type: 'credit'
   upTo: number
@@ -83,7 +84,7 @@ export interface FamilyWrite {
 }
 
 export interface SnapshotLimits {
-  /** Chunk size. A value may span several chunks. */
+  /** Size of a snapshot chunk in bytes. A value may span several chunks. */
   chunkBytes: number
   /**
    * Maximum number of snapshot chunks that the receiver has allowed but not yet written to disk. This bounds its memory
@@ -91,11 +92,11 @@ export interface SnapshotLimits {
    */
   windowChunks: number
   keyBytesMax: number
-  /** Maximum value size. A value longer than a chunk is reassembled in memory. */
+  /** Maximum size in bytes of one value in a snapshot. A value longer than a chunk is reassembled in memory. */
   valueBytesMax: number
   /** Maximum total bytes of the range's metadata records, which the last message of a snapshot carries. */
   lastBytesMax: number
-  /** The stream is aborted after this long without a message from the other side. */
+  /** A snapshot transfer is aborted after this long without a message from the other side. */
   silenceMsMax: number
   /**
    * Timeout for the receiver's first response to a snapshot offer. It is shorter than the timeout for later messages,

@@ -15,7 +15,10 @@ import type { FamilyWrite } from './contract.ts'
  */
 const FORMAT = 1
 const MARKER_KIND = 'i'
-/** The record kinds that make a range valid: descriptor, applied state and Raft configuration. */
+/**
+ * The metadata records whose presence marks a replica's data as complete: the range descriptor, the applied state and
+ * the Raft configuration.
+ */
 const LAST_KINDS = 'dac'
 const BOUNDARIES_MAX = 4
 export const FIRST_KEY = new Uint8Array(0)
@@ -70,14 +73,14 @@ export function encodeMarker({ replica, snapshot, boundaries }: Marker): Uint8Ar
 }
 
 export function decodeMarker(value: Uint8Array): Marker {
-  const cursor = createFrameReader(value, 'a snapshot install marker')
+  const cursor = createFrameReader(value, 'the record of an unfinished snapshot install')
   const format = cursor.u8()
   if (format !== FORMAT) throw cursor.malformed(`unsupported format ${format}`)
   const replica = cursor.positive()
   const snapshot = { index: cursor.positive(), term: cursor.varint() }
   const count = cursor.varint()
   if (count > BOUNDARIES_MAX)
-    throw cursor.malformed(`it has ${count} boundaries, more than the maximum of ${BOUNDARIES_MAX}`)
+    throw cursor.malformed(`it lists ${count} key spans, more than the maximum of ${BOUNDARIES_MAX}`)
   const bound = () => (cursor.flag() ? cursor.bytes() : undefined)
   const boundaries = Array.from({ length: count }, (): Bounds => ({ start: bound(), end: bound() }))
   cursor.end()

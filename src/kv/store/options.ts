@@ -51,7 +51,7 @@ export interface StoreOptions {
 
 /** Options for opening a service's ranges. */
 export interface OpenOptions extends Partial<InitialRanges> {
-  /** Called for each local replica when it opens, to attach a watcher. Default: none. */
+  /** Called for each local replica when it opens, to attach an observer of its Raft events. Default: none. */
   watch?: WatchReplicas | undefined
 }
 

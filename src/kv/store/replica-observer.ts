@@ -7,7 +7,10 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaWatcher } from './replica/watcher.ts'
 import type { RunQueue } from './run-queue.ts'
 
-/** The restricted interface to a replica that is given to its watcher, such as the lease code in `kv/lease`. */
+/**
+ * The restricted interface to a Raft replica that is given to code that observes it, such as lease management in
+ * `kv/lease`.
+ */
 export interface WatchedReplica {
   readonly id: string
   readonly group: RaftGroup
@@ -33,7 +36,7 @@ export interface WatchedReplica {
   propose(command: unknown, done: (error: Error | null) => void): void
 }
 
-/** Creates the watcher for each replica of a service when that replica opens. */
+/** Creates an observer of Raft events for each replica of a service, when that replica opens. */
 export type WatchReplicas = (replica: WatchedReplica) => ReplicaWatcher
 
 interface ServedReplica extends ReplicaHandle {
@@ -41,7 +44,9 @@ interface ServedReplica extends ReplicaHandle {
   enqueue(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): BrokerError | null
 }
 
-/** Wraps a replica in the restricted interface that is given to its watcher, such as the lease code. */
+/**
+ * Wraps a Raft replica in the restricted interface that is given to code that observes it, such as lease management.
+ */
 export function watched(replica: ServedReplica, runQueue: RunQueue): WatchedReplica {
   const { id, group, range } = replica
   const confirm: WatchedReplica['confirm'] = (done) => {

@@ -9,7 +9,10 @@ export interface WriteBatch {
   raft: Write[]
   meta: Write[]
   data: Write[]
-  /** Maps index intervals of this batch's `data` writes to the column family that they are written to. */
+  /**
+   * Says which column family each run of this batch's `data` writes goes to. `from` and `until` are indexes into
+   * `data`.
+   */
   families: { family: Family; from: number; until: number }[]
   /** Writes that create or destroy whole replicas. They are placed after all other writes of the batch. */
   last: FamilyWrite[]
@@ -56,8 +59,8 @@ export function hasWrites({ raft, meta, data, last, onPersisted }: WriteBatch): 
 }
 
 /**
- * Whether the batch can be deferred: it holds only the writes of committed entries, which are already visible from
- * memory.
+ * Whether writing the batch to the storage engine can be deferred. It can if it holds only the writes of committed Raft
+ * entries, which readers already see in memory.
  */
 export function mayWait({ sync, urgent, last, data }: WriteBatch): boolean {
   return !sync && !urgent && last.length === 0 && data.length < LAZY_WRITES_MAX

@@ -2,7 +2,10 @@ import { hashClaim } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
 export interface ClientDirectoryOptions {
-  /** Maximum client id claims that this node stores. Beyond it, connections are accepted without being recorded. */
+  /**
+   * Maximum connected client ids that this node records to detect duplicates. Beyond it, connections are accepted
+   * without being recorded.
+   */
   claimsMax: number
   /** Maximum time that a CONNECT waits for the connections it takes over to close. */
   closeMs: number
@@ -11,7 +14,10 @@ export interface ClientDirectoryOptions {
    * close.
    */
   closeRetryMs: number
-  /** Number of client id claims that are scanned per tick to remove those of departed nodes. */
+  /**
+   * Number of entries in the registry of connected client ids that are scanned per tick, to remove those of departed
+   * nodes.
+   */
   sweepSlice: number
 }
 
@@ -22,13 +28,13 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * Number of the claiming node's client id claims that were not stored because the limit `claimsMax` was reached.
-   * While it is above 0, the checksum that the node sends of its claims cannot match, and is ignored.
+   * Number of one node's connected client ids that were not recorded because the limit `claimsMax` was reached. While
+   * it is above 0, that node's checksum of its client ids cannot match, and is ignored.
    */
   unstored: number
   /**
-   * True if the claiming node has restarted, left, or asked to discard its claims. All of its client id claims are then
-   * void.
+   * True if the node that registered these client ids has restarted, left, or asked to discard them. All of its
+   * registrations are then void.
    */
   dead: boolean
 }
@@ -37,24 +43,24 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this claim on a client id was already granted, by this node or by the node that was responsible for the id
-   * before. Its connection is then older than any CONNECT that arrives now.
+   * True if this connection was already granted the client id, by this node or by the node that arbitrated the id
+   * before. The connection is then older than any CONNECT that arrives now.
    */
   settled: boolean
-  /** True while the claim's CONNECT waits for other connections with the same client id to close. */
+  /** True while this connection's CONNECT waits for other connections with the same client id to close. */
   waits: boolean
   sinceMs: number
   notifiedMs: number
-  /** The next claim for the same client id, in a linked list. */
+  /** The next connection that claims the same client id, in a linked list. */
   next: Claim | null
 }
 
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * The directory side of the client registry: records which connections claim the client ids that this node owns. Of
- * several claims for one id the latest wins, ordered by CONNECT timestamp and then by node id. The nodes of the others
- * are sent `close` until they withdraw their claims.
+ * The directory side of the client registry. Each client id is assigned to one node, which records the connections that
+ * claim that id. Of several claims the latest wins, ordered by CONNECT timestamp and then by node id. The nodes of the
+ * losing connections are sent `close` until they withdraw their claims.
  */
 export class ClientDirectory {
   claims = 0
@@ -73,8 +79,8 @@ export class ClientDirectory {
   }
 
   /**
-   * Handles a message from a node that claims client ids here. Returns false if it is from an earlier incarnation of
-   * the sender.
+   * Handles a message in which another node registers or withdraws the client ids of its connections. Returns false if
+   * the message is from an earlier incarnation of the sender.
    */
   received(node: string, incarnation: number, message: ClientMessage, nowMs: number): boolean {
     let claimant = this.#claimants.get(node)
@@ -101,8 +107,8 @@ export class ClientDirectory {
   }
 
   /**
-   * Discards the client id claims of a node that has left. If the node is in fact alive, its next periodic checksum
-   * will not match, and it sends them again.
+   * Forgets the client ids that a departed node had registered as connected. If that node is in fact alive, its next
+   * periodic checksum of those ids will not match, and it registers them again.
    */
   gone(node: string, nowMs: number): void {
     const claimant = this.#claimants.get(node)
@@ -152,8 +158,8 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // The competing claim was granted before this CONNECT arrived, so this CONNECT is the later one, whatever the
-      // timestamps show.
+      // The competing connection was granted the client id before this CONNECT arrived, so this CONNECT is the later
+      // one, whatever the timestamps show.
       claim.notifiedMs = nowMs
       this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return
@@ -246,7 +252,7 @@ export class ClientDirectory {
     if (!this.#byKey.has(key)) this.#contested.delete(key)
   }
 
-  /** Removes the client id claims of departed nodes, a bounded number per tick. */
+  /** Removes the recorded client ids of departed nodes, a bounded number per tick. */
   #clean(): void {
     if (this.#sweep === null) {
       if (!this.#hasVoidClaims) return

@@ -60,7 +60,7 @@ export function decodeUnsuback(reader: ByteReader, version: ProtocolVersion): Un
 }
 
 function requireFilter(reader: ByteReader): void {
-  if (reader.left === 0) reader.fail(REASON.PROTOCOL_ERROR, 'there is no topic filter')
+  if (reader.left === 0) reader.fail(REASON.PROTOCOL_ERROR, 'the packet must contain at least one topic filter')
 }
 
 function readFilter(reader: ByteReader, count: number): string {
@@ -79,7 +79,7 @@ function readSubscription(reader: ByteReader, filter: string, version: ProtocolV
   const retainHandling = version === 5 ? (options & RETAIN_HANDLING) >> 4 : 0
   // The reserved bits of the subscription options must be 0 [MQTT-3.8.3-5]. MQTT 3.1 ignores them.
   if (version > 3 && (options & (version === 5 ? RESERVED : RESERVED_3)) !== 0) {
-    reader.malformed('reserved subscription options are set')
+    reader.malformed('reserved bits of the subscription options are set')
   }
   if (qos === 3)
     reader.fail(
@@ -87,7 +87,7 @@ function readSubscription(reader: ByteReader, filter: string, version: ProtocolV
       'requested QoS is 3, but must be 0, 1 or 2',
     )
   if (retainHandling === 3) reader.fail(REASON.PROTOCOL_ERROR, 'Retain Handling is 3, but must be 0, 1 or 2')
-  if (noLocal && isShared(filter)) reader.fail(REASON.PROTOCOL_ERROR, 'no local on a shared subscription') // [MQTT-3.8.3-4]
+  if (noLocal && isShared(filter)) reader.fail(REASON.PROTOCOL_ERROR, 'a shared subscription sets No Local') // [MQTT-3.8.3-4]
   const retainAsPublished = version === 5 && (options & RETAIN_AS_PUBLISHED) !== 0
   return { filter, qos: qos as QoS, noLocal, retainAsPublished, retainHandling }
 }

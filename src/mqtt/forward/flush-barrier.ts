@@ -34,7 +34,10 @@ export class FlushBarrier {
   #awaited: (() => void)[] = []
   #inFlight = false
 
-  /** @param incarnation this node's incarnation, which is written into the header of each confirmation request */
+  /**
+   * @param incarnation this node's incarnation, which is sent with each request for another node to confirm that
+   * forwarded messages have arrived
+   */
   constructor(incarnation: number, ports: FlushBarrierPorts) {
     this.#ports = ports
     this.#emptyBatch = Uint8Array.from(new BatchWriter(incarnation, HEADER_BYTES).take())

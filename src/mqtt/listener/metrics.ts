@@ -16,7 +16,7 @@ export class ListenerMetrics implements MetricSource {
       sink.gauge('flockmq_listener_sockets', 'Open sockets, including those in a handshake', counters.open, labels)
       sink.gauge(
         'flockmq_listener_handshakes',
-        'Handshakes in progress or waiting to start',
+        'Client connection handshakes in progress or waiting to start',
         counters.handshaking,
         labels,
       )
@@ -39,7 +39,7 @@ export class ListenerMetrics implements MetricSource {
         )
       }
       if (counters.certificateExpiresAtMs > 0) {
-        const expires = 'Expiry of the certificate in use, as a Unix timestamp'
+        const expires = "Expiry of the listener's TLS certificate, as a Unix timestamp"
         const seconds = counters.certificateExpiresAtMs / 1_000
         sink.gauge('flockmq_listener_certificate_expires_timestamp_seconds', expires, seconds, labels)
       }

@@ -9,7 +9,10 @@ import { isIPv4, isIPv6 } from 'node:net'
 export type ProxyHeader =
   | { state: 'incomplete' }
   | { state: 'malformed'; reason: string }
-  /** `bytes` is the header length. `source` is null if the connection's own address applies. */
+  /**
+   * The result of parsing a PROXY protocol header. `bytes` is the header length. `source` is the client's address, or
+   * null if the socket's own remote address applies.
+   */
   | { state: 'complete'; bytes: number; source: ProxySource | null; tlvs: readonly ProxyTlv[] }
 
 export interface ProxySource {
@@ -20,7 +23,10 @@ export interface ProxySource {
   port: number
 }
 
-/** A version 2 extension field, such as 0x02 (server name). The value is a view into the input. */
+/**
+ * An extension field (TLV) of a PROXY version 2 header, such as type 0x02 (server name). The value is a view into the
+ * input.
+ */
 export interface ProxyTlv {
   type: number
   value: Buffer
@@ -42,7 +48,7 @@ const TLV_CRC32C = 0x03
 
 const INCOMPLETE: ProxyHeader = { state: 'incomplete' }
 
-/** Reads the header at the start of `input`, which is what has arrived so far. */
+/** Parses the PROXY protocol header at the start of `input`, which holds the bytes received so far. */
 export function parseProxyHeader(input: Buffer): ProxyHeader {
   if (input.length === 0) return INCOMPLETE
   if (input[0] === V2_SIGNATURE[0]) return startsWith(input, V2_SIGNATURE, parseV2)
@@ -107,7 +113,8 @@ function parseV2(input: Buffer): ProxyHeader {
   const addressBytes = V2_ADDRESS_BYTES[family]!
   // The LOCAL command marks the proxy's own connection, such as a health check. Its address block is ignored (section
   // 2.2).
-  if (!local && V2_HEADER_BYTES + addressBytes > end) return malformed('too short for its address')
+  if (!local && V2_HEADER_BYTES + addressBytes > end)
+    return malformed('the header is too short for the addresses of its address family')
   if (input.length < end) return INCOMPLETE
   if (local) return { state: 'complete', bytes: end, source: null, tlvs: [] }
   const tlvs = readTlvs(input, V2_HEADER_BYTES + addressBytes, end)
@@ -169,7 +176,7 @@ function readTlvs(input: Buffer, start: number, end: number): ProxyTlv[] | strin
     if (next > end) return 'a TLV is cut short'
     const type = input[at]!
     if (type === TLV_CRC32C) {
-      if (next - valueAt !== 4) return 'a checksum of the wrong length'
+      if (next - valueAt !== 4) return 'the CRC-32C checksum field is not 4 bytes long'
       if (input.readUInt32BE(valueAt) !== checksum(input, end, valueAt)) return 'wrong checksum'
     }
     tlvs.push({ type, value: input.subarray(valueAt, next) })

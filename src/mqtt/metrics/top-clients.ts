@@ -33,7 +33,7 @@ export interface Busy {
 export interface BusyQuery {
   /** The tenant whose clients are measured, or null for all tenants. */
   tenant: TenantId | null
-  /** Maximum length of each result list. */
+  /** Maximum length of each result list, such as the busiest or the slowest clients. */
   limit: number
   ms: number
 }

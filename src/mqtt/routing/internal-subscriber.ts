@@ -39,8 +39,8 @@ export class InternalSubscriber implements Subscriber {
   dropped(): void {}
 
   /**
-   * Always returns 0. Capacity matters only for choosing a shared group's member, and an internal subscriber never
-   * joins a group.
+   * Returns how many more messages this subscriber can take: always 0. The value is used only to choose a member of a
+   * shared subscription, and a subscriber inside the broker never joins one.
    */
   credit(): number {
     return 0

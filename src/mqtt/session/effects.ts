@@ -40,8 +40,8 @@ export interface Refusal {
   reason: string
   serverReference?: string
   /**
-   * True if the cause is temporary although the reason code is normally permanent. MQTT 3.x clients then get no
-   * CONNACK.
+   * True if the cause of the refusal is temporary although its reason code normally means a permanent one. MQTT 3.x
+   * clients then get no CONNACK.
    */
   temporary?: boolean
 }
@@ -80,10 +80,13 @@ export type Effect =
 export type Initiator = 'client' | 'network' | 'broker'
 
 export interface Attachment {
-  /** The handle of the client's stored session, or null if the session is not stored in the inbox service. */
+  /**
+   * The handle of the client's session in the replicated session store, or null if the session exists only in memory.
+   */
   owner: SessionHandle | null
   /**
-   * True if the subscriptions and the queue are stored in the inbox service. Otherwise they end with the connection.
+   * True if the subscriptions and the queue are kept in the replicated session store. Otherwise they end with the
+   * connection.
    */
   persistent: boolean
   sessionPresent: boolean
@@ -100,7 +103,7 @@ export interface FilterRequest {
   filter: string
   options: SubscriptionOptions
   retainHandling: number
-  /** The SUBACK reason code if the filter is already refused, and 0 otherwise. */
+  /** The SUBACK reason code if this topic filter of a SUBSCRIBE has already been refused, and 0 otherwise. */
   refusal: number
 }
 

@@ -9,8 +9,9 @@ import { isTemporaryReason } from '../session/refusals.ts'
 import type { Subscribed } from './subscriptions.ts'
 
 /**
- * Returns the denied shared subscriptions of a persistent session. Only these are removed, so that other members get
- * their messages. Denied messages in the session's own queue are filtered on delivery by {@link withoutDenied}.
+ * Returns the shared subscriptions of a persistent session that the ACL denies. They must be removed, so that other
+ * members get the messages. Denied ordinary subscriptions stay, and their messages are dropped on delivery by {@link
+ * withoutDenied}.
  */
 export function deniedShares<Known extends Subscribed>(
   permissions: Permissions,
@@ -40,8 +41,8 @@ function isUndecided(decision: SubscribeDecision | Promise<SubscribeDecision>): 
 }
 
 /**
- * Drops the queue entries that the client is no longer allowed to receive. A QoS 2 exchange that may have started is
- * completed, or the client would take the next message with that packet id for a duplicate.
+ * Drops the queued messages that the client is no longer allowed to receive. A QoS 2 exchange that may have started is
+ * still completed, because the client would otherwise treat the next message with that packet id as a duplicate.
  */
 export function withoutDenied(
   client: ClientInfo,
@@ -88,7 +89,7 @@ export async function belongsToOtherUser(
   if (decisions.some(isUndecided)) {
     throw new BrokerError(
       'UNAVAILABLE',
-      'Cannot check the subscriptions of the session: authorization is not available',
+      'Cannot check whether this user may resume the subscriptions of the stored session: authorization is not available',
     )
   }
   return decisions.some((decision) => decision !== true)

@@ -41,11 +41,12 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
-      // A subscription that existed before stays in the stored session, marked pending, so that the client's next
-      // connection adds it to the routing table again.
+      // If the subscription existed before this failed request, it stays in the stored session, marked as pending. The
+      // client's next connection then adds it to the routing table again.
       if (outcome === 'replaced') return failureReason(error)
-      // Adding the route failed, so undo the subscription in the stored session. If the client has reconnected
-      // meanwhile, the undo fails: the filter stays, and the new connection adds its route.
+      // Adding the subscription to the routing table failed, so remove it from the stored session again. If the client
+      // has reconnected meanwhile, that removal fails: the subscription stays, and the new connection adds it to the
+      // routing table.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)
@@ -53,8 +54,8 @@ export class StoredSubscriptions {
   }
 
   /**
-   * Checks the session's filter byte limit and reserves the tenant's subscription quota. The inbox enforces the filter
-   * count itself.
+   * Checks the limit on the total size of the session's topic filters, and reserves the tenant's subscription quota.
+   * The session store itself enforces the number of filters.
    */
   async #reserveQuota(head: StoredSession, filter: string): Promise<boolean> {
     const filters = (await this.#inbox.subscriptions(head)).map((known) => known.filter)
@@ -69,8 +70,8 @@ export class StoredSubscriptions {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // First mark the stored subscription as pending, which means that its route may be missing. A client that
-    // reconnects before the removal is complete then adds the route again.
+    // First mark the stored subscription as pending, which means that it may be missing from the routing table. If the
+    // client reconnects before the unsubscribe is complete, its connection then adds it to the table again.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

@@ -9,7 +9,10 @@ import type { Logger } from '../../base/logging.ts'
 
 const FILE = 'clock.json'
 
-/** Carries this node's cluster time across restarts, in a checkpoint file in the data directory. */
+/**
+ * Saves this node's cluster time (the clock that nodes share for expiry deadlines) in a checkpoint file in the data
+ * directory, so that it survives restarts.
+ */
 export class ClockFile {
   readonly clock: ClusterClock
   readonly #file: string
@@ -30,7 +33,7 @@ export class ClockFile {
     this.#tick()
   }
 
-  /** Writes a final checkpoint of the cluster time at shutdown. */
+  /** Writes a final checkpoint of the cluster-wide clock at shutdown. */
   async close(): Promise<void> {
     this.#unwatch()
     this.#cancelTimer()
@@ -43,7 +46,10 @@ export class ClockFile {
     this.#cancelTimer = this.clock.after(CHECKPOINT_MS, () => this.#tick())
   }
 
-  /** Saves a checkpoint of the cluster time. At most one file write is in flight, and at most one more is queued. */
+  /**
+   * Saves the current reading of the cluster-wide clock to the checkpoint file. At most one write is in flight, and at
+   * most one more is queued.
+   */
   #save(): void {
     if (this.#isQueued) return
     this.#isQueued = true
@@ -52,8 +58,8 @@ export class ClockFile {
 
   async #write(): Promise<void> {
     this.#isQueued = false
-    // Read the cluster time before the machine's time, so that a pause between the two readings cannot move the
-    // restored cluster time forward.
+    // Read the cluster-wide clock before the machine's clock. A pause between the two readings then cannot make the
+    // cluster-wide clock jump forward when it is restored from this checkpoint.
     const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
     try {
       await writeFile(`${this.#file}.new`, `${JSON.stringify(checkpoint)}\n`, { mode: 0o600, flush: true })
@@ -91,7 +97,7 @@ function parseCheckpoint(text: string): ClockCheckpoint {
     typeof bootId === 'string' &&
     Array.isArray(offsets) &&
     offsets.every((offset) => Number.isSafeInteger(offset?.untilMs) && Number.isSafeInteger(offset?.offsetMs))
-  if (!isValid) throw new Error('A field is missing or has the wrong type')
+  if (!isValid) throw new Error('A field of the clock checkpoint file is missing or has the wrong type')
   return checkpoint
 }
 

@@ -26,7 +26,7 @@ export interface SessionParts {
   /** The MQTT server, or null if this node has no mqtt role and so only queries the nodes that do. */
   mqtt: MqttServer | null
   services: Services
-  /** The ranges as their leaders last reported them. */
+  /** Returns the ranges (storage shards) as their leaders last reported them by gossip. */
   gossiped(): readonly ReportedRange[]
   /** The roles of this node, from the `node.roles` setting. */
   roles: readonly string[]

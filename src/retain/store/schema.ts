@@ -40,7 +40,7 @@ export const TOMBSTONE_MS = 30_000
 
 const NO_BYTES = Buffer.alloc(0)
 
-// Keys of the per-topic records (slots).
+// Keys of the per-topic records, each of which holds a retained message or a tombstone.
 
 /** The common prefix of a tenant's keys, which is also their inclusive lower bound. */
 export function tenantStart(tenant: TenantId): Buffer {
@@ -48,8 +48,8 @@ export function tenantStart(tenant: TenantId): Buffer {
 }
 
 /**
- * Returns the storage key of a topic's retained message. Given the levels of a filter before its first wildcard,
- * returns the key prefix of the topics below them.
+ * Returns the storage key of a topic's retained message. If it is given the levels before a topic filter's first
+ * wildcard, the result is the key prefix of all topics under those levels.
  */
 export function topicKey(tenant: TenantId, topic: string): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01${escaped(topic).replaceAll('/', '\x01')}\x01`)
@@ -71,7 +71,8 @@ export function tenantOf(key: Uint8Array): TenantId {
 /** Returns the length of the tenant prefix in a topic's storage key, including its terminator. */
 export function tenantLength(key: Uint8Array): number {
   const end = key.indexOf(LEVEL_END)
-  if (end <= 0 || end === key.length - 1 || key[key.length - 1] !== LEVEL_END) throw damaged('a key contains no topic')
+  if (end <= 0 || end === key.length - 1 || key[key.length - 1] !== LEVEL_END)
+    throw damaged('a storage key is corrupt: it contains no topic')
   return end + 1
 }
 
@@ -175,8 +176,8 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
 // Keys of the usage index, which holds a range's per-tenant counters and its expiry index.
 
 /**
- * Returns the key prefix of a range's usage index, or null if the range is too narrow to contain it. Such a range has
- * at most one topic.
+ * Returns the key prefix under which a range stores its per-tenant quota counters and expiry index, or null if the
+ * range is too narrow to contain these keys. Such a range has at most one topic.
  */
 export function usageIndexStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES
@@ -187,8 +188,8 @@ export function usageIndexStart(boundary: Bounds): Buffer | null {
 }
 
 /**
- * If `key` belongs to the usage index of any range, returns the first key after that index. Returns null for the key of
- * a topic.
+ * If `key` belongs to any range's per-tenant quota counters or expiry index, returns the first key after those records.
+ * Returns null for the key of a topic.
  */
 export function afterUsageIndex(key: Uint8Array): Buffer | null {
   const at = key.indexOf(INDEX)
@@ -199,14 +200,15 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a valid split key near `key`, or null if there is none. A split must not fall inside a usage index, because
- * the left range would lose part of it.
+ * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. A split must
+ * not fall among the keys of the range's quota counters and expiry index, because the left range would lose some of
+ * them.
  */
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return key
-  // A range must not be split inside its usage index. If `key` is in the expiry part of that index, it ends with a
-  // topic's storage key, so use that as the split key.
+  // A range must not be split inside its expiry index. If `key` is an entry of that index, it ends with a topic's
+  // storage key, so split at that topic instead.
   const slotKey = key[at + 1] === INDEX_TIME ? key.subarray(at + 10) : NO_BYTES
   return slotKey.length > 0 ? slotKey : null
 }
@@ -235,7 +237,7 @@ export function timeKey(indexStart: Uint8Array, deadlineMs: number, slotKey: Uin
 export function readTimeKey(indexStart: Uint8Array, key: Uint8Array): { deadlineMs: number; slotKey: Buffer } {
   const bytes = Buffer.from(key)
   const at = indexStart.length + 1
-  if (bytes.length <= at + 8) throw damaged('a time index entry contains no topic')
+  if (bytes.length <= at + 8) throw damaged('an entry of the expiry index is corrupt: it contains no topic')
   return { deadlineMs: Number(bytes.readBigUInt64BE(at)), slotKey: bytes.subarray(at + 8) }
 }
 

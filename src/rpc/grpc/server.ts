@@ -28,11 +28,11 @@ export interface GrpcServerOptions {
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger | undefined
   accept: AcceptWire
-  /** The gRPC services to serve in addition to links. */
+  /** The gRPC services to serve in addition to the node-to-node links. */
   methods: ReadonlyMap<ServiceDefinition, UntypedServiceImplementation>
   /** Maximum concurrent connections. Further ones are closed immediately. */
   connectionsMax: number
-  /** Maximum unauthenticated connections. Above it, an old one is closed. */
+  /** Maximum unauthenticated RPC connections. Above it, an old one is closed. */
   unauthenticatedMax: number
 }
 
@@ -50,7 +50,10 @@ const SETTINGS: Settings = {
   initialWindowSize: WINDOW_BYTES,
   maxFrameSize: 1024 * 1024,
 }
-/** A connection without streams is closed after this long. Links open their stream immediately. */
+/**
+ * An HTTP/2 connection without streams is closed after this long. Other nodes open their stream immediately after
+ * connecting.
+ */
 const IDLE_MS = 15_000
 /** After a link's stream ends, its connection is destroyed if the peer has not closed it within this time. */
 const LINGER_MS = 1_000

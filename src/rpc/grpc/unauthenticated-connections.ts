@@ -8,7 +8,7 @@ type Connection = Pick<Socket, 'destroy'>
  * finish the handshake.
  */
 export class UnauthenticatedConnections {
-  /** Connections by IP address, then by `address:port`, oldest first. */
+  /** The unauthenticated connections by IP address, then by `address:port`, oldest first. */
   readonly #byAddress = new Map<string, Map<string, Connection>>()
   readonly #max: number
   #count = 0

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../base/ids.ts'
 import type { LinkKind } from '../contract.ts'
 
-/** The write side of a link's connection. It preserves order, but does not guarantee delivery. */
+/** The write side of a connection between two nodes. It preserves order, but does not guarantee delivery. */
 export interface Wire {
   /** Sends a packet. The caller may overwrite the bytes once the connection is closed. */
   write(bytes: Buffer): void
@@ -40,7 +40,7 @@ export interface DialTarget {
   kind: LinkKind
 }
 
-/** Opens connections for links. Production uses gRPC, and the simulator has its own. */
+/** Opens the connections between nodes. Production uses gRPC, and the simulator has its own implementation. */
 export interface LinkTransport {
   dial(target: DialTarget, events: DialEvents): DialledWire
 }

@@ -54,7 +54,7 @@ export class InProcessCalls {
     const call = new LocalCall(this, node, endMs, channel.name, callback as ResponseCallback<unknown>)
     const handler = handlers.get(channel.number)?.request ?? null
     if (handler === null) {
-      call.fail(new BrokerError('NOT_FOUND', `Channel "${channel.name}" is not served by this node`))
+      call.fail(new BrokerError('NOT_FOUND', `RPC channel "${channel.name}" is not served by this node`))
       return call
     }
     runRequest(handler, request, call)
@@ -73,7 +73,7 @@ export class InProcessCalls {
     const stream = new LocalStream(this, node, channel, options, receiver as StreamReceiver<unknown>)
     const handler = handlers.get(channel.number)?.stream ?? null
     if (handler === null) {
-      stream.fail(new BrokerError('NOT_FOUND', `Channel "${channel.name}" is not served by this node`))
+      stream.fail(new BrokerError('NOT_FOUND', `RPC channel "${channel.name}" is not served by this node`))
     } else {
       this.#context.defer(() => {
         if (!stream.cancelled) runStream(handler, request, stream)
@@ -113,7 +113,7 @@ export class InProcessCalls {
 }
 
 function timeout(name: string): BrokerError {
-  return new BrokerError('TIMEOUT', `The local "${name}" request timed out`)
+  return new BrokerError('TIMEOUT', `The "${name}" request from this node to itself timed out`)
 }
 
 function cancelledBy(name: string): BrokerError {

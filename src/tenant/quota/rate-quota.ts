@@ -1,6 +1,6 @@
 import { Fifo } from '../../base/fifo.ts'
 
-/** A token bucket holds this many seconds' worth of this node's share of the rate limit. */
+/** A token bucket holds the tokens for this many seconds, at the rate that this node may use of the tenant's limit. */
 const BURST_SECONDS = 0.25
 /** Maximum number of requests that wait for a rate quota. Further ones are refused immediately. */
 const WAITERS_MAX = 10_000
@@ -18,10 +18,10 @@ interface Waiter {
 }
 
 /**
- * A token bucket for this node's share of one of a tenant's rate quotas.
+ * A token bucket for the part of a tenant's cluster-wide rate limit that this node may use.
  *
- * Hot path: {@link take} and {@link TenantQuotaUsage.charge} run for every socket read and every batch of messages. They do not
- * read the clock, because the ticks of {@link QuotaAllocator} refill the bucket.
+ * Hot path: {@link take} and {@link TenantQuotaUsage.charge} run for every socket read and every batch of messages.
+ * They do not read the clock, because the ticks of {@link QuotaAllocator} refill the bucket.
  */
 export class RateQuota {
   /**
@@ -29,7 +29,7 @@ export class RateQuota {
    * first saw it.
    */
   used = 0
-  /** The total amount of the resource that this rate quota has refused. */
+  /** The total amount of the resource (such as messages or bytes) that this rate quota has refused. */
   refused = 0
   /** The tokens in the bucket. Negative after an overdraft, and Infinity if there is no limit. */
   tokens = Number.POSITIVE_INFINITY
@@ -37,13 +37,13 @@ export class RateQuota {
   limit = Number.POSITIVE_INFINITY
   /** The part of the tenant's cluster-wide limit that this node may use, per second. */
   share = Number.POSITIVE_INFINITY
-  /** True while the throttle plugin denies this resource. */
+  /** True while the throttle plugin forbids the tenant to use the resource that this quota limits. */
   denied = false
   /** True if this rate quota refused or delayed a request since the last refill tick. */
   starved = false
   /** True if this rate quota has refused or delayed a request since the periodic check for exceeded quotas last ran. */
   exceeded = false
-  /** The amount of the resource that the tenant used on this node in the last second. */
+  /** The amount of the resource (such as messages or bytes) that the tenant used on this node in the last second. */
   perSecond = 0
   /**
    * The rate per second that the tenant's clients on this node are estimated to need. It is updated when the tenant's
@@ -53,13 +53,13 @@ export class RateQuota {
   readonly #allows: () => boolean
   readonly #waiters = new Fifo<Waiter>()
   /**
-   * Requests that did not get tokens by their deadline, oldest first. They keep waiting for a while, but get only
-   * tokens that newer requests do not need.
+   * Requests for rate limit tokens that got none by their deadline, oldest first. They keep waiting for a while, but
+   * get only tokens that newer requests do not need.
    */
   readonly #standby: Waiter[] = []
   /**
-   * The number of refill ticks since the nodes' shares were last recomputed, and in how many of them a request was
-   * refused or delayed.
+   * The number of token bucket refills since the tenant's rate limit was last redistributed among the nodes, and the
+   * number of those in which a request was refused or delayed.
    */
   #ticks = 0
   #starvedTicks = 0
@@ -87,9 +87,10 @@ export class RateQuota {
   }
 
   /**
-   * Like {@link take}, but waits for tokens in FIFO order until `untilMs`.
-   * @param standbyMs extra time during which the request gets only tokens that newer requests leave over. A client that
-   * has waited long may have left unnoticed, and in a plain FIFO queue such clients would get all the tokens.
+   * Takes tokens from the bucket, waiting for them in FIFO order until `untilMs` if it is empty.
+   * @param standbyMs extra waiting time, during which the request gets only the tokens that newer requests leave over.
+   * A client that has waited long may have disconnected unnoticed, and in a plain FIFO queue such clients would get all
+   * the tokens.
    */
   acquire(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())
@@ -105,8 +106,8 @@ export class RateQuota {
   }
 
   /**
-   * Sets this node's share of the tenant's rate limit. A rate that was unlimited until now starts with a full token
-   * bucket.
+   * Sets the part of the tenant's cluster-wide rate limit that this node may use. A rate that was unlimited until now
+   * starts with a full token bucket.
    */
   setShare(share: number): void {
     if (share === this.share) return
@@ -124,8 +125,8 @@ export class RateQuota {
   }
 
   /**
-   * Counts one token refill interval, and whether a request was refused or delayed in it. The counts are used to
-   * estimate this node's demand.
+   * Counts one refill interval of the token bucket, and records whether a request was refused or delayed in it. The
+   * counts are used to estimate how much of the tenant's rate limit this node needs.
    */
   tick(): void {
     this.#ticks++
@@ -145,8 +146,9 @@ export class RateQuota {
   }
 
   /**
-   * Estimates how much of the tenant's rate limit this node needs. If it was throttled all the time, it requests four times its
-   * usage, and at least an equal share of the limit. If it was throttled only at times, it requests slightly more than it used.
+   * Estimates how much of the tenant's rate limit this node needs. A node that was throttled all the time requests four
+   * times its usage, and at least the limit divided equally among the nodes. One that was throttled only at times
+   * requests slightly more than it used.
    */
   estimateDemand(elapsedMs: number, evenShare: number): void {
     const used = ((this.used - this.#usedAtReallocation) * 1000) / elapsedMs
@@ -186,7 +188,10 @@ export class RateQuota {
     else if (this.share === Number.POSITIVE_INFINITY) this.tokens = this.share
   }
 
-  /** The bucket's capacity: enough for a burst, but too small to distort the rate of the following second. */
+  /**
+   * The token bucket's capacity: large enough for a short spike, but too small to distort the rate of the following
+   * second.
+   */
   get #capacity(): number {
     return Math.max(1, this.share * BURST_SECONDS)
   }

@@ -30,26 +30,25 @@ const CODEC: readonly Mutation[] = [
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (qos === 3) return REASON.MALFORMED_PACKET // QoS 3 does not exist [MQTT-3.3.1-4].',
+    before: 'if (qos === 3) return REASON.MALFORMED_PACKET',
     after: 'if (qos > 3) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-4]',
     caughtBy: 'QoS 3 ends the connection',
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (dup && qos === 0) return REASON.MALFORMED_PACKET // QoS 0 must not have DUP set [MQTT-3.3.1-2].',
+    before: 'if (dup && qos === 0) return REASON.MALFORMED_PACKET',
     after: 'if (dup && qos > 2) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-2]',
     caughtBy: 'DUP with QoS 0 ends the connection',
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (packetId === 0) return REASON.PROTOCOL_ERROR // A packet id must not be 0 [MQTT-2.2.1-3].',
+    before: 'if (packetId === 0) return REASON.PROTOCOL_ERROR',
     after: 'if (packetId < 0) return REASON.PROTOCOL_ERROR // [MQTT-2.2.1-3]',
     caughtBy: 'packet identifier 0 ends the connection',
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before:
-      'if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET // A topic name must not contain wildcards [MQTT-3.3.2-2] or U+0000.',
+    before: 'if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET',
     after: 'if (byte === HASH || byte === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.2-2]',
     caughtBy: 'a wildcard in a topic name is malformed',
   },
@@ -74,15 +73,17 @@ const CODEC: readonly Mutation[] = [
   {
     file: 'mqtt/codec/decode-subscribe.ts',
     before:
-      "if (noLocal && isShared(filter)) reader.fail(REASON.PROTOCOL_ERROR, 'no local on a shared subscription') // [MQTT-3.8.3-4]",
+      "if (noLocal && isShared(filter)) reader.fail(REASON.PROTOCOL_ERROR, 'a shared subscription sets No Local') // [MQTT-3.8.3-4]",
     after:
-      "if (noLocal && filter === '') reader.fail(REASON.PROTOCOL_ERROR, 'no local on a shared subscription') // [MQTT-3.8.3-4]",
+      "if (noLocal && filter === '') reader.fail(REASON.PROTOCOL_ERROR, 'a shared subscription sets No Local') // [MQTT-3.8.3-4]",
     caughtBy: 'no local on a shared subscription ends the connection with 0x82',
   },
   {
     file: 'mqtt/codec/decode-subscribe.ts',
-    before: "if (reader.left === 0) reader.fail(REASON.PROTOCOL_ERROR, 'there is no topic filter')",
-    after: "if (reader.left < 0) reader.fail(REASON.PROTOCOL_ERROR, 'there is no topic filter')",
+    before:
+      "if (reader.left === 0) reader.fail(REASON.PROTOCOL_ERROR, 'the packet must contain at least one topic filter')",
+    after:
+      "if (reader.left < 0) reader.fail(REASON.PROTOCOL_ERROR, 'the packet must contain at least one topic filter')",
     caughtBy: 'a SUBSCRIBE without a filter ends the connection',
   },
   {

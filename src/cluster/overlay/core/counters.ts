@@ -1,4 +1,7 @@
-/** The overlay's counters, as plain fields. The driver exports them as metrics. */
+/**
+ * Counters of the layer that replicates node state by gossip (the overlay), as plain fields. Its driver exports them as
+ * metrics.
+ */
 export class OverlayCounters {
   payloadsSent = 0
   payloadBytesSent = 0
@@ -19,16 +22,16 @@ export class OverlayCounters {
    */
   resets = 0
 
-  /** Payloads dropped because they could not be decoded. */
+  /** Gossip payloads dropped because they could not be decoded. */
   malformed = 0
-  /** Payloads dropped because their sender is not a cluster member. */
+  /** Gossip payloads dropped because their sender is not a cluster member. */
   fromNonMembers = 0
   unknownMessages = 0
   /** Anti-entropy deltas ignored because they belong to an unknown node or to another incarnation of a node. */
   foreignDeltas = 0
   /** Anti-entropy deltas ignored because they had already been applied. */
   staleDeltas = 0
-  /** Anti-entropy deltas ignored because applying them would skip versions. */
+  /** Gossip state updates (anti-entropy deltas) that were ignored because earlier versions are missing on this node. */
   gaps = 0
   /** Anti-entropy deltas refused because they exceed a size limit or their version is too far ahead. */
   refusedDeltas = 0

@@ -2,27 +2,37 @@ import { assert } from '../../../base/assert.ts'
 
 /** Parameters of the overlay, the layer that replicates node state by gossip. All times are in milliseconds. */
 export interface OverlayOptions {
-  /** Interval at which a full digest is sent to one random node. */
+  /** Interval at which a digest of all gossiped state is sent to one random node, for anti-entropy. */
   syncIntervalMs: number
   /** Interval at which recent changes are gossiped to `gossipNodes` nodes. */
   gossipIntervalMs: number
   gossipNodes: number
-  /** Scales the number of rounds for which a change is gossiped. See {@link gossipRounds}. */
+  /**
+   * The retransmit multiplier, as in SWIM: a change is sent about `multiplier * ceil(log10(nodes + 1))` times in total.
+   */
   retransmitMultiplier: number
   /** Delay before gossiping a change, so that changes made together are sent together. */
   batchMs: number
-  /** Timeout of a request for missing entries. Until it expires, they are not requested from another node. */
+  /**
+   * Timeout of a request to a peer for missing gossip entries. Until it expires, the same entries are not requested
+   * from another node.
+   */
   requestTimeoutMs: number
-  /** Maximum requests for missing entries per gossip interval, including retries. */
+  /** Maximum requests to peers for missing gossip entries, per gossip interval and including retries. */
   requestsMax: number
   /**
    * How long the tombstones of deleted gossip entries are kept. A peer that misses a tombstone must fetch all entries
    * of the node that wrote it again.
    */
   tombstoneKeepMs: number
-  /** Maximum size of a digest or gossip payload, so that it fits into a datagram with the underlay's header. */
+  /**
+   * Maximum size in bytes of a gossip digest or update, so that it fits into a datagram together with the SWIM packet
+   * header.
+   */
   packetBytesMax: number
-  /** Maximum size of a reply. Replies that do not fit into a datagram are sent over TCP. */
+  /**
+   * Maximum size in bytes of a reply with gossip entries. Replies that do not fit into a datagram are sent over TCP.
+   */
   replyBytesMax: number
   /** Interval between scans for expired entries in the shared last-writer-wins map. */
   hintSweepMs: number
@@ -50,14 +60,14 @@ export const LAN: Readonly<OverlayOptions> = {
 
 /** Maximum length in UTF-8 bytes of a group name or a key in the gossiped state. */
 export const KEY_BYTES_MAX = 256
-/** Maximum size of an entry's value or of a member's metadata. */
+/** Maximum size in bytes of a gossiped value, or of a member's metadata. */
 export const VALUE_BYTES_MAX = 16_384
-/** Limits on the entries of one node, including tombstones. */
+/** Limits on the gossiped key-value entries of one node, including tombstones. */
 export const NODE_ENTRIES_MAX = 8_192
 export const NODE_BYTES_MAX = 1_048_576
-/** Maximum tombstones per node. Above it, the oldest is purged early. */
+/** Maximum tombstones in the gossiped state of one node. Above it, the oldest is purged early. */
 export const TOMBSTONES_MAX = 1_024
-/** Maximum number of other nodes whose entries are replicated. Further nodes are ignored and counted. */
+/** Maximum number of other nodes whose gossiped state this node stores. Further nodes are ignored and counted. */
 export const NODES_MAX = 1_024
 /**
  * Maximum number of entries in the shared last-writer-wins map, including tombstones. Above it, the oldest are evicted.

@@ -59,8 +59,8 @@ export class BroadcastQueue {
   }
 
   /**
-   * Returns the updates that fit into `bytesMax`, and counts one transmission for each.
-   * @param limit transmissions after which an update is dropped; see retransmitLimit()
+   * Returns the queued membership updates that fit into `bytesMax`, and counts one transmission for each.
+   * @param limit the number of transmissions after which an update is dropped from the queue
    */
   take(bytesMax: number, limit: number): Uint8Array[] {
     const taken: Entry[] = []

@@ -1,6 +1,6 @@
 import { Histogram } from '../../../base/metrics.ts'
 
-/** The underlay's counters, as plain fields. The driver exports them as metrics. */
+/** Counters of the SWIM membership layer, as plain fields. Its driver exports them as metrics. */
 export class UnderlayCounters {
   datagramsSent = 0
   datagramBytesSent = 0

@@ -41,8 +41,9 @@ export class LocalMember {
   }
 
   /**
-   * Refutes an accusation, or a foreign record with our id, by raising our incarnation above it. Returns false if our
-   * incarnation is already higher, in which case the sender only needs our current record.
+   * Refutes a report that this node is suspect or dead, or another process's record with our node id, by raising our
+   * incarnation above the reported one. Returns false if ours is already higher, in which case the sender only needs
+   * our current record.
    */
   refute(incarnation: number, by: NodeId): boolean {
     if (incarnation < this.record.incarnation) return false

@@ -136,8 +136,8 @@ export class MemberTable {
   }
 
   /**
-   * Applies a `dead` message. If `by` is the member itself, it stopped cleanly. Returns true if the state or
-   * incarnation changed.
+   * Applies a SWIM `dead` message about a member. If the reporter `by` is the member itself, it stopped cleanly.
+   * Returns true if the member's state or incarnation changed.
    */
   dead(id: NodeId, incarnation: number, by: NodeId, now: number): boolean {
     const member = this.#members.get(id)

@@ -1,6 +1,6 @@
 /** Counters of the gossip sockets and encryption. The SWIM state machine keeps separate counters. */
 export class ShellCounters {
-  /** Gossip packets rejected during decryption, with one field per reason. See `DecryptFault`. */
+  /** Gossip packets rejected during decryption, with one counter for each `DecryptFault` reason. */
   plain = 0
   encrypted = 0
   undecryptable = 0

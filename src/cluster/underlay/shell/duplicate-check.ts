@@ -30,8 +30,8 @@ export interface DuplicateCheck {
   clusterId: ClusterId
   hostId: NodeId
   /**
-   * The number that identifies this process in the pings. It must differ from the number of any running process with
-   * the same node id.
+   * The number that identifies this process in the pings that check for a duplicate node id. It must differ from that
+   * of any running process with the same node id.
    */
   generation: number
   ownAddress: Address

@@ -4,7 +4,7 @@ import type { ShellCounters } from './counters.ts'
 
 const STATES = ['alive', 'suspect', 'dead', 'stopped', 'left'] as const
 
-/** Reports the underlay's metrics. */
+/** Reports the metrics of the SWIM membership layer. */
 export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: MetricSink): void {
   collectHosts(core, sink)
   collectTraffic(core, sink)
@@ -38,9 +38,14 @@ function collectHosts(core: Underlay, sink: MetricSink): void {
     ['stopped', counters.stopped],
     ['left', counters.left],
   ] as const) {
-    sink.counter('flockmq_cluster_state_changes_total', 'State changes of other members, by new state.', value, {
-      state,
-    })
+    sink.counter(
+      'flockmq_cluster_state_changes_total',
+      'Membership state changes of other nodes, by the new state.',
+      value,
+      {
+        state,
+      },
+    )
   }
   sink.counter(
     'flockmq_cluster_refutations_total',
@@ -151,7 +156,7 @@ function collectRefusals(core: Underlay, shell: ShellCounters, sink: MetricSink)
   ] as const) {
     sink.counter(
       'flockmq_cluster_refused_total',
-      'Membership operations that failed or were refused at a limit, by kind.',
+      'Operations of the gossip membership protocol that failed or were refused at a limit, by kind.',
       value,
       { what },
     )

@@ -6,7 +6,7 @@ import { FrameReader, frameOf } from './frames.ts'
 export interface ExchangeServerOptions {
   clock: Clock
   counters: ShellCounters
-  /** Maximum size of an encrypted frame. */
+  /** Maximum size in bytes of an encrypted gossip frame. */
   frameBytesMax: number
   /** Called for each request frame. Respond, now or later, by calling `answer` with the same `request` number. */
   onFrame: (request: number, bytes: Buffer, from: Socket) => void

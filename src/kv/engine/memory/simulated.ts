@@ -41,7 +41,7 @@ export class SimulatedEngine implements Engine {
   readonly #queue: Pending[] = []
   /** Batches that are readable but not yet durable. */
   #unsynced: Batch[] = []
-  /** Snapshots of the data after each of the last durable batches, oldest first. */
+  /** Copies of the simulated disk's data after each of the most recent durable write batches, oldest first. */
   readonly #images: Image[]
   #durable: number
   #syncs = 0

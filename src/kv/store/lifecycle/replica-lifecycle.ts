@@ -45,8 +45,8 @@ export function receiverOf(
 }
 
 /**
- * Returns the writes that delete a replica's metadata and Raft log. Unless the `gone` argument is null, it is stored as
- * a tombstone that records the removal.
+ * Returns the writes that delete a replica's metadata and Raft log. `gone` is the encoded tombstone to store as a
+ * record of the removal, or null to store none.
  */
 export function destroyReplicaWrites(
   service: ServiceName,

@@ -8,8 +8,8 @@ import { createEntryReader, createEntryWriter } from '../../range/wire.ts'
 // takes 4.5 us and leaves an off-heap object for the garbage collector to visit.
 
 /**
- * The first byte of the compact format. It distinguishes it from the output of V8's serializer, whose first byte is
- * 0xff.
+ * The first byte of a response in the compact custom encoding. V8's serializer, the fallback encoding, starts with 0xff
+ * instead.
  */
 const FORMAT = 1
 const TAG = {

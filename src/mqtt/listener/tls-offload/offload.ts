@@ -54,7 +54,7 @@ export class Offload implements MetricSource {
   readonly #stamp: number | null
   readonly #burstDetector = new HandshakeBurstDetector()
   readonly #processes = new Set<TlsProcess>()
-  /** The TLS child process that gets all clients of the current connection burst. */
+  /** The TLS child process that gets all new clients during the current surge of connections. */
   #chosen: TlsProcess | null = null
   #startsFromMs = 0
   #taken = 0
@@ -66,8 +66,8 @@ export class Offload implements MetricSource {
   }
 
   /**
-   * Offers a TLS client for offloading. Returns false if the node must serve it, because there is no burst or no
-   * process is available.
+   * Tries to hand a new TLS connection to a child process. Returns false if the main process must serve it, because the
+   * connection rate is low or no child process is available.
    */
   take(handover: Handover): boolean {
     const burst = this.#burstDetector.arrive(this.#options.clock.monotonic())
@@ -113,8 +113,8 @@ export class Offload implements MetricSource {
   }
 
   /**
-   * Picks the process in which a burst disturbs the fewest established clients: an empty one, a new one, or the least
-   * loaded.
+   * Picks the TLS child process for a new surge of connections, so that the fewest established clients are disturbed:
+   * an empty process, a new one, or the least loaded.
    */
   #choose(): TlsProcess | null {
     const [leastLoaded = null] = this.processes
@@ -140,7 +140,10 @@ export class Offload implements MetricSource {
       })
       return started
     } catch (error) {
-      this.#failed(error as Error, 'Cannot start a TLS offload process: handshakes run in the node itself')
+      this.#failed(
+        error as Error,
+        'Cannot start a TLS offload process: the main process handles TLS handshakes instead',
+      )
       return null
     }
   }

@@ -46,7 +46,7 @@ interface Pending extends Omit<Handover, 'handle'> {
 
 /** The node's handle on one TLS process (`main.ts`): starts it, hands it clients, monitors it and stops it. */
 export class TlsProcess {
-  /** Resolves when the process has exited: with null after a requested stop, and otherwise with the error. */
+  /** Resolves when the TLS child process has exited: with null after a requested stop, and otherwise with the error. */
   readonly ended: Promise<Error | null>
   /** Resident memory of the TLS child process in bytes, as reported in its last response to a ping. */
   residentBytes = 0
@@ -78,7 +78,7 @@ export class TlsProcess {
     this.#channel = new Channel({ pipe: this.#pipe, clock, defer: setImmediate, onControl })
     this.#child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe'] })
     this.#child.on('error', (error) => this.#end(error))
-    if (this.#child.pid === undefined) throw new Error('The system could not create a process')
+    if (this.#child.pid === undefined) throw new Error('The operating system could not create a TLS offload process')
     this.#child.on('exit', (code, signal) =>
       this.#end(new Error(`The process exited with ${signal ?? `exit code ${code}`}`)),
     )
@@ -91,7 +91,7 @@ export class TlsProcess {
     return this.#child.pid!
   }
 
-  /** Number of connections, including unfinished handshakes. */
+  /** Number of connections in this TLS child process, including unfinished handshakes. */
   get connections(): number {
     return this.#pending.size + this.#channel.streams
   }
@@ -176,7 +176,8 @@ export class TlsProcess {
 
   #scheduleCheck(): void {
     this.#cancelTimer = this.#clock.after(CHECK_MS, () => {
-      if (++this.#missedPings > MISSED_PINGS_MAX) return this.#end(new Error('The process does not respond to pings'))
+      if (++this.#missedPings > MISSED_PINGS_MAX)
+        return this.#end(new Error('The TLS offload process does not respond to pings'))
       if (this.connections === 0 && ++this.#idleChecks > IDLE_CHECKS_MAX) return this.retire()
       this.#channel.note(0, { type: 'ping' } satisfies TlsControlMessage)
       this.#failOverdue()
@@ -192,7 +193,11 @@ export class TlsProcess {
     const beforeMs = this.#clock.monotonic() - CHECK_MS
     for (const [id, { acceptedAtMs, port }] of this.#pending) {
       if (acceptedAtMs + port.limits.handshakeTimeoutMs > beforeMs) return
-      this.#fail(id, 'handshakeTimeouts', 'the TLS process did not take the connection in time')
+      this.#fail(
+        id,
+        'handshakeTimeouts',
+        'the TLS offload process did not accept the connection within the handshake timeout',
+      )
     }
   }
 

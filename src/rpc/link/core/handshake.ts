@@ -7,9 +7,12 @@ import { Buffer } from 'node:buffer'
 export interface Authenticator {
   /** Returns {@link NONCE_BYTES} fresh random bytes. */
   nonce(): Buffer
-  /** Returns a MAC of the transcript under the first key, or empty bytes if there is no secret. */
+  /**
+   * Returns a MAC of the handshake transcript under the first cluster secret, or empty bytes if no secret is
+   * configured.
+   */
   prove(transcript: Buffer): Buffer
-  /** True if any key produces this proof. Compares in constant time. */
+  /** True if the peer's handshake proof was made with any of the cluster secrets. Compares in constant time. */
   verify(transcript: Buffer, proof: Buffer): boolean
 }
 

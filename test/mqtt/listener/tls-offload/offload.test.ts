@@ -277,7 +277,7 @@ describe('the processes', () => {
     expect(listener.counters).toMatchObject({ handshakeTimeouts: 5, open: 1 })
     manual.advance(5_000)
     await until(() => !isRunning(pid) && [client, ...waiting].every(({ closed }) => closed))
-    expect([errors(), listener.counters.open]).toEqual([['The process does not respond to pings'], 0])
+    expect([errors(), listener.counters.open]).toEqual([['The TLS offload process does not respond to pings'], 0])
   })
 
   test('a process reports its memory, and exits a minute after its last client', async () => {
