@@ -20,7 +20,8 @@ export interface AclRule {
   effect: 'allow' | 'deny'
   action: 'publish' | 'subscribe' | 'both'
   /**
-   * Glob patterns with `*`, of which one must match; null matches every user. Anonymous clients have the user name ''.
+   * The user names that the ACL rule applies to, as glob patterns with `*`. Null matches every user. Anonymous clients
+   * have the user name ''.
    */
   users: readonly string[] | null
   tenants: readonly string[] | null
@@ -87,7 +88,7 @@ export class AclIndex {
   }
 }
 
-/** The rules that apply to one client, with placeholders substituted. */
+/** The ACL rules that apply to one client, with the placeholders in their topic patterns filled in. */
 export class ClientAcl {
   readonly #publish: Decisions
   readonly #subscribe: Decisions
@@ -114,8 +115,9 @@ export class ClientAcl {
 }
 
 /**
- * The rules for one action. Hot path: each PUBLISH costs one map lookup, plus a match against the wildcard patterns
- * that precede the entry found. That takes 0.6 us with 20 patterns (`bench/micro/permissions.ts`).
+ * The ACL rules for one action (publish or subscribe). Hot path: a PUBLISH costs one map lookup for an exact rule, plus
+ * a match against the wildcard rules that precede it. That takes 0.6 us with 20 patterns
+ * (`bench/micro/permissions.ts`).
  */
 class Decisions {
   /** For each topic filter without wildcards, the first ACL rule that names it. */
@@ -158,9 +160,9 @@ class Decisions {
 }
 
 /**
- * Returns the topic to match against a rule. A leading wildcard does not match topics that begin with `$`
- * [MQTT-4.7.2-1]. That is right for allow rules, but a rule that denies `#` is meant to deny everything, so the `$` is
- * masked for deny rules.
+ * Returns the topic in the form in which it is matched against an ACL rule. A leading wildcard does not match topics
+ * that begin with `$` [MQTT-4.7.2-1]. That is right for allow rules, but a rule that denies `#` is meant to deny
+ * everything, so the `$` is masked for deny rules.
  */
 function maskDollar(entry: Entry, topicOrFilter: string): string {
   if (entry.allow || topicOrFilter.charCodeAt(0) !== 0x24) return topicOrFilter

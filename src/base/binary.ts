@@ -16,7 +16,10 @@ const VARINT_BYTES_MAX = 8
 const LOOP_LENGTH_MAX = 48
 /** Maximum size of a write buffer that {@link BinaryWriter.clear} keeps for reuse. */
 const KEPT_BYTES_MAX = 8 * 1024 * 1024
-/** From this size on, {@link BinaryWriter.finish} avoids copying, because large allocations drive garbage collection. */
+/**
+ * From this many bytes on, {@link BinaryWriter.finish} hands over its buffer instead of copying it, because large
+ * allocations trigger garbage collection.
+ */
 const LARGE_BYTES = 16 * 1024
 const NO_BYTES = Buffer.alloc(0)
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
@@ -27,7 +30,10 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 }
 
 export interface WriterOptions {
-  /** The slab that the write buffer is allocated from. By default, it comes from Node's Buffer pool. */
+  /**
+   * The preallocated memory block (slab) that the write buffer is cut from. By default, the buffer comes from Node's
+   * Buffer pool.
+   */
   slab?: Slab
   /** If true, writing a varint that is not a non-negative safe integer fails an assertion. */
   assertVarints?: boolean

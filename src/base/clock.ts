@@ -2,7 +2,10 @@ import { uptime } from 'node:os'
 
 /** A source of time and timers. Only drivers hold a Clock; state machines receive the time as a `now` argument. */
 export interface Clock {
-  /** Milliseconds since 1970: the wall clock, which may step, or cluster time on a `ClusterClock`. */
+  /**
+   * Milliseconds since 1970. This is the wall clock, which may jump, or, on a `ClusterClock`, the time that the
+   * cluster's nodes share.
+   */
   now(): number
   /** Monotonic clock, milliseconds from an arbitrary start. Never goes back. */
   monotonic(): number
@@ -19,7 +22,10 @@ export interface Clock {
   toWallMs?(timeMs: number): number
 }
 
-/** The wall clock behind `clock`, for what is defined by the calendar, such as the validity of a token or certificate. */
+/**
+ * Returns the wall clock that underlies `clock`. Use it for calendar times, such as the validity period of a token or
+ * certificate.
+ */
 export function wallClock(clock: Clock): Clock {
   return clock.system ?? clock
 }

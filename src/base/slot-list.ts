@@ -28,8 +28,8 @@ export class SlotList<Item extends object> implements Iterable<Item> {
   }
 
   /**
-   * Iterates over the slots that hold the items. Unlike the default iterator, it avoids a generator's allocations,
-   * which matters to callers that scan the whole list repeatedly.
+   * Iterates over the wrappers (slots) that hold the list's items. Unlike the default iterator, it avoids a generator's
+   * allocations, which matters to callers that scan the whole list repeatedly.
    */
   slots(): Iterator<Readonly<Slot<Item>>> {
     return this.#slots.values()

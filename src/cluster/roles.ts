@@ -8,7 +8,9 @@ export const STATEFUL_ROLES = ['dist', 'inbox', 'retain'] as const
 const MATCHING_ROLES = ['mqtt', 'inbox'] as const
 export const MATCHING: string = MATCHING_ROLES.join()
 
-/** True if a node with these roles matches messages, and so keeps a copy of all routes. */
+/**
+ * True if a node with these roles matches topics against subscriptions, and so keeps a copy of all subscription routes.
+ */
 export function hasMatchingRole(roles: readonly string[]): boolean {
   return MATCHING_ROLES.some((role) => roles.includes(role))
 }

@@ -30,7 +30,7 @@ export class DropCounters implements MetricSource {
     this.#lastCounts[DROP_REASONS.indexOf(reason)]! += count
   }
 
-  /** Calls `callback` for every tenant and reason with a non-zero count. */
+  /** Calls `callback` for every tenant and drop reason that has at least one dropped message. */
   forEach(callback: (tenant: string, reason: DropReason, count: number) => void): void {
     for (const [tenant, counts] of this.#byTenant) {
       for (const [index, reason] of DROP_REASONS.entries()) {

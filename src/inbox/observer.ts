@@ -15,8 +15,8 @@ import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
- * Maximum notifications from the inbox state machine that are buffered before {@link InboxObserver.start} is called. If
- * a notification to publish a will is dropped, the will's timer repeats it later.
+ * Maximum notifications from the persistent session store that are buffered before {@link InboxObserver.start} is
+ * called. If a notification to publish a will is dropped, the will's timer repeats it later.
  */
 const EARLY_MAX = 10_000
 
@@ -30,15 +30,15 @@ type Claim = Extract<FeedUpdate, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
 /**
- * Receives notifications from the `inbox` state machine as log entries are applied. It passes them to the feeds, which
- * read stored queues for this node's clients, and on the leader also to the will publisher.
+ * Receives notifications from the state machine of persistent sessions (`inbox`) as log entries are applied. It passes
+ * them to the readers that deliver stored queues to this node's clients, and on the leader also to the will publisher.
  */
 export class InboxObserver implements RangeObserver<Effect> {
-  /** The readers (feeds) of the stored queues of this node's sessions, by inbox name. */
+  /** The readers that deliver stored queues to the persistent sessions on this node, by queue name. */
   readonly feeds = new Map<string, SessionFeed>()
-  /** The queue readers (feeds) of this node's shared subscription members, by group name. */
+  /** The readers that deliver a shared subscription's stored queue to its members on this node, by group name. */
   readonly groups = new Map<string, GroupFeed[]>()
-  /** The readers (feeds) of the shared subscription queues that each session on this node consumes, by session. */
+  /** For each session on this node, the readers that deliver the stored queues of its shared subscriptions. */
   readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
   readonly stored = new InboxUsageTracker()
   /** Wills whose publication is in flight. A will that is not confirmed is published again. */
@@ -59,7 +59,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   #watchServer: FeedWatchServer | null = null
   #publisher: WillPublisher | null = null
   #confirm: Confirm = async () => {}
-  /** Called with the inbox name when a stored session is no longer attached to a connection. */
+  /** Called with the name of a persistent session's queue when the session is no longer attached to a connection. */
   freed: (name: string) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
@@ -81,8 +81,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Returns the reader (feed) of a session's stored queue, but only if it is open and belongs to the connection in
-   * `owner`.
+   * Returns the reader that delivers a session's stored queue, if it is open and belongs to the connection in `owner`.
    */
   feedOf(owner: SessionHandle): SessionFeed | undefined {
     const feed = this.feeds.get(nameOf(inboxStart(owner.tenant, owner.inbox)))
@@ -119,8 +118,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range split: the usage counted for the child's keys moves from the parent range to the child. The parent
-   * has already reported all changes before the split.
+   * Handles a range split: moves the counts of sessions and messages for the split-off keys from the parent range to
+   * the new one. The parent's counts already include every change before the split.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
@@ -166,7 +165,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#scheduler?.runWoken()
   }
 
-  /** Whether a replica on this node contains the inbox, so that its updates are available locally. */
+  /** Whether a replica on this node stores the session's queue, so that the queue's updates are available locally. */
   covers(key: Uint8Array): boolean {
     for (const range of this.#open.values()) if (within(key, range)) return true
     return false
@@ -235,8 +234,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Resubscribes the feeds (the readers that deliver stored queues to clients) of one range to queue updates. The
-   * updates come from the local replica if there is one, and otherwise from the range leader.
+   * Resubscribes the readers of one range's session queues to queue updates. The updates come from the local replica if
+   * there is one, and otherwise from the range leader.
    */
   #resubscribe(range: RangeDescriptor): void {
     for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
@@ -335,9 +334,9 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Whether a notification that a connection has attached the session means that `owner` was taken over. A lagging
- * replica or a slow link may deliver notifications from before `owner` attached, which must be ignored. Earlier
- * releases send no attach counter, so their notifications count as newer.
+ * Whether a notification that some connection has attached to a session means that the connection `owner` was taken
+ * over. A lagging replica or a slow link may deliver notifications from before `owner` attached, which must be ignored.
+ * Earlier releases do not number the attachments, so their notifications count as newer.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false
@@ -345,7 +344,7 @@ function displaces({ connection, incarnation, attachment }: Claim, owner: Sessio
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
 }
 
-/** Whether this notification from the inbox state machine must also reach queue readers on other nodes. */
+/** Whether this notification about a persistent session must also be sent to the queue readers on other nodes. */
 function isForwarded(effect: Effect): effect is ForwardedEffect {
   return effect.type === 'grown' || effect.type === 'assigned' || effect.type === 'attached' || effect.type === 'ended'
 }

@@ -74,7 +74,10 @@ export interface Plugins extends MetricSource {
   /** Sub-broker plugins by name. */
   readonly subBrokers: ReadonlyMap<string, SubBrokerDispatcher>
   readonly reservedTopics: ReservedTopics
-  /** Gives sub-brokers and topic sinks access to the broker. Call it once the broker is running. */
+  /**
+   * Lets the plugins that receive messages (sub-brokers and topic sinks) call the broker. Call it once the broker is
+   * running.
+   */
   serve(broker: BrokerAccess): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void

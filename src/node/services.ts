@@ -67,11 +67,14 @@ export interface ServiceOptions {
   matches?: boolean
   /** Access to the MQTT servers of the other nodes. Absent if this node runs without a cluster. */
   others?: RemoteMqttServers
-  /** Allocates the incarnation numbers under which this node holds its leases: see `StoredIncarnations`. */
+  /**
+   * Allocates this node's incarnation numbers, which tell its current leases from its earlier ones: see
+   * `StoredIncarnations`.
+   */
   incarnations: Incarnations
   /**
-   * Carries the lease messages between nodes and the leaders of `inbox` ranges. A node needs such a lease to serve a
-   * range's sessions. Absent if this node runs without a cluster.
+   * Carries lease messages between nodes and the leaders of the ranges that store persistent sessions. A node needs
+   * such a lease to serve a range's sessions. Absent if this node runs without a cluster.
    */
   leases?: LeasePorts
   /** Schedules a callback for the next event loop iteration. Default setImmediate. */
@@ -83,7 +86,10 @@ export interface ServiceOptions {
  */
 const SETTLE_MS = 3_000
 
-/** The stateful services of a node (dist, inbox and retain), and the parts of them that the MQTT server uses. */
+/**
+ * The stateful services of a node, and the parts of them that the MQTT server uses: `dist` (subscription routes),
+ * `inbox` (persistent sessions) and `retain` (retained messages).
+ */
 export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
   stored(): StoredTotals
@@ -100,7 +106,7 @@ export interface RemoteMqttServers {
   incarnation: number
   /** Whether this node accepts MQTT clients. */
   hasClients: boolean
-  /** Ranges of `inbox` that this node's store leads. */
+  /** The ranges of the persistent session store (`inbox`) that this node leads. */
   led: () => readonly RangeDescriptor[]
   /**
    * Calls `listener` with the live nodes that have the mqtt role, including this one, now and on every change. Returns
@@ -109,7 +115,10 @@ export interface RemoteMqttServers {
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
 }
 
-/** The replicated key-value storage, sharded into ranges, on which the dist, inbox and retain services run. */
+/**
+ * The replicated key-value storage, sharded into ranges, that holds the subscription routes, persistent sessions and
+ * retained messages.
+ */
 export interface RangeLayer extends MetricSource {
   serve<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
@@ -121,8 +130,8 @@ export interface RangeLayer extends MetricSource {
   /** Whether a feature gate is open. If this method is absent, all gates are open, because there are no other nodes. */
   isOpen?(gate: string): boolean
   /**
-   * The leases which confirm that the subscriptions in the local `dist` replicas are current. Absent if this node runs
-   * without a cluster.
+   * The leases which confirm that this node's replicas of the subscription routing table are current. Absent if this
+   * node runs without a cluster.
    */
   matchLeases?: MatchLeases
   health(): HealthReason[]
@@ -160,7 +169,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // Remember the incarnation number that the inbox service allocates for this node's leases, because the ids of this
+  // Remember the incarnation number that the session store allocates for this node's leases, because the ids of this
   // node's subscription routes are derived from it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
@@ -213,7 +222,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const loading = () =>
     !needsRoutes || dist.ready()
       ? []
-      : [{ part: 'dist', message: 'Subscriptions are being loaded into the routing table' }]
+      : [{ part: 'dist', message: 'The node is still loading subscriptions into its routing table' }]
   ranges.readiness?.require(loading)
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
@@ -362,16 +371,16 @@ function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain:
   )
   const { publishesWaiting, publishesWaited, publishesRefused } = routes
   const waiting =
-    'QoS 1 and 2 publishes waiting for confirmation (a match lease) that the local subscriptions are current'
+    "QoS 1 and 2 publishes waiting for the lease confirming that this node's copy of the subscriptions is current"
   sink.gauge('flockmq_dist_publishes_waiting', waiting, publishesWaiting)
   sink.counter(
     'flockmq_dist_publishes_waited_total',
-    'Publishes that waited for confirmation (a match lease) that the local subscriptions are current',
+    "Publishes that waited for the lease confirming that this node's copy of the subscriptions is current",
     publishesWaited,
   )
   sink.counter(
     'flockmq_dist_publishes_refused_total',
-    'Publishes rejected for lack of confirmation (a match lease) that the local subscriptions are current',
+    'Publishes rejected because this node could not confirm that its copy of the subscriptions is current',
     publishesRefused,
   )
   sink.gauge('flockmq_inbox_sessions', 'Persistent sessions in ranges that this node leads', sessions.sessions)
@@ -403,22 +412,23 @@ function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain:
   )
   sink.gauge(
     'flockmq_node_leases',
-    'Leases that allow this node to serve persistent sessions, one per range of sessions',
+    'Leases held that allow this node to serve persistent sessions, one per range (shard) of the session store',
     sessions.leasesHeld,
   )
-  const closedHelp = 'Connections closed because this node had no lease on the range of their session'
+  const closedHelp =
+    'Connections closed because this node lacked the lease that allows it to serve their persistent sessions'
   sink.counter('flockmq_node_lease_closed_total', closedHelp, sessions.leaseClosed)
   sink.counter(
     'flockmq_node_held_for_gone_total',
-    'Times that other nodes treated this node as failed and fenced it',
+    'Times that other nodes treated this node as failed and barred it from serving its persistent sessions',
     sessions.selfFenced,
   )
   sink.counter(
     'flockmq_inbox_fences_total',
-    'Nodes that this node, as a range leader, treated as failed and fenced',
+    'Nodes that this node, as a range leader, treated as failed and barred from serving their persistent sessions',
     sessions.fences,
   )
-  const fencedHelp = 'Persistent sessions marked offline because their node was fenced after a failure or restart'
+  const fencedHelp = 'Persistent sessions marked offline because the node that served them failed or restarted'
   sink.counter('flockmq_inbox_fenced_sessions_total', fencedHelp, sessions.fencedSessions)
   sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', retained.topics)
   sink.gauge('flockmq_retain_bytes', 'Bytes of retained messages in ranges that this node leads', retained.bytes)

@@ -18,7 +18,7 @@ export interface InfluxOptions {
 
 export interface InfluxParts {
   options: InfluxOptions
-  /** The node's name, added as a tag to every line. */
+  /** The node's name, added as a tag to every metric line sent to InfluxDB. */
   node: string
   reader: MetricReader
   clock: Clock
@@ -131,7 +131,7 @@ export class InfluxPush implements MetricSource {
     this.#sending = false
   }
 
-  /** Sends one batch. Returns false if it should be retried. */
+  /** Sends one batch of metric lines to InfluxDB. Returns false if it should be retried. */
   async #post({ body, lines }: Batch): Promise<boolean> {
     this.#retryAfterMs = 0
     try {
@@ -139,7 +139,7 @@ export class InfluxPush implements MetricSource {
       this.#retryAfterMs = retryAfterMs
       if (outcome === 'ok') {
         this.#sent += lines
-        if (this.#failures > 0) this.#parts.log.info({}, 'InfluxDB writes succeed again')
+        if (this.#failures > 0) this.#parts.log.info({}, 'Writing metrics to InfluxDB works again')
         this.#failures = 0
         return true
       }

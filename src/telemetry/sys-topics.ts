@@ -1,9 +1,9 @@
 import { type NodeStats, sumOf } from './node-stats.ts'
 
-/** The moving-average windows in minutes, the same as Mosquitto's. */
+/** The moving-average windows of the `$SYS` load topics, in minutes, the same as Mosquitto's. */
 const SPANS = [1, 5, 15] as const
 
-/** The counters that are published under `load/...` as per-minute rates. */
+/** The counters that are published under `$SYS/broker/load/...` as per-minute rates. */
 const LOADS: readonly (readonly [string, keyof NodeStats])[] = [
   ['connections', 'connects'],
   ['bytes/received', 'bytesReceived'],
@@ -15,7 +15,7 @@ const LOADS: readonly (readonly [string, keyof NodeStats])[] = [
   ['publish/dropped', 'dropped'],
 ]
 
-/** Returns the traffic topics and their values, under Mosquitto's names. */
+/** Returns the `$SYS` topics for message and byte counts, with their values, under Mosquitto's names. */
 export function trafficTopics(nodeStats: NodeStats): Record<string, string> {
   const { uptimeSeconds, ...counts } = nodeStats
   const values = {
@@ -45,7 +45,7 @@ export function trafficTopics(nodeStats: NodeStats): Record<string, string> {
  */
 export class SysTopics {
   readonly #loads = new Map<string, number>()
-  /** The previous statistics of each node, by node id. */
+  /** The previous sample of each node's statistics, by node id, from which rates are computed. */
   #before: ReadonlyMap<string, NodeStats> = new Map()
   #beforeMs: number | null = null
   #connectionsMax = 0

@@ -11,7 +11,7 @@ export type ConfiguredSettings = { readonly [tenant: string]: Partial<TenantSett
 export interface SettingsSourceOptions {
   configured: ConfiguredSettings
   plugin: SettingsPlugin | null
-  /** Counts the calls to the plugin and reports its failures. */
+  /** Counts the calls to the settings plugin and reports its failures. */
   guard?: Pick<PluginGuard, 'record'>
   logger: Logger
   /** Maximum number of tenants whose settings are cached. The oldest entry is evicted first. */
@@ -83,7 +83,7 @@ export class SettingsSource {
     return () => this.#listeners.delete(listener)
   }
 
-  /** Replaces the overrides from the configuration. */
+  /** Replaces the tenant setting overrides that come from the configuration. */
   configure(configured: ConfiguredSettings): void {
     this.#configured = configured
     this.#rebuildBase()
@@ -120,13 +120,17 @@ export class SettingsSource {
     return { ...common, configured: this.#configuredOf(tenant), set: this.#set.get(tenant) ?? {}, plugin }
   }
 
-  /** Calls the plugin again for every cached tenant. A settings object is replaced only if a value changed. */
+  /**
+   * Reloads the settings of every cached tenant from the settings plugin. A tenant's settings object is replaced only
+   * if a value changed.
+   */
   refresh(): void {
     for (const tenant of this.#byTenant.keys()) this.#refreshOne(tenant)
   }
 
   /**
-   * Like {@link refresh}, but only for the next `count` tenants. Frequent small calls avoid blocking the event loop.
+   * Reloads the settings of the next `count` cached tenants from the settings plugin. Frequent small calls avoid
+   * blocking the event loop.
    */
   refreshNext(count: number): void {
     if (this.#options.plugin === null) return
@@ -141,13 +145,13 @@ export class SettingsSource {
     }
   }
 
-  /** Returns the tenants that have overrides in the configuration or through the API. */
+  /** Returns the tenants whose settings are overridden in the configuration or through the API. */
   named(): Set<string> {
     const configured = Object.keys(this.#configured).filter((tenant) => tenant !== DEFAULT_TENANT)
     return new Set([...configured, ...this.#set.keys()])
   }
 
-  /** The number of cached tenants. */
+  /** The number of tenants whose settings are cached. */
   get size(): number {
     return this.#byTenant.size
   }

@@ -28,8 +28,8 @@ export interface FeatureGateAdminOptions {
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Lists the feature gates and holds them closed. Once a gate opens, nodes cannot be rolled back to a version without
- * its feature.
+ * Lists the feature gates, and can keep closed gates from opening. Once a gate opens, nodes cannot be rolled back to a
+ * version without its feature.
  */
 export class FeatureGateAdmin {
   readonly #options: FeatureGateAdminOptions
@@ -51,8 +51,8 @@ export class FeatureGateAdmin {
   }
 
   /**
-   * Holds the closed feature gates closed, or releases them. A released gate opens permanently as soon as all nodes
-   * support its feature.
+   * Keeps the closed feature gates from opening, or lifts that hold. Without the hold, a gate opens permanently as soon
+   * as all nodes support its feature.
    */
   async hold(held: boolean): Promise<{ held: boolean }> {
     const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }

@@ -12,7 +12,7 @@ export interface StoreInfo {
   stopped?: true
   /** The disk is almost full, so the store accepts only writes that free space. */
   full: boolean
-  /** The node is handing over its leaderships, but keeps its replicas. */
+  /** True if the node is handing its range leaderships over to other nodes, while keeping its replicas. */
   draining: boolean
   /** The node is giving up all its replicas to leave the cluster permanently. */
   decommissioning: boolean

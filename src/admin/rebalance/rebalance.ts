@@ -42,7 +42,7 @@ export interface RebalanceNode extends Pick<Member, 'name' | 'id'> {
   connections: number | null
   /** How many connections the node has moved in the current rebalance, and how many remain. */
   moving: { left: number; moved: number }
-  /** Connections that the plan moves off this node. */
+  /** The number of connections that the rebalance plan moves off this node. */
   excess: number
   /** Why the node does not take part in the rebalance, or null if it does. */
   error: string | null
@@ -51,7 +51,7 @@ export interface RebalanceNode extends Pick<Member, 'name' | 'id'> {
 export interface RebalanceInfo {
   nodes: RebalanceNode[]
   spreadPercent: number
-  /** Connections that each node closes per second. */
+  /** The rate of the rebalance: how many client connections each node closes per second. */
   perSecond: number
 }
 
@@ -69,7 +69,7 @@ const REFERENCES_MAX = 256
 const REFERENCE_CHARS_MAX = 256
 const NOTHING_MOVES = { left: 0, moved: 0 }
 
-/** Evens out client connections between nodes, on request or automatically. Any node can coordinate it. */
+/** Evens out client connections between nodes, on request or automatically. Any node can coordinate a rebalance. */
 export class Rebalance {
   readonly #options: RebalanceOptions
   #stopTimer: () => void = () => {}
@@ -93,12 +93,17 @@ export class Rebalance {
     this.#stopTimer()
   }
 
-  /** Returns each node's connection count and planned excess, without moving anything. */
+  /**
+   * Returns each node's connection count and how many connections a rebalance would move off it, without moving any.
+   */
   async info(parameters: RebalanceParameters): Promise<RebalanceInfo> {
     return (await this.#plan(parameters)).info
   }
 
-  /** Orders the nodes with too many connections to move their excess. Does not wait for the moves to finish. */
+  /**
+   * Orders the nodes with too many connections to move their excess to other nodes. Does not wait for the moves to
+   * finish.
+   */
   async begin(parameters: RebalanceParameters): Promise<RebalanceInfo> {
     const { info, moves } = await this.#plan(parameters)
     await Promise.all(
@@ -126,7 +131,10 @@ export class Rebalance {
     return info
   }
 
-  /** Returns the redirect targets for all clients of a node, or null if no other node accepts clients now. */
+  /**
+   * Returns the nodes to which all clients of a given node should be redirected, or null if no other node accepts
+   * clients now.
+   */
   async redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null> {
     return planDrainTargets((await this.#loads()).loads, node)
   }
@@ -270,7 +278,10 @@ function parseOrder(value: unknown): RedirectRequest {
   const known = isCount(count) && isCount(keep) && isCount(perSecond) && perSecond > 0 && perSecond <= PER_SECOND_MAX
   const places = Array.isArray(to) && to.length <= REFERENCES_MAX ? (to as RedirectRequest['to']) : null
   if (!known || places === null || !places.every((place) => isReference(place?.reference) && isCount(place.count))) {
-    throw new BrokerError('INVALID_ARGUMENT', 'Cannot move connections: invalid request')
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      'Cannot move connections: invalid request (bad count, rate or list of target nodes)',
+    )
   }
   return { count, keep, perSecond, to: places.map(({ reference, count }) => ({ reference, count })) }
 }

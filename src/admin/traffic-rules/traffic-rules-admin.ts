@@ -51,7 +51,10 @@ export class TrafficRulesAdmin {
     }
     const { rules } = directory
     if (rules.length >= RULES_MAX && !rules.some((other) => other.prefix === prefix)) {
-      throw new BrokerError('QUOTA_EXCEEDED', `There are ${RULES_MAX} traffic rules already: remove one first`)
+      throw new BrokerError(
+        'QUOTA_EXCEEDED',
+        `Cannot add a traffic rule: the limit of ${RULES_MAX} is reached; remove one first`,
+      )
     }
     await this.#write(prefix, encodeRule(rule))
     log.info({ ...rule, by }, 'Traffic rule set')

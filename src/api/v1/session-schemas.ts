@@ -16,8 +16,11 @@ const SILENT = {
   description: 'Nodes that did not respond. Their data is missing from the result.',
 }
 const QUEUED = {
-  queuedMessages: orNull('integer', 'Messages queued for the receiver, or null if currently unknown.'),
-  queuedBytes: orNull('integer', 'Size of the queued messages, or null if currently unknown.'),
+  queuedMessages: orNull(
+    'integer',
+    'Number of messages queued for the session or shared subscription, or null if currently unknown.',
+  ),
+  queuedBytes: orNull('integer', 'Bytes of the queued messages, or null if currently unknown.'),
 }
 
 export const TENANTS = object({
@@ -86,8 +89,11 @@ export const UNSUBSCRIBED = object({ filter: TEXT })
 
 const QUEUE = {
   ...QUEUED,
-  range: orNull('string', 'The range that stores the queue.'),
-  leader: orNull('string', 'The node that leads the range that stores the queue.'),
+  range: orNull('string', 'The id of the range (storage shard) that holds the message queue.'),
+  leader: orNull(
+    'string',
+    'The node that is the Raft leader of the range (storage shard) that holds the message queue.',
+  ),
 }
 const receiver = (kind: string, properties: Schema) => object({ kind: { const: kind }, filter: TEXT, ...properties })
 const MEMBERS = object({
@@ -120,6 +126,6 @@ export const EXPLANATION = object({
     'If false, the node cannot confirm that its copy of the subscriptions is current: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
   ),
   receivers: list({ anyOf: RECEIVERS }),
-  more: field('integer', 'Number of receivers omitted from the list.'),
+  more: field('integer', 'Number of matching subscribers omitted from `receivers`.'),
   silent: SILENT,
 })

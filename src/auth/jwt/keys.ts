@@ -27,7 +27,7 @@ export function secretKey(secret: string): KeySource {
   return { start: async () => {}, stop: () => {}, keysFor: async () => keys }
 }
 
-/** A set of public keys that can be searched by a token's header. */
+/** A set of public keys in which the key for a JWT is looked up by the token's header. */
 export class KeySet {
   readonly keys: readonly JsonWebKey[]
   readonly #find: ReturnType<typeof createLocalJWKSet>
@@ -95,7 +95,7 @@ export class FileKeys implements KeySource {
     this.#logger = logger
   }
 
-  /** Throws CONFIG_INVALID if the file is missing or invalid. */
+  /** Loads the JWT keys from the file. Throws CONFIG_INVALID if it is missing or invalid. */
   async start(): Promise<void> {
     await this.#read()
     await warnAboutFileMounts([this.#path], this.#logger)

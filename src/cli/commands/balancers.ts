@@ -8,7 +8,7 @@ export async function balancers(flags: ShowFlags): Promise<number> {
   return show(flags, await fetchList(flags), formatBalancers)
 }
 
-/** Prints the effective balancer rules. */
+/** Prints the rules in effect for the balancers, which place, split and merge ranges. */
 export async function rules(flags: ShowFlags): Promise<number> {
   const { rules: found } = await fetchList(flags)
   return show(flags, found, formatRules)

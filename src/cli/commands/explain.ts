@@ -19,7 +19,7 @@ export function formatExplanation({ topic, node, complete, receivers, more, sile
   const table = formatTable([header, ...receivers.map(rowOf)], new Set(['QUEUED', 'BYTES']))
   const lines = [
     receivers.length === 0 ? formatLine(`No subscription matches ${topic}.`) : table,
-    more === 0 ? '' : `${more} more are not shown.\n`,
+    more === 0 ? '' : `${more} more subscribers are not shown.\n`,
     complete
       ? ''
       : `Node ${node} cannot confirm that its subscriptions are current (no match lease): this list may be incomplete, and its QoS 1 and 2 publishes are waiting.\n`,

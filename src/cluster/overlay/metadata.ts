@@ -13,7 +13,7 @@ export function encodeMetadata(metadata: Metadata): Uint8Array {
   return writer.copy()
 }
 
-/** Decodes metadata. Returns null if it is malformed. */
+/** Decodes key-value metadata from alternating length-prefixed keys and values. Returns null if it is malformed. */
 export function decodeMetadata(bytes: Uint8Array): Metadata | null {
   const reader = new BinaryReader(asBuffer(bytes), NON_THROWING)
   const metadata = new Map<string, string>()

@@ -152,7 +152,9 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core.cluster ?? null
   }
 
-  /** The local health score, from 0 (healthy) to 7. See LocalHealth. */
+  /**
+   * This node's Lifeguard local health score, from 0 (healthy) to 7. A higher score lengthens its SWIM probe timeouts.
+   */
   get healthScore(): number {
     return this.#running?.core.healthScore ?? 0
   }
@@ -266,7 +268,10 @@ export class UnderlayLoop implements UnderlayPort {
     this.#departed()
   }
 
-  /** Passes a packet to the core. The core only counts rejected packets, so their sender is logged here. */
+  /**
+   * Passes a gossip packet to the SWIM state machine. That only counts the packets it rejects, so their sender is
+   * logged here.
+   */
   #receive(input: Input, from: string): void {
     this.step(input)
     if (this.#running === null) return
@@ -306,7 +311,7 @@ export class UnderlayLoop implements UnderlayPort {
     if (this.#running !== running) return
     if (missing.length > 0) this.#options.log.debug({ names: missing }, `Cannot resolve seeds: ${missing.join(', ')}`)
     this.step({ type: 'seeds', addresses: seeds, complete: missing.length === 0 })
-    // The machine's IP address may have changed.
+    // The machine's IP address may have changed. If so, advertise the new one.
     if (this.#running === running && own !== null && own !== this.self.address)
       this.step({ type: 'update', address: own })
   }

@@ -69,7 +69,7 @@ export class RouteTrie {
     return this.#nodes.bytes + this.#index.bytes + this.routes.bytes
   }
 
-  /** Adds or replaces a route. Returns true if that changes match results. */
+  /** Adds or replaces a subscription route. Returns true if that changes the receivers of any topic. */
   add(tenant: TenantId, filter: string, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const list = this.#listFor(tenant, filter)
     const head = this.#head(list)
@@ -240,7 +240,7 @@ export class RouteTrie {
     return node
   }
 
-  /** Frees the node and its ancestors as long as they have no routes and no children. */
+  /** Frees a trie node, and then each of its ancestors, as long as they have no routes and no children. */
   #prune(from: number): void {
     const nodes = this.#nodes
     let node = from

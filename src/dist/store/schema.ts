@@ -164,5 +164,5 @@ function readDetail(value: Buffer): number {
 }
 
 function damaged(reason: string): BrokerError {
-  return new BrokerError('STORAGE_FAILED', `Cannot read a route: ${reason}`)
+  return new BrokerError('STORAGE_FAILED', `Cannot read a route (a stored subscription): ${reason}`)
 }

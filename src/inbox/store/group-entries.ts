@@ -1,4 +1,7 @@
-/** Tracks which member holds each entry of a shared group's queue: see `group.ts`. */
+/**
+ * Tracks which member of a shared subscription each message in the subscription's queue is assigned to. `group.ts` has
+ * the commands.
+ */
 
 import type { FeedEntry } from '../contract.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
@@ -9,8 +12,8 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { createRecordReader } from './wire.ts'
 
 /**
- * Maximum entries that one command assigns to group members, which bounds the work per log entry. Assignment continues
- * with the next acknowledgement.
+ * Maximum queued messages that one command assigns to the members of a shared subscription, which bounds the work per
+ * log entry. Assignment continues with the next acknowledgement.
  */
 export const ASSIGN_MAX = 1_024
 
@@ -27,8 +30,8 @@ export function onlineMembers({ members }: SharedGroupRecord): GroupMember[] {
 }
 
 /**
- * Returns how many more entries a member may be assigned. A member holds at most its share of the queue, by count and
- * by bytes, so one that stops acknowledging cannot block the others.
+ * Returns how many more queued messages a shared subscription's member may be assigned. A member holds at most its fair
+ * part of the queue, by count and by bytes, so one that stops acknowledging cannot block the others.
  * @param online the number of connected members
  */
 export function capacityOf({ queue }: GroupContext, { credit, assigned }: GroupMember, online: number): number {
@@ -53,7 +56,7 @@ export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMe
   return true
 }
 
-/** Applies the member's subscription options to the entry. */
+/** Applies the subscription options of a shared subscription's member to a queued message. */
 export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'options'>): FeedEntry {
   if (entry.released) return entry
   entry.qos = entry.qos < options.qos ? entry.qos : options.qos
@@ -65,7 +68,9 @@ export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'opti
 export interface Assigned {
   key: Uint8Array
   sequence: number
-  /** The packet id of the entry's QoS 2 delivery, or 0 if that delivery has not begun. */
+  /**
+   * The packet id under which the queued message is being delivered with QoS 2, or 0 if that delivery has not begun.
+   */
   packetId: number
 }
 
@@ -83,7 +88,9 @@ function assignedStart({ inbox, queue }: GroupContext, member: GroupMember): Buf
   return assignedPrefix(inbox.key, queue.incarnation, member.inbox)
 }
 
-/** Returns the common prefix of the keys that list the queue entries assigned to one member of a shared group. */
+/**
+ * Returns the storage key prefix under which the messages assigned to one member of a shared subscription are listed.
+ */
 export function assignedPrefix(start: Uint8Array, incarnation: number, member: string): Buffer {
   return textKey(partStart(start, incarnation, PART_ASSIGNED), `${member}\0`)
 }
@@ -93,8 +100,8 @@ export function assignedKey(opened: GroupContext, member: GroupMember, sequence:
 }
 
 /**
- * Returns the number of entries that members gave back to the shared group and that are not reserved for another member
- * yet.
+ * Returns the number of unacknowledged messages that members returned to the shared subscription's queue and that are
+ * not yet reserved for another member.
  */
 export function unplacedCount({ returned, members }: SharedGroupRecord): number {
   return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)
@@ -110,8 +117,8 @@ export function returnedEntries(
 }
 
 /**
- * Makes space in a full group queue by dropping the oldest entry that a member gave back. Returns false if there is
- * none.
+ * Makes space in a shared subscription's full queue by dropping the oldest message that a member returned
+ * unacknowledged. Returns false if there is none.
  */
 export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   const { inbox, queue, group } = opened

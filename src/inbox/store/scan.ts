@@ -3,8 +3,8 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { inboxEnd, rangeMetadataEnd, startOf } from './schema.ts'
 
 /**
- * Visits each inbox in `bounds`, seeking past its queue. Returns the inbox at which `visit` returned false, or null at
- * the end. `visit` receives the cursor at the inbox's first key and may move it.
+ * Visits each stored session in `bounds`, skipping its queued messages. Returns the session at which `visit` returned
+ * false, or null at the end. `visit` receives the cursor at the session's first key and may move it.
  */
 export function scanInboxes(
   reader: Reader,

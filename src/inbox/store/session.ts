@@ -37,7 +37,7 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   const before = inbox.session.get()
   if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)
   if (before?.attached && isElsewhere(txn, before, command)) {
-    // Notify the current owner, so that it closes its connection if it is still reachable.
+    // Notify the node that currently holds the session, so that it closes the old connection if it is still reachable.
     claim(txn, inbox, before, command)
     txn.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
@@ -67,16 +67,16 @@ function claim(
 }
 
 /**
- * Whether another node that is not fenced holds the session. That node must detach it, or be fenced, before the attach
- * can succeed.
+ * Whether the session is held by another node that has not been fenced (treated as failed). That node must release the
+ * session, or be fenced, before a new connection can attach to it.
  */
 function isElsewhere(txn: InboxTxn, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
   return node !== by.node && !isFenced(txn, node, nodeIncarnation)
 }
 
 /**
- * Whether the attach must start a new session. Expiry is judged by the log entry's time, whether or not the timer has
- * fired.
+ * Whether a connecting client must get a new session instead of its stored one. The stored session's expiry is judged
+ * by the log entry's time, whether or not its timer has fired.
  */
 function isOver(session: Session, command: AttachCommand, nowMs: number): boolean {
   return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs
@@ -88,8 +88,8 @@ function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   disarmExpiry(txn, inbox, session)
   const queue = inbox.queue.get()!
-  // The previous connection never detached, so it is unknown what it sent. Assume that it sent every queue entry in its
-  // send window, so that those are resent with the DUP flag.
+  // The session's previous connection did not end cleanly, so it is unknown which messages it sent. Assume that it sent
+  // every queue entry in its send window, so that those are resent with the DUP flag.
   if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
   inbox.queue.set(queue)
 }
@@ -180,7 +180,7 @@ function attachResponse(
 export function detach(txn: InboxTxn, command: DetachCommand): Response {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
-  // The session was already deleted, possibly by an earlier attempt of this detach.
+  // The session was already deleted, possibly by an earlier attempt of this same command to detach its connection.
   if (session === null) return 'done'
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
@@ -273,7 +273,7 @@ export function due(txn: InboxTxn, command: DueCommand): Response {
   return 'done'
 }
 
-/** Deletes all of a session's data. The caller must have handled its will. */
+/** Deletes all of a session's data. The caller must already have dealt with the session's will message. */
 function endSession(
   txn: InboxTxn,
   inbox: InboxState,
@@ -291,8 +291,8 @@ function endSession(
   disarmExpiry(txn, inbox, session)
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
-    // Although the session ends, keep the deduplication numbers of wills that are still being published, until their
-    // publication is confirmed.
+    // The session is ending, but its wills may still be in flight. Keep the numbers that let receivers drop a duplicate
+    // will until each publication is confirmed.
     const firing = numbersOf(inbox, incarnation).firing
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

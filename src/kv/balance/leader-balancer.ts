@@ -19,7 +19,7 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
   }
 }
 
-/** Evens out the number of leaders per store, first per service and then in total. */
+/** Evens out the number of Raft leaders per store (node), first within each service and then across all services. */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
   if (leader === null || !view.isStable(range) || range.ledForMs < view.rules.coolDownMs) return null

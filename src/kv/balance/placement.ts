@@ -28,7 +28,7 @@ export interface VoterTarget {
   waits: string | null
 }
 
-/** The maximum change in the number of voters in one configuration change. */
+/** The most by which a range's number of voters may grow or shrink in one Raft configuration change. */
 const SIZE_STEP_MAX = 2
 /** The maximum number of new voters in one configuration change. */
 const ADDED_VOTERS_MAX = 3
@@ -57,8 +57,8 @@ export function leastCrowding(voters: number, zones: number): number {
 
 /**
  * Chooses a range's next voter set. It keeps the current voters that the placement rules allow, drops any surplus, and
- * fills vacancies first with learners and then with new stores. A learner that no rule requires is a pending replica
- * move, so it is swapped in for a voter.
+ * fills vacancies first with learners and then with new stores. A learner that no rule requires was added to move a
+ * replica, so it replaces a voter.
  */
 export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
@@ -74,7 +74,10 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
   return { voters: exchange(view, range, chosen), waits: null }
 }
 
-/** Returns the next voter count on the way from `now` to `wanted`. Steps are small, and intermediate counts are odd. */
+/**
+ * Returns the next size of a range's voter set on the way from `now` voters to `wanted`. The size changes in small
+ * steps, and intermediate sizes are odd.
+ */
 function nextCount(now: number, wanted: number): number {
   const size = Math.min(Math.max(wanted, now - SIZE_STEP_MAX), now + SIZE_STEP_MAX)
   if (size === wanted || size % 2 === 1) return size

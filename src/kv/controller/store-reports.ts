@@ -35,14 +35,16 @@ interface PublishedReport {
 
 const RANGE = 'range/'
 const STORE = 'store'
-/** The minimum interval between non-urgent reports, because each report is gossiped to every node. */
+/**
+ * The minimum interval in ms between a store's non-urgent status reports. It limits traffic, because each report is
+ * gossiped to every node.
+ */
 const REPORT_INTERVAL_MS = 10_000
 /** A replica that lags by at most this many entries counts as caught up. */
 export const LAG_SMALL = 1_000
 
 /**
- * Publishes and collects, over the gossip overlay, the reports of all stores about themselves and the ranges they lead.
- * The reports are only hints and may be stale.
+ * Gossips and collects each store's status reports about itself and the ranges that it leads. The reports may be stale.
  */
 export class StoreReports {
   readonly #keys: Keys
@@ -76,7 +78,7 @@ export class StoreReports {
     }
   }
 
-  /** Publishes reports for the ranges that this store leads, and withdraws those for any other range. */
+  /** Gossips status reports for the ranges that this store leads, and withdraws its reports for any other range. */
   publishRanges(ranges: readonly RangeLeaderReport[]): void {
     const nowMs = this.#clock.monotonic()
     const led = new Set<string>()
@@ -96,7 +98,8 @@ export class StoreReports {
   }
 
   publishStore(store: StoreStateReport): void {
-    // Round free space to 64 MiB, or a store that is being written to would publish a new report every second.
+    // Round the free disk space to 64 MiB. Otherwise every write would change the store's status report, and it would
+    // be gossiped again every second.
     const rounded = { ...store, freeBytes: Math.floor(store.freeBytes / 2 ** 26) * 2 ** 26 }
     const serialized = JSON.stringify(rounded)
     if (serialized === this.#ownStore) return
@@ -104,13 +107,16 @@ export class StoreReports {
     this.#keys.set(STORE, encodeStoreReport(rounded))
   }
 
-  /** Returns a node's store report, or null if it has none or the format is unknown. */
+  /**
+   * Returns the status report that a node has gossiped about its store, or null if there is none or its format is
+   * unknown.
+   */
   store(host: NodeId): StoreStateReport | null {
     const bytes = this.#keys.get(host, STORE)
     return bytes === null ? null : decodeStoreReport(bytes)
   }
 
-  /** Returns the nodes that have published a store report. */
+  /** Returns the nodes that have gossiped a status report about their store. */
   stores(): NodeId[] {
     return this.#keys.entries(STORE).map(({ host }) => host)
   }

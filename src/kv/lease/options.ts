@@ -7,11 +7,11 @@ import { assert } from '../../base/assert.ts'
 export interface LeaseOptions {
   /** How long a new leader waits before it assumes that all leases of earlier leaders have expired. */
   leaseMs: number
-  /** The interval at which a holder renews its lease. */
+  /** The interval in ms at which a lease holder renews its lease. */
   renewMs: number
   /**
-   * A holder stops using its lease this long before it expires, to have time to close the connections that depend on
-   * it.
+   * A lease holder stops using its lease this many ms before it expires, to have time to close the connections that
+   * depend on it.
    */
   closeMs: number
   /** The tolerated clock rate error, in percent. 1 % is ten thousand times the error of a good clock. */
@@ -20,15 +20,13 @@ export interface LeaseOptions {
   holdersMax: number
 }
 
-/**
- * The timing of the match lease, which lets a node match QoS 1 and 2 messages against its local copy of the
- * subscription routes.
- */
+/** The timing of the lease that lets a node route QoS 1 and 2 messages by its local copy of the subscriptions. */
 export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, renewMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**
- * The lease that lets a node serve the persistent sessions of an `inbox` range. A leader that crashes is replaced
- * within 5 s, so a leader failure closes no connections. See `takeover.ts` for the shorter deadlines within the lease.
+ * The timing of the lease that lets a node serve the persistent sessions stored in one range. A range leader that
+ * crashes is replaced within 5 s, before the lease expires, so no connections close. `takeover.ts` has the shorter
+ * deadlines for session takeover.
  */
 export const NODE_LEASE: LeaseOptions = {
   leaseMs: 10_000,
@@ -48,7 +46,10 @@ export function grantMaxMs({ leaseMs, driftPercent }: LeaseOptions): number {
   return (leaseMs * (100 - driftPercent)) / (100 + driftPercent)
 }
 
-/** Converts a duration on the holder's clock to the longest that it can be on the leader's clock. */
+/**
+ * Converts a duration on the lease holder's clock to the longest that it can be on the leader's clock, given the
+ * maximum clock drift.
+ */
 export function onLeadersClock(ms: number, { driftPercent }: LeaseOptions): number {
   return (ms * (100 + driftPercent)) / (100 - driftPercent)
 }

@@ -1,14 +1,15 @@
 import type { NodeIncarnation } from './contract.ts'
 
 /**
- * The feature gate for fast session takeover. Once it is enabled, every node suspends its sessions {@link ACTIVE_MS}
- * after its last granted lease request, so a leader may safely fence a node after {@link SILENT_MS} without a request.
+ * The feature gate for fast session takeover. Once it is enabled, a node that cannot renew its lease stops serving its
+ * sessions after {@link ACTIVE_MS}. A range leader may then safely fence it (treat it as failed) after the longer
+ * {@link SILENT_MS}.
  */
 export const FAST_TAKEOVER = 'fast-takeover'
 
 /**
- * How long in ms a node may send no lease request before it is fenced, if a client on another node is waiting for one
- * of its sessions.
+ * How long in ms a node may go without renewing its session lease before it is fenced (treated as failed). Applies only
+ * while a client on another node is waiting to take over one of its sessions.
  */
 export const SILENT_MS = 3_000
 /**
@@ -18,22 +19,23 @@ export const SILENT_MS = 3_000
  */
 export const ACTIVE_MS = 2_400
 /**
- * Minimum time in ms between the commit of a session takeover request and the fencing of the node that holds the
- * session. It keeps a leader that was itself cut off from fencing healthy nodes: the commit proves that the leader has
- * a quorum, and a live node sends a lease request within this time.
+ * Minimum time in ms from committing a session takeover request to fencing the node that holds the session (treating it
+ * as failed). The delay keeps a leader that was itself cut off from fencing healthy nodes: the commit proves that the
+ * leader has a quorum again, and a live node renews its lease within this time.
  */
 const GRACE_MS = 750
 
 /**
- * Decides, for one term of a range's leader, which nodes to fence before their leases expire. Times are monotonic ms.
+ * Decides, for one term of a range's leader, which nodes to fence (treat as failed) before their session leases expire.
+ * Times are monotonic ms.
  *
- * A node is fenced early only on demand. While no client asks for one of its sessions, it can be silent for the whole lease
- * and resume without losing a connection.
+ * A node is fenced early only when a client wants to take over one of its sessions. Otherwise it can be silent for the
+ * whole lease and resume without losing a connection.
  */
 export class Takeovers {
   /**
-   * The monotonic time from which this leader measures how long a node has sent no lease request. It may not know of
-   * requests that were granted before that time.
+   * The monotonic time from which this range leader measures how long each node has gone without a lease request. The
+   * leader may not know of earlier requests.
    */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()
@@ -65,7 +67,10 @@ export class Takeovers {
     if (this.#wanted.get(host)?.incarnation !== incarnation) this.#wanted.set(host, { incarnation, sinceMs: nowMs })
   }
 
-  /** Returns the nodes that may now be fenced before their leases expire. Each node is returned only once. */
+  /**
+   * Returns the nodes that may now be fenced (treated as failed) before their leases expire. Each node is returned only
+   * once.
+   */
   takeDue(nowMs: number): NodeIncarnation[] {
     const due: NodeIncarnation[] = []
     for (const [host, { incarnation, sinceMs }] of this.#wanted) {

@@ -6,7 +6,7 @@ export const META_LIMITS = {
   /** Maximum UTF-8 length of a node id or of the name of a service, feature, section or setting. */
   nameBytesMax: 512,
   valueBytesMax: 64 * 1024,
-  /** Maximum total size of all settings, including their names. */
+  /** Maximum total bytes of all settings in the cluster metadata, including their names. */
   settingsBytesMax: 16 * 2 ** 20,
   settingsMax: 100_000,
   changesMax: 100,

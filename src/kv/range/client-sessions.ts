@@ -16,7 +16,10 @@ export interface StreamLimits {
    * first. The default, 65,536, is the most commands that a client may have in flight.
    */
   answersMax: number
-  /** Above this many client command streams, those that have been idle for `idleMsMax` are evicted. Default 256. */
+  /**
+   * When a range tracks more than this many client command streams for retry detection, it evicts those idle for
+   * `idleMsMax`. Default 256.
+   */
   streamsMax: number
   /**
    * Idle time in ms after which a range may drop its deduplication record of a client command stream. It far exceeds
@@ -30,7 +33,7 @@ export const STREAM_LIMITS: StreamLimits = { answersMax: 65_536, streamsMax: 256
 /** Placeholder response for a duplicate command whose original response is no longer cached. */
 export const LOST = Symbol('lost response')
 
-/** The responses to commands with consecutive sequence numbers, starting at `first`. */
+/** The cached responses to a client's commands with consecutive sequence numbers, starting at `first`. */
 export interface CachedResponses {
   first: number
   responses: readonly unknown[]
@@ -163,7 +166,10 @@ export class ClientSessions {
     return responses
   }
 
-  /** Copies every client stream's applied sequence number and cached responses to the new range of a split. */
+  /**
+   * When a range splits, copies each client's applied sequence numbers and cached responses to the new range, so that
+   * it can detect retries too.
+   */
   copyTo(child: ClientSessions, writes: Write[]): void {
     for (const [name, { mark, answers, count }] of this.#streams) {
       const key = child.#key(name)
@@ -177,7 +183,10 @@ export class ClientSessions {
     }
   }
 
-  /** When two ranges merge, adds the right-hand range's client session table to this one. */
+  /**
+   * When two ranges merge, adds the right-hand range's record of applied client commands (its Raft client session
+   * table) to this range's.
+   */
   absorb(right: ClientSessions, writes: Write[]): void {
     for (const [name, { mark, answers }] of right.#streams) {
       const known = this.#streams.get(name)
@@ -238,16 +247,16 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Returns the updated record of which sequence numbers of a client command stream are applied, after the batch `run`.
- * The first `repeated` commands of the batch are duplicates.
+ * Returns the updated record of which of a client's command sequence numbers are applied, after applying the batch of
+ * commands `run`. The batch's first `repeated` commands are duplicates.
  */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // A gap in the client's sequence numbers is recorded as applied, since those commands were abandoned. The exception
-  // is the numbers that the client reports as pending on another range.
+  // Sequence numbers that the client skipped are recorded as applied, because it has abandoned those commands. Numbers
+  // that the client reports as pending on another range are not.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)
@@ -261,14 +270,14 @@ function mergeMarks(a: Mark, b: Mark): Mark {
   return open.length === 0 ? mark : { number, nowMs: mark.nowMs, open }
 }
 
-/** Returns the intervals of a client command stream's sequence numbers, up to `to`, that this range has not applied. */
+/** Returns the sequence numbers, up to `to`, of one client's commands that this range has not applied, as intervals. */
 function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Intervals {
   if (to <= number) return open
   const above: Interval = [number + 1, to]
   return join(open, [above])
 }
 
-/** Inserts cached responses into a list sorted by sequence number. The position is nearly always the end. */
+/** Inserts cached command responses into a list sorted by sequence number. They nearly always belong at the end. */
 function insert(answers: CachedResponses[], added: CachedResponses): void {
   let at = answers.length
   while (at > 0 && answers[at - 1]!.first > added.first) at--

@@ -4,7 +4,10 @@ import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
 
-/** Lease messages share the connection that carries Raft messages, because leases depend on Raft heartbeats anyway. */
+/**
+ * Lease messages use the same connection as Raft messages. A separate one would gain nothing, because granting a lease
+ * depends on Raft heartbeats.
+ */
 const LEASE: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.lease,
@@ -14,7 +17,8 @@ const LEASE: MessageChannel<Uint8Array> = {
 }
 
 /**
- * Match leases are held by `dist` replicas, node leases by nodes that serve sessions. Both use the same message format.
+ * The kinds of lease. A `match` lease proves that a replica of the routing table is current, and a `node` lease lets a
+ * node serve persistent sessions. Both use the same message format.
  */
 export type LeaseKind = 'match' | 'node'
 
@@ -34,7 +38,7 @@ interface LeaseEnvelope {
 export class LeaseLinks {
   /** The number of lease messages that could not be sent because the link to the other node rejected them. */
   refused = 0
-  /** The number of frames that could not be decoded. */
+  /** The number of frames of lease messages that could not be decoded. */
   malformed = 0
   readonly #peers: Peers
   readonly #receivers = new Map<LeaseKind, LeaseReceiver>()
@@ -52,8 +56,8 @@ export class LeaseLinks {
   }
 
   /**
-   * Registers the handler for incoming messages about one kind of lease (match or node). Messages that arrive before a
-   * handler is registered are dropped.
+   * Registers the handler for incoming messages about one kind of lease: `match` (routing table is current) or `node`
+   * (node may serve sessions). Messages that arrive before a handler is registered are dropped.
    */
   attach(kind: LeaseKind, receiver: LeaseReceiver): void {
     this.#receivers.set(kind, receiver)

@@ -1,7 +1,10 @@
 import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
-/** Identifies a batch by its globally unique stream id and the number that its sender assigned. */
+/**
+ * Identifies a batch of range commands: the globally unique id of its sender's command stream, and the number that the
+ * sender gave the batch.
+ */
 interface Receipt {
   stream: string
   number: number
@@ -44,15 +47,15 @@ export class MemoryAcks {
   }
 
   /**
-   * Registers a batch that awaits an early acknowledgement, and returns its number. The caller must call {@link forget}
-   * when the batch completes.
+   * Registers a batch of commands that awaits an early acknowledgement (a quorum has it in memory), and returns its
+   * number. The caller must call {@link forget} when the batch completes.
    */
   expect(stream: string, received: () => void): number {
     this.#expected.set(++this.#last, { stream, received })
     return this.#last
   }
 
-  /** Unregisters a completed batch. */
+  /** Stops waiting for the early acknowledgement of a batch of commands that has completed. */
   forget(number: number): void {
     this.#expected.delete(number)
   }

@@ -34,15 +34,15 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 const WARN_INTERVAL_MS = 60_000
 
 /**
- * The feature gate for the packet that reports the log index that all replicas have. An older release drops a
- * whole frame if it contains an unknown packet.
+ * The feature gate for the packet in which a leader reports the log index that all replicas have reached. It is gated
+ * because an older release drops a whole frame that contains an unknown packet.
  */
 export const SHORT_LOGS = 'short-logs'
 
 export interface StoreLinksOptions {
   clock: Pick<Clock, 'monotonic'>
   log: Logger
-  /** Whether all nodes support the feature. */
+  /** Whether all nodes of the cluster support the named feature. */
   isOpen(gate: string): boolean
 }
 
@@ -54,9 +54,9 @@ export class StoreLinks {
   readonly #isOpen: (gate: string) => boolean
   /** When each node's undecodable frames were last logged. */
   readonly #warnedMs = new Map<NodeId, number>()
-  /** The number of messages that a link rejected. Raft resends what is needed. */
+  /** The number of Raft messages that the link to another node refused to send. Raft resends what is needed. */
   refused = 0
-  /** The number of frames that could not be decoded. */
+  /** The number of Raft transport frames from other nodes that could not be decoded. */
   malformed = 0
 
   constructor(peers: Peers, { clock, log, isOpen }: StoreLinksOptions) {
@@ -88,7 +88,7 @@ export class StoreLinks {
     })
   }
 
-  /** Sends packets to another store; see {@link StoreOptions.send}. */
+  /** Sends Raft and range management packets to another store; see {@link StoreOptions.send}. */
   readonly send = (to: string, all: readonly Packet[]): void => {
     const packets = this.#isOpen(SHORT_LOGS) ? all : all.filter(({ type }) => type !== 'replicated-index')
     const snapshots = packets.filter(({ type }) => type === 'snapshot')

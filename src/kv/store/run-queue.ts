@@ -1,6 +1,9 @@
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 
-/** The work that waits for the next iteration of the store loop. Adding work schedules that iteration. */
+/**
+ * The work that waits for the next iteration of the loop that drives the store's replicas. Adding work schedules that
+ * iteration.
+ */
 export class RunQueue {
   readonly #defer: (callback: () => void) => void
   readonly #iterate: () => void
@@ -26,20 +29,22 @@ export class RunQueue {
     return this.#replicas
   }
 
-  /** Schedules an iteration of the store loop, unless one is already scheduled. */
+  /** Schedules an iteration of the loop that drives the store's replicas, unless one is already scheduled. */
   schedule(): void {
     if (this.#scheduled) return
     this.#scheduled = true
     this.#defer(this.#run)
   }
 
-  /** Runs `callback` at the start of the next iteration of the store loop. */
+  /** Runs `callback` at the start of the next iteration of the loop that drives the store's replicas. */
   call(callback: () => void): void {
     this.#callbacks.push(callback)
     this.schedule()
   }
 
-  /** Makes the next iteration of the store loop advance the replica. */
+  /**
+   * Schedules the replica's pending Raft work for the next iteration of the loop that drives all replicas of the store.
+   */
   wake(replica: ReplicaHandle): void {
     this.#replicas.add(replica)
     this.schedule()

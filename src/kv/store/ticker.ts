@@ -4,7 +4,7 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaRegistry } from './replica-registry.ts'
 import type { StoreContext } from './store-context.ts'
 
-/** The length of a Raft tick. */
+/** The duration of a Raft tick, in ms. */
 const TICK_MS = 100
 /** Interval of the consistency and stale replica checks, in ms. */
 const ROUND_MS = 10_000

@@ -17,7 +17,10 @@ function scoreOf(member: HashedMember, keyHash: number): number {
   return murmurFinish(keyHash ^ member.hash)
 }
 
-/** Assigns each key of the client registry to one node by rendezvous hashing. */
+/**
+ * Assigns each key of the client registry (the record of where each client is connected) to one node, by rendezvous
+ * hashing.
+ */
 export class Rendezvous {
   readonly members: readonly string[]
   readonly #hashed: readonly HashedMember[]
@@ -27,7 +30,9 @@ export class Rendezvous {
     this.#hashed = this.members.map((id) => ({ id, hash: murmurFinish(hashText(id)) }))
   }
 
-  /** Returns the member that owns a key, or null if there are no members. */
+  /**
+   * Returns the cluster member that is responsible for a key of the client registry, or null if there are no members.
+   */
   ownerOf(key: string): string | null {
     return pickByRendezvous(this.#hashed, hashText(key), scoreOf)?.id ?? null
   }

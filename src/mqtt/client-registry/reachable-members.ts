@@ -1,6 +1,7 @@
 /**
- * Time in ms that the link to a node must be down before that node's share of the client registry is reassigned to
- * other nodes. It allows three reconnect attempts, so a single connection reset reassigns nothing.
+ * Time in ms that the link to a node must be down before other nodes take over its part of the client registry (the
+ * record of where each client is connected). It allows three reconnect attempts, so a single connection reset reassigns
+ * nothing.
  */
 const BROKEN_MS = 400
 
@@ -18,7 +19,7 @@ export class ReachableMembers {
     for (const node of this.#brokeMs.keys()) if (!members.includes(node)) this.#brokeMs.delete(node)
   }
 
-  /** Records that the link broke or that a redial failed. */
+  /** Records that the RPC link to a node broke or that an attempt to reconnect failed. */
   broke(node: string, nowMs: number): void {
     if (this.#members.includes(node) && !this.#brokeMs.has(node)) this.#brokeMs.set(node, nowMs)
   }

@@ -28,14 +28,14 @@ export const FLAG = { qos: 3, retain: 4, publisher: 8, expiry: 16, properties: 3
 export const KIND = { nodes: 0, group: 1, ordered: 2 } as const
 
 const TOPIC_BYTES = 5
-/** Maximum size of a message record, excluding publisher, properties and payload. */
+/** Maximum bytes of a message's record in a forwarding batch, excluding publisher, properties and payload. */
 const MESSAGE_BYTES = 12 + 2 + 4 + 4 + 4
 const PACKETS_BYTES = 12 + 2 + 1 + 2 + 4
 /** Maximum distinct topics in one batch, because messages refer to their topic by a 16-bit index. */
 const TOPICS_MAX = 65_535
 const COUNT_MAX = 65_535
 
-/** A topic in its encoded form for batches. */
+/** A topic, encoded for the batches of messages that are forwarded to other nodes. */
 export interface BatchTopic {
   readonly block: Uint8Array
   /**
@@ -78,13 +78,13 @@ export class BatchWriter {
     return this.empty ? 0 : this.#at
   }
 
-  /** Upper bound on the encoded size of a message. */
+  /** Upper bound on the bytes that a message takes in a forwarding batch. */
   sizeOf(topic: BatchTopic, publication: Publication): number {
     const { properties, publisher } = publication
     return this.#topicBytes(topic) + MESSAGE_BYTES + publisher.length * 3 + properties.length + publication.payloadBytes
   }
 
-  /** Upper bound on the encoded size of a run of packets. */
+  /** Upper bound on the bytes that a sequence of QoS 0 packets takes in a forwarding batch. */
   sizeOfPackets(topic: BatchTopic, publisher: string, bytes: number): number {
     return this.#topicBytes(topic) + PACKETS_BYTES + publisher.length * 3 + bytes
   }

@@ -33,7 +33,7 @@ const GROUP: RequestChannel<Uint8Array, Uint8Array> = {
   answer: bytesCodec,
 }
 
-/** Retry interval for messages queued behind a full link. */
+/** Interval in ms between attempts to forward messages that wait because the link to their node is full. */
 const RETRY_MS = 10
 /**
  * Delay in ms before a failed redelivery to another shared group member is retried. It fails, for example, while this
@@ -57,8 +57,8 @@ export interface ForwarderOptions {
   /** Redelivers a shared-group message to another member. */
   redeliver: (message: UnackedSharedMessage, expirySeconds: number, done: (error: Error | null) => void) => void
   /**
-   * The node's lease, which is checked before each batch from another node is delivered. Absent if no local connection
-   * depends on a lease.
+   * The lease that lets this node serve its sessions. It is checked before each batch from another node is delivered.
+   * Absent if no local connection depends on a lease.
    */
   lease?: Inbox['lease']
   clock: Clock
@@ -147,7 +147,7 @@ export class Forwarder implements OtherNodes, MetricSource {
     this.#barrier.await(done)
   }
 
-  /** Hands all accepted messages to the links and stops retrying. */
+  /** Hands all messages that await forwarding to the links to other nodes, and stops retrying. */
   stop(): void {
     this.#flush()
     this.#stopped = true
@@ -185,7 +185,7 @@ export class Forwarder implements OtherNodes, MetricSource {
     )
     sink.counter(
       'flockmq_deliver_asked_again_total',
-      'Shared-subscription messages that one node declined and that were offered to a member again',
+      'Shared-subscription messages offered to another subscriber after one node declined them',
       this.#dispatcher.reoffered,
     )
     sink.gauge(
@@ -196,8 +196,9 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Returns the receiver of forwarded batches, after checking this node's lease on its sessions. If the lease expired
-   * while the process was stalled, the check closes the affected connections before anything is delivered to them.
+   * Returns the handler for message batches forwarded by other nodes, after checking the lease that lets this node
+   * serve its sessions. If the lease expired while the process was stalled, the check closes the affected connections
+   * before anything is delivered to them.
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options
@@ -312,7 +313,10 @@ export class Forwarder implements OtherNodes, MetricSource {
     })
   }
 
-  /** Reports a drop. The event has no client id, because the receivers are not known here. */
+  /**
+   * Reports a message that was dropped on its way to another node. The event has no client id, because this node does
+   * not know the message's subscribers.
+   */
   #drop(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void {
     this.#options.events.drop(reason, tenant, '', topic, qos, count)
   }

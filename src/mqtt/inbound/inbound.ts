@@ -48,14 +48,14 @@ import { RefusedPublishes } from './refused-publishes.ts'
 const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 /**
- * The node counts as backlogged when the unacknowledged publishes of all its clients exceed this multiple of the
- * per-client byte limit. Each client's limit is then reduced.
+ * The node counts as backlogged when the unacknowledged publish bytes of all its clients exceed this multiple of one
+ * client's limit. The node then lowers each client's limit.
  */
 const NODE_BACKLOG_FACTOR = 4
 
 /**
- * After a wait for the match lease (this node's proof that its routing table is current) has timed out, the client's
- * next publishes fail immediately for this long.
+ * How long in ms a client's publishes fail immediately, after this node timed out waiting for the lease that proves its
+ * routing table current.
  */
 const NO_LEASE_MS = 1_000
 
@@ -85,9 +85,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   readonly #received = new IdSet()
   /** QoS 2 packet ids for which this connection has sent PUBREC and awaits PUBREL. */
   readonly #recorded = new IdSet()
-  /** Number of publishes whose outcome is not known yet. */
+  /** Number of this client's publishes that have neither succeeded nor failed yet. */
   #pendingPublishes = 0
-  /** Called when the last pending publish of a closed connection has its outcome. */
+  /** Called when the last pending publish of a closed connection has succeeded or failed. */
   #onSettled: (() => void) | null = null
   /** True while reads are paused because too many of the client's publishes are unacknowledged. */
   #pausedForAcks = false
@@ -98,14 +98,14 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /**
-   * Set after a wait for the match lease (the proof that this node's routing table is current) has failed. Until
-   * `untilMs`, new publishes fail immediately with the same error.
+   * Set after this node waited in vain for the lease that proves its routing table current. Until `untilMs`, new
+   * publishes fail immediately with the same error.
    */
   #noLease: { error: Error; untilMs: number } | null = null
   /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
   readonly #aliases: InboundAliases<TopicSlot | null> | null
   #authorizer: PublishAuthorizer | null = null
-  /** The ACL version for which the {@link PublishAuthorizer} was created. */
+  /** The version of the access control list for which the client's {@link PublishAuthorizer} was created. */
   #generation = 0
   #lastSlot: TopicSlot | null = null
   /** Maximum in-flight publishes from this client. */
@@ -193,8 +193,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (failure !== 0) return this.#client.fail(failure, 'Malformed PUBLISH packet')
     const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
     if (slot === null) return
-    // Yield to other clients if this turn's time budget is spent. The topic had no cached recipients, so it was just
-    // matched against the subscriptions, which is slow if thousands of filters match.
+    // Yield to other clients if this event loop turn's time budget is spent. The check is here because the topic was
+    // not cached and had to be matched against the subscriptions, which is slow if thousands of filters match.
     if (slot.entry.derived === null) this.#link.yieldIfExhausted()
     if (!this.#isAcceptable(slot)) return
     if (view.qos > 0) {
@@ -308,8 +308,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // A retransmitted QoS 2 publish of a persistent session may already have a deduplication number stored for its
-    // packet id. Refusing the publish here would leave that number bound to the id.
+    // A persistent session may already have stored a deduplication number for the packet id of a retransmitted QoS 2
+    // publish. Refusing the publish here would never release that number from the packet id.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -372,7 +372,10 @@ export class Inbound implements PublishHandler, PublishOrder {
       this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
   }
 
-  /** Returns true if the caller should route this QoS 2 publish. Handles duplicates and persistent sessions itself. */
+  /**
+   * Checks an incoming QoS 2 publish, and returns true if the caller should route it. Duplicates and publishes of
+   * persistent sessions are handled here instead.
+   */
   #isNewQos2(slot: TopicSlot, packetId: number): boolean {
     if (this.#client.owner !== null && this.#client.persistent) {
       this.#fill(slot)
@@ -420,7 +423,10 @@ export class Inbound implements PublishHandler, PublishOrder {
       if (reasonCode >= 0x80 && client.version < 5 && reasonCode !== REASON.NOT_AUTHORIZED) {
         // MQTT 3.x has no negative acknowledgement. Close instead, so that the client retransmits after it reconnects.
         const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
-        return void client.disconnect(cause, 'A publish failed, and MQTT 3.x has no negative acknowledgement')
+        return void client.disconnect(
+          cause,
+          'A publish failed: closing the connection, because MQTT 3.x has no negative acknowledgement',
+        )
       }
       this.#link.writeAck(type, packetId, reasonCode)
     }
@@ -440,7 +446,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   /**
    * Routes a publish that could not be routed when it was read: it waited for authorization or for a current routing
    * table, or it follows a refused publish.
-   * @param hasLease true if this node's routing table was just confirmed to be current (it holds the match lease)
+   * @param hasLease true if a lease has just confirmed that this node's routing table is current
    */
   #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
     const stored = message.qos > 0 ? (this.#refusals?.store(message.topic) ?? null) : null
@@ -615,8 +621,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Holds a publish, with reads paused, until this node has the match lease, which proves that its routing table is
-   * current. Without the lease, the node might miss a subscription that was already acknowledged.
+   * Holds a publish, with reads paused, until a lease confirms that this node's routing table is current. Without the
+   * lease, the node might miss a subscription that was already acknowledged.
    */
   #awaitRoutes(slot: TopicSlot): void {
     const { packetId, dup } = view
@@ -669,8 +675,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Whether a failed publish makes the client's later publishes on its topic fail too. It does, except that an MQTT 5
-   * client that exceeds a quota may continue with messages that fit.
+   * Whether a failed publish must also fail the client's later publishes on the same topic, to keep their order. The
+   * only exception is an MQTT 5 client that exceeds a quota, which may continue with messages that fit.
    */
   #blocksLaterPublishes(error: Error): boolean {
     return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')

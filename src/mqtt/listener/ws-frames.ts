@@ -31,7 +31,10 @@ export class WsFrames {
    */
   last: Buffer | null = null
   readonly #onPing: (frame: Buffer) => void
-  /** The current frame's header, which ends with the mask, or a whole control frame. */
+  /**
+   * The current WebSocket frame's header, up to and including its masking key. For a control frame, it also holds the
+   * payload.
+   */
   readonly #head = Buffer.alloc(CONTROL_BYTES_MAX)
   #headBytes = 0
   /**
@@ -39,11 +42,11 @@ export class WsFrames {
    * reveal the full length.
    */
   #headEnd = 2
-  /** Payload bytes of the current frame that are still to come. */
+  /** The number of payload bytes of the current WebSocket frame that are still to come. */
   #left = 0
-  /** Payload bytes of the current frame that were read. */
+  /** The number of payload bytes of the current WebSocket frame that have been read. */
   #taken = 0
-  /** True while a fragmented message continues in another frame. */
+  /** True while a fragmented WebSocket message awaits its next frame. */
   #open = false
 
   /** @param onPing receives a copy of each complete ping and pong frame */
@@ -51,7 +54,10 @@ export class WsFrames {
     this.#onPing = onPing
   }
 
-  /** Unmasks `chunk` in place and returns its payload bytes. Check {@link text} and {@link last} afterwards. */
+  /**
+   * Unmasks a chunk of WebSocket input in place and returns its payload bytes. Afterwards, check {@link text} for a
+   * forbidden text message and {@link last} for a Close or invalid frame.
+   */
   read(chunk: Buffer): Buffer {
     let filled = 0
     let at = 0

@@ -17,8 +17,8 @@ export interface Source {
 }
 
 /**
- * Tracks the operations that a publish waits for. It reports the first failure immediately, because the client's later
- * publishes must fail too and would otherwise be stored in the meantime.
+ * Tracks the storage writes and deliveries that one publish waits for. The first failure is reported immediately: the
+ * client's later publishes must fail too, to keep their order, and any delay would let them be stored.
  */
 export class PublishCompletion {
   matched = 0

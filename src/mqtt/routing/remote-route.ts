@@ -15,7 +15,10 @@ export type Sent = 'accepted' | 'dropped' | 'full'
  * and is then reused for each message.
  */
 export interface NodeRoute {
-  /** Sends the message once, for all of the node's subscribers. Hot path: allocates no promise or closure. */
+  /**
+   * Sends one copy of the message to the other node, for all subscribers there. Hot path: allocates no promise or
+   * closure.
+   */
   send(publication: Publication): Sent
   /** Forwards `count` QoS 0 packets without RETAIN as raw bytes. */
   sendPackets(
@@ -23,7 +26,10 @@ export interface NodeRoute {
     timestamp: number,
     packets: { version: ProtocolVersion; buffer: Buffer; start: number; end: number; count: number },
   ): void
-  /** Queues a message for which `send` returned `full`. Calls `done` when it is accepted or refused. */
+  /**
+   * Queues a message that `send` could not forward because the link was full. Calls `done` when the link accepts or
+   * refuses it.
+   */
   wait(message: Message, done: (error: Error | null) => void): void
 }
 
@@ -36,8 +42,8 @@ export interface GroupMessage {
   group: MatchedGroup
   message: Message
   /**
-   * Delivers the message to a group member on this node, even one that has no capacity. It is the fallback if no node
-   * has a member with capacity. Returns false if this node has no member.
+   * Delivers a shared subscription's message to a member on this node, even one whose send buffer or window is full.
+   * This is the fallback when all members in the cluster are full. Returns false if this node has no member.
    */
   takeHere(message: Message): boolean
 }
@@ -53,8 +59,8 @@ export interface OtherNodes {
   /** True if the node is dead or has left the cluster, so it has no subscribers. */
   isGone(node: string): boolean
   /**
-   * Returns the estimated capacity of a shared group's members on another node: 0 if the node is unreachable or they
-   * recently had none.
+   * Returns an estimate of how many more messages a shared subscription's members on another node can take: 0 if the
+   * node is unreachable or they were recently full.
    */
   groupCredit(node: string, group: MatchedGroup): number
   /**

@@ -1,8 +1,9 @@
 /**
- * Routes a message to all receivers that `dist` matches for its topic.
+ * Routes a message to all receivers whose subscriptions match its topic.
  *
- * Hot path: {@link Router.deliverTransient} serves clean sessions, local and remote, without allocating. Messages for
- * an inbox, the retained store or a group go through {@link Router.publish} (bench: `pairs`, `shared`).
+ * Hot path: {@link Router.deliverTransient} serves clean sessions, local and remote, without allocating. Messages for a
+ * persistent session, the retained store or a shared subscription go through {@link Router.publish} (bench: `pairs`,
+ * `shared`).
  */
 
 import { assert } from '../../base/assert.ts'
@@ -35,7 +36,7 @@ import { TopicCache, type TopicSlot } from './topic-cache.ts'
 
 const late = new Publication()
 
-/** Estimated memory of one cached inbox target. */
+/** Estimated bytes of memory for one persistent session in a topic's cached list of receivers. */
 const INSERT_BYTES = 80
 
 export interface RouterParts {
@@ -52,7 +53,7 @@ export interface RouterParts {
   brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
   reservedTopics: ReservedTopics
   node: string
-  /** Access to other nodes. Absent on a single node. */
+  /** Forwards messages to subscribers on other nodes. Absent on a single node. */
   others?: OtherNodes
   /**
    * Lets a publisher's acknowledgement wait until other nodes confirm that they have received the forwarded message. If
@@ -62,8 +63,8 @@ export interface RouterParts {
   /** Picks the member of a shared subscription that gets a message, when its members are on several nodes. */
   random?: Random
   /**
-   * The clock that gives cluster time, used to correct message timestamps when it jumps. May be omitted if it never
-   * does.
+   * The clock that gives the time shared by the cluster's nodes. It is used to correct message timestamps when that
+   * time jumps, and may be omitted if it never does.
    */
   clock?: Clock
   log: Logger
@@ -71,8 +72,9 @@ export interface RouterParts {
 }
 
 /**
- * Identifies a persistent session's QoS 2 publish, so that inboxes can drop duplicates. If `repeated` is set, it may
- * have been routed before, and receivers that cannot deduplicate (clean sessions and QoS 0 subscriptions) are skipped.
+ * Identifies a persistent session's QoS 2 publish, so that the subscribers' stored queues can drop duplicates. If
+ * `repeated` is set, it may have been routed before, and receivers that cannot deduplicate (clean sessions and QoS 0
+ * subscriptions) are skipped.
  */
 export type DedupKey = (Dedup & { repeated: boolean }) | null
 
@@ -120,8 +122,8 @@ export class Router {
   }
 
   /**
-   * Whether this node holds the match lease, which guarantees that its copy of the tenant's routes is up to date. QoS 1
-   * and 2 messages are routed only under this lease. See {@link Dist.hasMatchLease}.
+   * Whether this node holds the lease which guarantees that its copy of the tenant's subscription routes is up to date.
+   * QoS 1 and 2 messages are routed only under this lease. See {@link Dist.hasMatchLease}.
    */
   hasMatchLease(tenant: TenantId): boolean {
     return this.#parts.dist.hasMatchLease(tenant)
@@ -136,9 +138,9 @@ export class Router {
     const bytes = message.topic.length + message.payload.length + message.properties.length
     const offsetMs = this.#clockOffsetMs()
     this.#parts.dist.awaitMatchLease(tenant, bytes, (error) => {
-      // Shift the message's timestamp if the clock jumped during the wait. That happens when a node that has just
-      // started adopts the cluster's time. Otherwise the message could look expired, or older than a retained message
-      // that it should replace.
+      // Shift the message's timestamp if the clock jumped while the message waited. That happens when a node that has
+      // just started adopts the time shared by the cluster. Otherwise the message could look expired, or older than a
+      // retained message that it should replace.
       const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
       if (Math.abs(jumpMs) > 1) message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
       done(error)
@@ -187,9 +189,9 @@ export class Router {
   }
 
   /**
-   * Routes a message to all receivers. `done` is called once, when every inbox write and any retained write is
-   * committed, or synchronously if there is nothing to wait for. The tenant's `durability` can lower that to a quorum
-   * in memory, or to no wait as for QoS 0.
+   * Routes a message to all receivers. `done` is called once, when all writes to session queues and to the retained
+   * store are committed, or synchronously if there are none. The tenant's `durability` setting can shorten the wait:
+   * until a quorum has the writes in memory, or to no wait as for QoS 0.
    */
   publish(
     tenant: TenantId,
@@ -204,8 +206,8 @@ export class Router {
   }
 
   /**
-   * Like {@link publish}, but takes a `Message` that was copied out of the read buffer because it could not be routed
-   * immediately.
+   * Routes a `Message` to all receivers, as {@link publish} does. It is used for a message that could not be routed
+   * immediately and was copied out of the read buffer.
    */
   publishKept(tenant: TenantId, message: Message, dedup: DedupKey, done: Published, source?: Source): void {
     this.#stored.fromMessage(message)
@@ -286,8 +288,8 @@ export class Router {
   }
 
   /**
-   * Returns an error if the message would go to more inboxes or shared groups than the tenant's fan-out limits allow,
-   * and reports the message as dropped. Otherwise returns null.
+   * Returns an error if the message would go to more persistent sessions or shared subscriptions than the tenant's
+   * fan-out limits allow, and reports the message as dropped. Otherwise returns null.
    */
   #excess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
     const excess = fanoutExcess(this.#parts.settings.of(tenant), entry, publication.payloadBytes)
@@ -311,7 +313,7 @@ export class Router {
     }
   }
 
-  /** Delivers the message to inboxes and shared groups. */
+  /** Delivers the message to persistent sessions and shared subscriptions. */
   #deliverToInboxesAndGroups(
     tenant: TenantId,
     publication: Publication,
@@ -332,8 +334,8 @@ export class Router {
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     waiter.matched += targets.length
-    // If this publish may have been routed before, skip the QoS 0 subscriptions. Their messages bypass the inbox queue,
-    // which is what drops duplicates, and QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
+    // If this publish may have been routed before, skip the QoS 0 subscriptions. QoS 0 may be lost but must not be
+    // duplicated (MQTT 5.0 3.8.4), and it bypasses the session's stored queue, where duplicates are detected.
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
@@ -379,13 +381,13 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
-    // Apply storage backpressure to the publisher only if the message goes through the Raft log. QoS 0 messages
+    // Slow the publisher down for pending storage writes only if its message goes through the Raft log. QoS 0 messages
     // normally do not, so an unavailable range does not block their publisher.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // If the publish is acknowledged before it is on disk (`early`), do not wait for other nodes to confirm receiving
-    // it. At that point it may not be known yet which nodes have its QoS 0 subscribers.
+    // A publish that is acknowledged before it is on disk (`early`) does not wait for other nodes to confirm receiving
+    // it, because the nodes of its QoS 0 subscribers may not be known by then.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
@@ -399,7 +401,8 @@ export class Router {
           result === 'dropped' &&
           (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, waiter))
         ) {
-          // The inbox's queue was full, so it dropped either an older message or this one. Report the drop.
+          // The persistent session's queue was full, so it dropped either an older message or this one. Report the
+          // drop.
           const reason = target.qos === 0 ? 'offline' : 'queue-full'
           this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
         }
@@ -432,8 +435,8 @@ export class Router {
   }
 
   /**
-   * Reports a failed inbox write. A publisher that waits gets the error and can resend. Otherwise the message is
-   * counted as dropped.
+   * Reports a failed write to a persistent session's queue. A publisher that waits gets the error and can resend.
+   * Otherwise the message is counted as dropped.
    */
   #notQueued(tenant: TenantId, message: Message, count: number, publisherWaits: boolean, error: Error): void {
     const { events } = this.#parts
@@ -444,8 +447,8 @@ export class Router {
   }
 
   /**
-   * Removes the routes of a session that no longer exists. The removal names the incarnation, so a newer session keeps
-   * its routes.
+   * Removes the subscription routes of a session that no longer exists. The removal names that session's incarnation
+   * number, so a newer session with the same client id keeps its routes.
    */
   #removeStale(tenant: TenantId, target: InsertTarget, entry: Pick<TopicEntry, 'inboxes' | 'groups'>): void {
     const { inbox, incarnation } = target

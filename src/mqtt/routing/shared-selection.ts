@@ -25,7 +25,10 @@ export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapa
   return members[chosen]!
 }
 
-/** Returns the members of a shared group that are not suspended, or all members if every one of them is suspended. */
+/**
+ * Returns the members of a shared subscription that are not suspended for failing to acknowledge messages, or all
+ * members if every one is suspended.
+ */
 function activeMembers({ members, suspended }: LocalGroup): readonly LocalTarget[] {
   if (suspended.size === 0 || suspended.size >= members.length) return members
   return members.filter(({ subscriber }) => !suspended.has(subscriber))

@@ -7,7 +7,9 @@ export class InboundAliases<Topic> {
     this.#max = max
   }
 
-  /** Sets an alias. Returns false if it exceeds the announced maximum [MQTT-3.3.2-9]. */
+  /**
+   * Maps a topic alias to a topic. Returns false if the alias exceeds the announced Topic Alias Maximum [MQTT-3.3.2-9].
+   */
   set(alias: number, topic: Topic): boolean {
     if (alias > this.#max) return false
     this.#topics[alias] = topic
@@ -36,7 +38,9 @@ export class OutboundAliases {
     return this.#aliases.get(topic) ?? 0
   }
 
-  /** Assigns a new alias, or returns 0 if none is left. The first packet that uses it must also carry the topic. */
+  /**
+   * Assigns a new topic alias, or returns 0 if none is left. The first packet that uses it must also carry the topic.
+   */
   assign(topic: string): number {
     if (this.#aliases.size >= this.#max) return 0
     const alias = this.#aliases.size + 1

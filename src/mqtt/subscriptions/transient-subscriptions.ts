@@ -15,8 +15,8 @@ import type { Subscribed, Subscriptions } from './subscriptions.ts'
 export type TransientServices = AckTimeoutServices & MembershipServices
 
 /**
- * The subscriptions of a clean session. They live in the node's local table, where all subscribers of a filter share
- * one route.
+ * The subscriptions of a clean session. They are kept in the node's memory, and all local subscribers of a filter share
+ * one entry in the cluster's routing table.
  */
 export class TransientSubscriptions implements Subscriptions {
   readonly #client: ClientInfo
@@ -25,7 +25,8 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #services: TransientServices
   readonly #filters = new FilterMap<true>()
   /**
-   * Detects when the client stops acknowledging messages. Created when it first joins an ordered shared subscription.
+   * Detects when the client stops acknowledging messages. Created when the client first joins an ordered shared
+   * subscription (`$oshare`).
    */
   #ackTimeout: SharedAckTimeout | null = null
   /**
@@ -82,8 +83,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately, because a closing clean session need not wait for pending subscription changes. Its routes
-   * name the node rather than the session, and the node tracks its subscribers in memory.
+   * Resolves immediately: a closing clean session need not wait for its pending subscription changes. The cluster's
+   * routing table lists only its node, and the node tracks its own subscribers in memory.
    */
   async settled(): Promise<void> {}
 

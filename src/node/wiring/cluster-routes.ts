@@ -51,7 +51,7 @@ export function clusterRoutes({ memberList, registry, control }: ClusterNode, st
     {
       ...common,
       path: '/services',
-      summary: 'List the instances of each service.',
+      summary: 'List the nodes that run each service of the broker.',
       handle: () => {
         const names = servicesOf(ROLES)
         return { services: Object.fromEntries(names.map((name) => [name, registry.instances(name)])) }

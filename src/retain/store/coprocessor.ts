@@ -52,9 +52,9 @@ export type RetainQueryResult =
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
 /**
- * Cost budget of a query. Stepping to the next key costs 1, returning a message 1 more, and a seek {@link SEEK_COST}.
- * On RocksDB a step takes 3 us and a seek 30 us, so a query finishes in about 3 ms for any filter, or in 1 ms in memory
- * (bench/micro/retain.ts).
+ * Work limit of one retained-message query, in cost units. Stepping to the next key costs 1, returning a message 1
+ * more, and a seek {@link SEEK_COST}. On RocksDB a step takes 3 us and a seek 30 us, so a query finishes in about 3 ms
+ * for any filter, or in 1 ms in memory (bench/micro/retain.ts).
  */
 const QUERY_COST_MAX = 1_000
 const MESSAGE_COST = 1
@@ -65,8 +65,8 @@ const ANSWER_BYTES_MAX = 1024 * 1024
 const PURGE_SLOTS_MAX = 250
 
 /**
- * The state machine of a range of retained messages. Each topic has one record, called its slot. The message with the
- * later timestamp wins, and on a tie the later command wins.
+ * The state machine of a range of retained messages. Each topic has one record, which the code calls a slot. Of two
+ * messages for a topic, the one with the later timestamp is kept, and on a tie the one applied later.
  */
 export const retainCoprocessor: RetainCoprocessor = {
   service: 'retain',
@@ -83,8 +83,9 @@ export const retainCoprocessor: RetainCoprocessor = {
 }
 
 /**
- * Clamps future timestamps to the time of the log entry. Otherwise a message from a fast clock would block all later
- * ones until that time arrives. Messages from one node keep their order, because the later command wins a tie.
+ * Clamps a retained message's future timestamp to the time of the log entry. Otherwise a message from a node with a
+ * fast clock could not be replaced until that time arrives. Messages from one node keep their order, because the later
+ * command wins a tie.
  */
 function clampTimestamps(commands: readonly RetainCommand[], nowMs: number): readonly RetainCommand[] {
   const latest = lastTimestamp(nowMs)
@@ -102,15 +103,15 @@ function timestampOf(command: RetainCommand): number {
   return command.type === 'clear' ? command.timestamp : 0
 }
 
-/** Applies the commands of one log entry. */
+/** Applies the retained-message commands of one Raft log entry. */
 class Entry {
   readonly #reader: Reader
   readonly #context: MutateContext
   readonly #usageIndex: UsageIndex
   readonly #writes: Write[] = []
   /**
-   * The topic records written by this log entry, which the storage reader does not see yet. Null marks a deleted
-   * record.
+   * The retained-message records, one per topic, that the current log entry has written and the storage reader does not
+   * see yet. Null marks a deleted record.
    */
   readonly #written = new Map<string, Uint8Array | null>()
 
@@ -166,8 +167,8 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // Tombstones are removed through the range's expiry index. If the range's key span is too narrow to hold that
-    // index, no tombstone is written, because it would stay permanently.
+    // The tombstone of a deleted retained message is later removed through the range's index of expiry times. If the
+    // range's key span is too narrow to hold that index, no tombstone is written, because it would stay permanently.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)

@@ -25,11 +25,14 @@ export interface ServerCallsContext {
    * request waits until its deadline.
    */
   unanswered: () => void
-  /** Maximum concurrent streams. */
+  /** Maximum number of RPC response streams that one peer may have open. */
   streamsMax: number
 }
 
-/** The server side of one link session. It dispatches incoming messages, requests and streams to their handlers. */
+/**
+ * The server side of one RPC session with a peer. It dispatches incoming messages, requests and streams to their
+ * handlers.
+ */
 export class ServerCalls {
   readonly #context: ServerCallsContext
   readonly #calls = new Map<number, Call>()
@@ -48,7 +51,10 @@ export class ServerCalls {
     return this.#sinks.size
   }
 
-  /** Handles a message from the peer. `late` is true if its frame was pending when a connection broke. */
+  /**
+   * Handles an RPC message from the peer. `late` is true if the message's frame was still pending when an earlier
+   * connection broke.
+   */
   received(message: BodyReader, late: boolean): void {
     switch (message.type) {
       case TYPE.send:
@@ -71,7 +77,7 @@ export class ServerCalls {
     }
   }
 
-  /** Resumes paused streams if an acknowledgement has freed enough buffer space. */
+  /** Resumes paused RPC streams if the peer's acknowledgement has freed enough of the send buffer. */
   drained(): void {
     if (!this.#context.sender.hasCapacity) return
     for (const sink of this.#sinks.values()) sink.notifyIfReady()
@@ -96,7 +102,7 @@ export class ServerCalls {
     const result = this.#context.sender.write(TYPE.chunk, this.#head, codec, value)
     if (result === 'accepted') return
     const why = result === 'too-large' ? 'a chunk is too large for a link' : "the link's buffer is full"
-    sink.fail(new BrokerError('OVERLOADED', `Cannot continue the stream: ${why}`))
+    sink.fail(new BrokerError('OVERLOADED', `Cannot continue the RPC response stream: ${why}`))
   }
 
   endStream(sink: Sink, error: BrokerError | null): void {
@@ -173,7 +179,7 @@ export class ServerCalls {
       return codec.read(message.payload)
     } catch {
       this.#context.unreadable()
-      this.#refuse(message.id, new BrokerError('INVALID_ARGUMENT', 'Cannot decode the request'))
+      this.#refuse(message.id, new BrokerError('INVALID_ARGUMENT', 'Cannot decode the RPC request from another node'))
       return UNREADABLE
     }
   }
@@ -208,7 +214,7 @@ export class ServerCalls {
 const UNREADABLE = Symbol('unreadable')
 
 function noHandler(channel: number): BrokerError {
-  return new BrokerError('NOT_FOUND', `Channel ${channel} is not served by this node`)
+  return new BrokerError('NOT_FOUND', `RPC channel ${channel} is not served by this node`)
 }
 
 function closing(name: string): BrokerError {

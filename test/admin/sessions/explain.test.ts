@@ -117,7 +117,7 @@ test('incomplete results are flagged', async () => {
   expect(explanation.receivers[0]).toEqual({ kind: 'clients', filter: 'a/0', node: 'n2', total: null, clients: [] })
   const text = formatExplanation(explanation)
   expect(text).toContain(
-    '\n30 more are not shown.\nNode n1 cannot confirm that its subscriptions are current (no match lease): ',
+    '\n30 more subscribers are not shown.\nNode n1 cannot confirm that its subscriptions are current (no match lease): ',
   )
   expect(text).toContain('node n2 did not respond: it is away\n')
   expect(formatExplanation(await world({}).explains[0]!.topic(acme, 'a\x1b[2J'))).toBe(

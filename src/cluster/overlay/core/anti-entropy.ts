@@ -9,8 +9,8 @@ import { entryBytes, parseKey } from './versioned-map.ts'
 import { positionBytes } from './wire.ts'
 
 /**
- * How many times missing entries are requested from a peer. If all attempts fail, periodic anti-entropy repairs the
- * gap.
+ * How many times this node requests missing gossip entries from a peer. If all attempts fail, periodic anti-entropy
+ * repairs the gap.
  */
 const REQUEST_ATTEMPTS = 5
 /** Upper bound on the header size of a delta, the anti-entropy message that carries the entries that a peer lacks. */
@@ -19,20 +19,23 @@ const DELTA_HEAD_BYTES = 128
 const DIGEST_HEAD_BYTES = 16
 
 /**
- * Replicates every node's entries by Scuttlebutt anti-entropy. A node that receives a digest sends the entries that the
- * sender lacks, and requests those that it lacks itself. Only digests are sent unsolicited: a full one to one random
- * node periodically, and one of recent changes to several nodes for a few rounds.
+ * Replicates every node's gossiped key-value entries by Scuttlebutt anti-entropy. A node that receives a digest (a list
+ * of versions) sends the entries that the sender lacks, and requests those that it lacks itself.
  *
- * State is kept only for the processes that the underlay reports as members.
+ * Only digests are sent unsolicited: a full one to one random node periodically, and one of recent changes to several
+ * nodes for a few rounds. State is kept only for the processes that SWIM reports as members.
  */
 export class AntiEntropy {
   readonly own: LocalState
   readonly #context: Context
   readonly #replicas = new Map<NodeId, PeerState>()
   readonly #bySourceId = new Map<number, Source>()
-  /** The per-node states whose recent changes are still being gossiped. */
+  /** The nodes' key-value states whose recent changes are still being gossiped. */
   readonly #recentlyChanged = new Set<Source>()
-  /** Pending requests for missing entries, with the peer to ask and the attempts left. */
+  /**
+   * Pending anti-entropy requests for gossip entries that this node lacks, each with the peer to ask and the attempts
+   * left.
+   */
   readonly #requests = new Map<PeerState, { peerId: NodeId; attemptsLeft: number }>()
 
   constructor(host: NodeId, generation: number, context: Context) {
@@ -49,7 +52,7 @@ export class AntiEntropy {
     return this.#replicas.size
   }
 
-  /** Iterates over the entries of all nodes, starting with this one. */
+  /** Iterates over the gossiped key-value state of each node, starting with this node's own. */
   *sources(): Generator<Source> {
     yield this.own
     yield* this.#replicas.values()
@@ -75,8 +78,8 @@ export class AntiEntropy {
     const replica = new PeerState(host, generation)
     this.#replicas.set(host, replica)
     this.#bySourceId.set(replica.sourceId, replica)
-    // Request a newly joined node's entries only from that node itself, so that several peers do not send the same
-    // entries.
+    // Request a newly joined node's gossip entries only from that node itself, so that several peers do not send the
+    // same entries.
     this.#requests.set(replica, { peerId: host, attemptsLeft: REQUEST_ATTEMPTS })
   }
 
@@ -91,7 +94,7 @@ export class AntiEntropy {
       this.#changed(host, { key: entry.key, previous: entry, entry: undefined })
   }
 
-  /** Writes a local entry. A null value deletes it. */
+  /** Writes one of this node's own gossiped key-value entries. A null value deletes it. */
   write(key: string, value: Uint8Array | null, nowMs: number): void {
     const written = this.own.write(key, value, nowMs)
     if (written === null) return
@@ -137,7 +140,7 @@ export class AntiEntropy {
     return chosen
   }
 
-  /** Sends the pending requests for missing entries, and repeats those that have timed out. */
+  /** Sends the pending requests for gossip entries that this node lacks, and repeats those that have timed out. */
   sendRequests(nowMs: number): void {
     const { options, outbox } = this.#context
     let left = options.requestsMax
@@ -191,12 +194,15 @@ export class AntiEntropy {
     for (const change of changes) this.#changed(delta.host, change)
     if (replica.entries.version > version) this.#startGossip(replica)
     replica.requestedUntilMs = 0
-    // The peer's reply held only some of the missing entries, so request the rest from the same peer.
+    // The peer's reply held only some of the missing gossip entries, so request the rest from the same peer.
     if (replica.position.version < delta.last && this.#want(replica, delta.last, from, nowMs))
       reply.want(replica.position)
   }
 
-  /** Records a request for entries up to `version`. Returns false if such a request is already in flight. */
+  /**
+   * Records a request for a node's gossip entries up to `version`. Returns false if such a request is already in
+   * flight.
+   */
   #want(replica: PeerState, version: number, peerId: NodeId, nowMs: number): boolean {
     if (hasPendingRequest(replica, nowMs) && replica.requestedVersion >= version) return false
     replica.requestedVersion = version

@@ -8,8 +8,8 @@ export interface Now {
 }
 
 /**
- * A write by the local node to the gossiped state. Validate it with `OverlayCore.refuses`
- * first.
+ * A write by the local node to the gossiped state. The caller must first check with `OverlayCore.refuses` that the
+ * write is allowed.
  */
 export type Write =
   /** Adds this node to a service discovery group (an agent), or replaces its metadata in that group. */
@@ -21,7 +21,7 @@ export type Write =
   | { type: 'delete-hint'; key: string }
 
 export type Input =
-  /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
+  /** Runs the gossip state machine's due timers. The driver sends this input when `deadlineMs()` has been reached. */
   | { type: 'tick' }
   /**
    * SWIM reports the node as alive or suspect. `generation` identifies the node's process: if it has changed, the node

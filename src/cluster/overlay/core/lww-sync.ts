@@ -6,23 +6,23 @@ import { gossipRounds } from './options.ts'
 import { hintBytes } from './wire.ts'
 
 /**
- * Two nodes' map checksums naturally differ while recent writes are still spreading. During that time, a repair starts
- * only after this many consecutive mismatches.
+ * Two nodes' checksums of the gossiped map differ while recent writes are still spreading. During that time, the nodes
+ * start to repair the map only after this many consecutive mismatches.
  */
 const DIFFERENCES_MAX = 5
 /** Upper bound on the size of a message that carries map entries, excluding the entries themselves. */
 const PUSH_HEAD_BYTES = 16
 
 /**
- * Replicates the shared last-writer-wins map. New writes are gossiped to several nodes for a few rounds. To repair
- * losses, digests carry a checksum of the whole map, and on a mismatch per-bucket checksums show which entries to
- * exchange.
+ * Replicates the cluster-wide last-writer-wins map. New writes are gossiped to several nodes for a few rounds. To
+ * repair losses, nodes exchange a checksum of the whole map. On a mismatch, they compare checksums per hash bucket to
+ * find the entries to exchange.
  */
 export class LwwSync {
   readonly map: LwwMap
   readonly #self: NodeId
   readonly #context: Context
-  /** The keys that are still being gossiped, with their remaining rounds. */
+  /** The keys of the shared map whose writes are still being gossiped, each with its remaining gossip rounds. */
   readonly #recentlyChanged = new Map<string, number>()
   #differences = 0
   #sweepAtMs = 0
@@ -75,7 +75,7 @@ export class LwwSync {
     return hints.length === 0 ? null : { type: 'hints', isGossip: true, more: false, buckets: [], hints }
   }
 
-  /** Handles a peer's checksum of its whole map. */
+  /** Handles a peer's checksum of its whole copy of the gossiped last-writer-wins map. */
   onSum(sum: readonly [number, number], reply: Reply): void {
     const own = this.map.sum
     if (own[0] === sum[0] && own[1] === sum[1]) {
@@ -104,8 +104,9 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Leave
-      // it out of `buckets`, which lists the buckets whose entries the peer should send back.
+      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Such a
+      // partial bucket is not listed in `buckets`, which asks the peer to send back its own entries of each listed
+      // bucket.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size
@@ -152,8 +153,8 @@ export class LwwSync {
   }
 
   /**
-   * Appends as many map entries to `to` as fit into the byte limit, starting at a random one. Returns their size in
-   * bytes.
+   * Appends as many entries of the gossiped map to `to` as fit into the byte limit, starting at a random one. Returns
+   * their size in bytes.
    */
   #addFitting(hints: readonly Hint[], remainingBytes: number, to: Hint[]): number {
     const start = this.#context.random.below(hints.length)

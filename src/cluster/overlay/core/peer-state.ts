@@ -21,10 +21,16 @@ export interface Source {
   readonly host: NodeId
   readonly generation: number
   readonly sourceId: number
-  /** The key-value entries that the node publishes. The map reflects every write up to its version, without gaps. */
+  /**
+   * The key-value entries that the node publishes through gossip. They include every write up to the current version
+   * number, without gaps.
+   */
   readonly entries: VersionedMap
   readonly position: Position
-  /** The number of gossip rounds in which the latest version of these entries will still be announced. */
+  /**
+   * The number of remaining gossip rounds in which the latest version of this node's key-value entries will be
+   * announced.
+   */
   rounds: number
 }
 
@@ -35,7 +41,7 @@ export interface Change {
   entry: Entry | undefined
 }
 
-/** Why a delta was not applied. */
+/** Why a batch of gossiped changes (a delta) was not applied. */
 export type Rejection = 'stale' | 'gap' | 'refused'
 
 /**
@@ -52,8 +58,8 @@ export class PeerState implements Source {
   entries = new VersionedMap()
   rounds = 0
   /**
-   * The highest version of this copy's entries that has been requested from a peer. No other peer is asked for it
-   * before `requestedUntilMs`. It starts at 1, so that the entries of a newly seen node are requested.
+   * The highest version of the other node's gossip entries that this node has requested from a peer. No other peer is
+   * asked for it before `requestedUntilMs`. It starts at 1, so that the entries of a newly seen node are requested.
    */
   requestedVersion = 1
   requestedUntilMs = 0
@@ -81,8 +87,8 @@ export class PeerState implements Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // While all entries are being fetched again, ignore a sender whose copy predates deletions that the partial copy
-    // already reflects, because it could resurrect deleted keys.
+    // This node is fetching all of a node's gossip entries again. Ignore a sender that has not seen deletions which the
+    // part fetched so far already reflects, because its entries could resurrect deleted keys.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)

@@ -1,7 +1,9 @@
 import type { NodeId } from '../../../base/ids.ts'
 import { remainingSuspicionMs, type SuspicionRange } from './timeouts.ts'
 
-/** The timer of one suspicion. Each independent accuser shortens it. */
+/**
+ * The timer that declares a suspected SWIM member dead. Each further node that reports the same suspicion shortens it.
+ */
 export class Suspicion {
   readonly #range: SuspicionRange
   readonly #accusers: Set<NodeId>
@@ -17,12 +19,17 @@ export class Suspicion {
     return this.#startMs + remainingSuspicionMs(this.#accusers.size - 1, 0, this.#range)
   }
 
-  /** True if enough members have confirmed the suspicion that further confirmations would not shorten its timeout. */
+  /**
+   * True if enough members have confirmed a SWIM suspicion that further confirmations would not shorten its timeout.
+   */
   get confirmed(): boolean {
     return this.#accusers.size > this.#range.confirmations
   }
 
-  /** Records an accuser. Returns true if it is new and the suspicion still needed a confirmation. */
+  /**
+   * Records a node that also suspects the member. Returns true if that node is new and the suspicion still needed a
+   * confirmation.
+   */
   confirm(by: NodeId): boolean {
     if (this.confirmed || this.#accusers.has(by)) return false
     this.#accusers.add(by)

@@ -5,7 +5,7 @@ import { FrameReader, frameOf } from './frames.ts'
 
 export interface OutgoingExchange {
   to: Endpoint
-  /** The request, already encrypted. */
+  /** The bytes of the gossip request to send over TCP, already encrypted. */
   bytes: Uint8Array
   answered: boolean
   timeoutMs: number
@@ -31,8 +31,8 @@ export class ExchangeClient {
   }
 
   /**
-   * Starts an exchange and calls `ended` once: with the response, or with null after a failure, a timeout or if none
-   * was expected. Returns false, without calling it, if too many exchanges are in flight.
+   * Starts a gossip exchange over TCP and calls `ended` once: with the response, or with null after a failure, a
+   * timeout or if none was expected. Returns false, without calling it, if too many exchanges are in flight.
    */
   begin(exchange: OutgoingExchange, ended: (bytes: Buffer | null | 'oversized') => void): boolean {
     if (this.#sockets.size >= EXCHANGES_MAX) return false

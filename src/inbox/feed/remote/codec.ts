@@ -18,7 +18,10 @@ import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../store
 import { createRecordReader, damaged, type RecordReader } from '../../store/wire.ts'
 
 export type WatchRequest =
-  /** Subscribes to the updates of a session's queue or, if `connection` is set, to that group member's assignments. */
+  /**
+   * Subscribes to the updates of a session's queue. If `connection` is set, subscribes to the messages that a shared
+   * subscription's queue assigns to that connection.
+   */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
   /**
@@ -41,20 +44,23 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * `inbox` is the shared group member that gets the QoS 0 message (empty for a session), and `after` is the queue
-   * entry that must be delivered before it. Sent only when the feature gate `qos0-order` is open, because earlier
-   * releases cannot read it.
+   * `inbox` names the shared subscription member that gets the QoS 0 message, and is empty for an ordinary
+   * subscription. `after` is the queue entry that must be delivered first. Sent only when the feature gate `qos0-order`
+   * is open, because earlier releases cannot read it.
    */
   position?: { inbox: string; after: number }
 }
 
 export type FeedUpdate =
   /**
-   * Confirms a request to watch an inbox: from now on the range leader sends every update of it. The watching node must
-   * query the queue state to learn of earlier updates.
+   * Confirms a request to watch a session's queue: from now on the range leader sends every update of it. The watching
+   * node must query the queue state to learn of earlier updates.
    */
   | { type: 'watching'; name: string; connection: string }
-  /** The sending node does not lead the inbox's range, so it will send no more updates of this inbox. */
+  /**
+   * The sending node does not lead the range that stores the session's queue, so it will send no more updates of that
+   * queue.
+   */
   | { type: 'lost'; name: string; connection: string }
   | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
   | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
@@ -72,7 +78,7 @@ const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as con
 const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
-/** Encodes a batch of requests for one node. */
+/** Encodes a batch of requests about watched session queues, for the node that leads their ranges. */
 export class WatchRequestWriter {
   readonly #writer = new BinaryWriter(1_024)
   #empty = true
@@ -82,7 +88,7 @@ export class WatchRequestWriter {
   }
 
   /**
-   * Appends a request about a watched inbox to the batch for its range leader's node.
+   * Appends a request about a watched session queue to the batch for the node that leads the queue's range.
    * @param stream the id of the stream of queue updates that the request belongs to, or 0 for none
    */
   write(stream: number, request: WatchRequest): void {
@@ -150,7 +156,7 @@ function readIds(reading: RecordReader): number[] {
   return ids
 }
 
-/** Encodes one chunk of updates. */
+/** Encodes one chunk of the stream of session queue updates that a range leader sends to another node. */
 export class FeedUpdateWriter {
   readonly #writer = new BinaryWriter(4_096)
   readonly #cache = new EntryCache()
@@ -218,7 +224,10 @@ export class FeedUpdateWriter {
     this.#writer.text(name)
   }
 
-  /** Writes a queue entry. If its bytes equal those of the previous entry, an empty value is written instead. */
+  /**
+   * Writes a session queue entry. If its bytes equal those of the previous entry, an empty value is written instead, to
+   * save space.
+   */
   #entry(entry: FeedEntry): void {
     const { sequence, message } = entry
     const value = message === null ? RELEASED_VALUE : this.#cache.encode(message, entry)

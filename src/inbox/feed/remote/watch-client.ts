@@ -5,7 +5,7 @@ import type { InboxRanges, RunningFeed } from '../types.ts'
 import { FEED, WATCH } from './channels.ts'
 import { FEED_UPDATE_FORMAT, type FeedUpdate, readFeedUpdates, type WatchRequest, WatchRequestWriter } from './codec.ts'
 
-/** A feed (the reader that delivers a stored queue to a client) that can get its queue updates from another node. */
+/** A reader that delivers a stored session queue to a client and can get the queue's updates from another node. */
 export interface WatchingFeed extends RunningFeed {
   readonly key: Uint8Array
   /**
@@ -13,7 +13,10 @@ export interface WatchingFeed extends RunningFeed {
    * it reads the session's own queue.
    */
   readonly watchedAs: string
-  /** True if this feed gets its queue updates from a range leader on another node, instead of from a local replica. */
+  /**
+   * True if this reader of a session's queue gets its updates from a range leader on another node, instead of from a
+   * local replica.
+   */
   remote: boolean
   /**
    * Called once the range leader has started sending updates about the queue. The queue's reader must then query the
@@ -32,10 +35,13 @@ export interface FeedWatchClientOptions {
   done: () => void
 }
 
-/** The subscription of one queue reader (feed) to updates from a range leader on another node. */
+/** One local queue reader's subscription to the updates of a session queue whose range leader is on another node. */
 interface Watch {
   feed: WatchingFeed
-  /** The node that sends queue updates for this subscription, or null while the range leader is being looked up. */
+  /**
+   * The node that sends the watched session queue's updates, or null while the leader of the queue's range is being
+   * looked up.
+   */
   source: Source | null
   finding: boolean
 }
@@ -48,7 +54,7 @@ interface Source {
   requests: WatchRequestWriter
 }
 
-/** Flow control window of the stream from one node. */
+/** Flow control window, in bytes, of the stream of session queue updates from one node. */
 const CREDIT_BYTES = 4 * 1024 * 1024
 /**
  * A stream of queue updates from a range leader is closed after this many ms without data. The leader sends a heartbeat
@@ -65,16 +71,16 @@ const FIND_RETRY_MS = 500
 const BATCH_BYTES = 256 * 1024
 
 /**
- * Fetches queue updates from range leaders on other nodes, for the queue readers (feeds) whose range has no replica on
- * this node. If a leader's stream breaks or it loses leadership, a query to the range finds the new leader.
+ * Fetches updates of session queues from range leaders on other nodes, for queues that are read on this node but have
+ * no replica here. If a leader's stream breaks or it loses leadership, a query to the range finds the new leader.
  */
 export class FeedWatchClient {
   readonly #options: FeedWatchClientOptions
   readonly #sources = new Map<NodeId, Source>()
   readonly #watches = new Map<WatchingFeed, Watch>()
   /**
-   * The subscriptions to remote queue updates, by inbox name and connection id. Used to find the recipient of an
-   * incoming update.
+   * This node's subscriptions to updates of session queues on other nodes, by queue name and connection id. Used to
+   * find the recipient of an incoming update.
    */
   readonly #named = new Map<string, Watch>()
   readonly #unwatch: () => void
@@ -89,7 +95,7 @@ export class FeedWatchClient {
     })
   }
 
-  /** Number of queue readers (feeds) on this node that get their updates from another node. */
+  /** Number of session queue readers on this node that get their queue updates from another node. */
   get count(): number {
     return this.#watches.size
   }
@@ -198,7 +204,10 @@ export class FeedWatchClient {
     this.#options.clock.after(ms, () => this.#find(watch))
   }
 
-  /** Finds the range leader with a query, which updates the range client's leader cache. */
+  /**
+   * Finds the range leader by sending the range a query, which as a side effect updates the range client's cached
+   * leader.
+   */
   #find(watch: Watch): void {
     const { key } = watch.feed
     if (this.#gone(watch)) return

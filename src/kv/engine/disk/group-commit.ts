@@ -14,7 +14,7 @@ export interface GroupCommitOptions {
   number: number
   /** A disk write that takes longer than this is reported as hung by {@link GroupCommit.health}. Default 10,000 ms. */
   hangMs?: number | undefined
-  /** Enables value deduplication: see `value-dedup.ts`. */
+  /** If set, a value that many keys of a write batch share is stored only once: see `value-dedup.ts`. */
   share?: Share
   /** Called before a group of write batches is sent to the disk. */
   begin?: (batches: readonly Batch[]) => void
@@ -24,7 +24,7 @@ export interface GroupCommitOptions {
   fatal?: ((error: Error) => void) | undefined
 }
 
-/** The size in bytes at which a group commit is full. Further write batches go into the next group. */
+/** The size in bytes at which a group commit is full. Further write batches go into the next group commit. */
 const GROUP_BYTES_MAX = 16 * 1024 * 1024
 
 /**

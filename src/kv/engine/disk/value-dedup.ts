@@ -18,8 +18,8 @@ const MARK = Buffer.from([0xf1, 0x0c, 0x6b, 0x5a, 0xe2, 0x94, 0x01, 0xdd])
 const NUMBER_BYTES = 13
 const REFERENCE_BYTES = MARK.length + NUMBER_BYTES
 /**
- * A value is deduplicated only if it has this many keys and bytes. Below that, the saving is not worth an extra lookup
- * on every read.
+ * A value is stored once and shared (deduplicated) only if at least this many keys have it and it has at least this
+ * many bytes. Below that, the saving is not worth an extra lookup on every read.
  */
 const KEYS_MIN = 8
 const VALUE_BYTES_MIN = 256
@@ -28,8 +28,8 @@ const VALUE_BYTES_MIN = 256
 export type Share = (familyIndex: number, bytes: number) => number
 
 /**
- * True if a stored value is a reference to a deduplicated value. A caller's value that happens to look like a reference
- * is escaped by storing it as a deduplicated value.
+ * True if a stored value is a reference to a deduplicated value (one stored once for many keys). Ordinary values cannot
+ * be mistaken for references: one that looks like a reference is itself stored as a deduplicated value.
  */
 export function isReference(value: Uint8Array): boolean {
   if (value.length !== REFERENCE_BYTES || value[0] !== MARK[0]) return false
@@ -72,7 +72,8 @@ export function referenceTo(id: number, bytes: number, familyIndex: number): Uin
 }
 
 /**
- * Returns the values of a write batch that should be deduplicated, or null if there are none, which is the usual case.
+ * Returns the values that many keys of a write batch share and that should be stored only once. Usually there are none,
+ * and the result is null.
  */
 export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array> | null {
   let found: Set<Uint8Array> | null = null

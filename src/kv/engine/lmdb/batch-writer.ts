@@ -43,7 +43,7 @@ export class LmdbBatchWriter implements BatchWriter {
     this.#internal = internal
     this.#databases = databases
     this.#trees = trees
-    // Long keys are stored in a tree of numbered nodes. Number 0 is its root, so new numbers start at 1.
+    // Keys too long for LMDB are stored in a tree of numbered nodes. Number 0 is its root, so new numbers start at 1.
     this.#nextNode = Math.max(1, decodeNumber(this.getInternal(NODE_KEY)))
   }
 

@@ -136,8 +136,8 @@ export function hasLostWrites(engine: Engine): boolean {
 }
 
 /**
- * Whether a replica of any of the service's initial ranges was destroyed on this store. Bootstrapping again would then
- * reuse a replica id, which could vote twice.
+ * Whether this store has destroyed a replica of one of the service's initial ranges. If so, creating those ranges again
+ * would reuse a replica id, and that replica could vote twice in one term.
  */
 export function hadInitialRanges(engine: Engine, service: ServiceName, count: number): boolean {
   return Array.from({ length: count }, (_, i) => firstName(service, i)).some(
@@ -147,7 +147,7 @@ export function hadInitialRanges(engine: Engine, service: ServiceName, count: nu
 
 const firstName = (service: ServiceName, i: number): string => `${service}-${i + 1}`
 
-/** Loads the range's merge state. */
+/** Loads the range's stored progress in a merge with a neighbouring range. */
 export function storedMerge(engine: Engine, { service, id }: RangeDescriptor): MergeState {
   const stored = engine.get('meta', mergeKey(service, id))
   return stored === undefined ? NO_MERGE : decodeMergeState(stored)

@@ -5,7 +5,7 @@ import type { MergeProposal } from '../../range/range.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
 import type { MergeRequest, MergeResponse } from '../transport/packet.ts'
 
-/** The view of a replica that the merge protocol needs. */
+/** The operations and state of a replica that the protocol for merging two ranges uses. */
 export interface MergingReplica {
   readonly id: string
   readonly halted: string | null
@@ -16,7 +16,10 @@ export interface MergingReplica {
   readonly merger: Merger
   /** Returns the reason why the replica set may change soon, or null if it is stable. */
   unsettled(): string | null
-  /** Proposes the merge log entry that `make` returns. If `make` throws, `answer` is called with the error. */
+  /**
+   * Proposes the log entry that `make` returns, as one step of a range merge. If `make` throws, `answer` is called with
+   * the error.
+   */
   proposeMerge(make: () => MergeProposal, answer: (error: Error | null) => void): void
 }
 
@@ -45,9 +48,9 @@ export class Merger {
   readonly #replica: MergingReplica
   /** The monotonic time, in ms, at which this leader first saw the current merge attempt. */
   #sinceMs: number | null = null
-  /** Whether a log entry for the merge is in flight. The next merge step waits for that entry's result. */
+  /** Whether a log entry of the range merge is in flight. The merge's next step waits for that entry's result. */
   #proposing = false
-  /** The completion callback of the caller that started the merge. */
+  /** The completion callback of the caller that started the range merge. */
   #waiting: Callback | null = null
   #reason = ''
 
@@ -170,7 +173,10 @@ export class Merger {
     }
   }
 
-  /** Called when the merge state changes. Completes the caller's request if the merge was committed or cancelled. */
+  /**
+   * Called when the state of a range merge changes. Completes the caller's request if the merge was committed or
+   * cancelled.
+   */
   decided(): void {
     const { taking } = this.#replica.range.merge
     if (taking !== null && !taking.cancelled) return
@@ -202,8 +208,8 @@ export class Merger {
   }
 
   /**
-   * Returns `step` if the range's boundaries are still at `version`, and otherwise throws. They can change because a
-   * split may be ahead of this merge step in the proposal queue.
+   * Returns `step`, the next log entry of a range merge, if the range's boundaries are still at `version`, and
+   * otherwise throws. They can change because a split may be ahead of it in the proposal queue.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest

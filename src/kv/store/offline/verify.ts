@@ -86,7 +86,7 @@ function readMeta(engine: Engine, known: object, report: VerifyReport): Map<stri
   visitRecords(engineReader(engine, 'meta'), report, (key, value) => {
     const cut = key.indexOf(0)
     const service = Buffer.from(key.subarray(0, Math.max(0, cut))).toString() as ServiceName
-    demand(Object.hasOwn(known, service), 'The key names no known service')
+    demand(Object.hasOwn(known, service), 'The key of a range metadata record names no known service')
     const { range, kind, rest } = recordOf(key, service)
     const name = `${service}\0${range}`
     let record = records.get(name)
@@ -145,23 +145,36 @@ function checkRecords({ service, id, descriptor, applied, marks, answers }: Rang
   const key = descriptorKey(service, id)
   attempt(key, report, () => {
     demand(descriptor !== null, 'The range has records but no descriptor')
-    demand(applied !== null, 'The range has no applied state')
-    demand(descriptor.id === id && descriptor.service === service, 'The descriptor belongs to another range')
-    demand(descriptor.epoch.version > 0 && descriptor.epoch.confVersion > 0, 'The epoch versions must be at least 1')
-    demand(descriptor.replicas.length > 0, 'The range has no replica')
+    demand(applied !== null, 'The range has no applied state (the record of its last applied log entry)')
+    demand(
+      descriptor.id === id && descriptor.service === service,
+      'The range descriptor has the id or service of another range',
+    )
+    demand(
+      descriptor.epoch.version > 0 && descriptor.epoch.confVersion > 0,
+      'The version counters (epoch) in the range descriptor must be at least 1',
+    )
+    demand(descriptor.replicas.length > 0, 'The range descriptor lists no replicas')
     const { start, end } = descriptor
     const isEmpty = start !== undefined && end !== undefined && compareBytes(start, end) >= 0
-    demand(!isEmpty, 'The range ends before it begins')
+    demand(!isEmpty, "The range's end key is not after its start key")
   })
   for (const [stream, { number, nowMs }] of marks) {
-    if (stream === '' || number < 1) report.damage(key, `Stream "${stream}" with sequence number ${number} is invalid`)
+    if (stream === '' || number < 1)
+      report.damage(
+        key,
+        `The record of client command stream "${stream}" has an empty id or an invalid sequence number (${number})`,
+      )
     if (applied !== null && nowMs > applied.nowMs) {
-      report.damage(key, `Stream "${stream}" has a timestamp later than the last applied entry`)
+      report.damage(
+        key,
+        `Client command stream "${stream}" has a timestamp later than the range's last applied log entry`,
+      )
     }
   }
   for (const { key: answersKey, stream, last } of answers) {
     const mark = marks.get(stream)
-    if (mark === undefined) report.damage(answersKey, 'Responses are cached for an unknown stream')
+    if (mark === undefined) report.damage(answersKey, 'Responses are cached for an unknown stream of client commands')
     else if (last > mark.number)
       report.damage(
         answersKey,
@@ -180,7 +193,7 @@ function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: bo
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {
     if (!all) return
-    // Without any range there must be no data either. Having neither is valid for a node that has never served
+    // A store without ranges must have no data either. Such an empty store is valid for a node that has never served
     // requests.
     const cursor = reader.cursor()
     if (cursor.next()) report.damage(cursor.key.slice(), 'Found records, but no range')

@@ -14,7 +14,10 @@ export type Packet =
   | { type: 'descriptor'; descriptor: RangeDescriptor }
   /** Tells the recipient that its replica was permanently removed from the Raft group. */
   | { type: 'gone'; range: string; replica: ReplicaId }
-  /** The range was merged into the range `into`, as of that range's boundary version `version`. */
+  /**
+   * Reports that the range was merged into the range `into`. `version` is the version of the key boundaries of `into`,
+   * which each split or merge increases.
+   */
   | { type: 'merged'; range: string; into: string; version: number }
   | MergeRequest
   | MergeResponse
