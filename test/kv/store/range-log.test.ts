@@ -128,7 +128,7 @@ test('bytes on disk', () => {
   expect(decodeLogEntry(9, encodeLogEntry(config))).toEqual(config)
   expect(decodeLogEntry(9, encodeLogEntry({ ...config, type: 'empty', change: null })).type).toBe('empty')
   expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 9))).toThrow('unknown entry type')
-  expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 1, 0, 1, 9, 1))).toThrow('unknown type of Raft membership change')
+  expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 1, 0, 1, 9, 1))).toThrow('unknown member change type')
   expect(() => decodeLogEntry(9, Uint8Array.of(2))).toThrow('format 2')
   const state = { voters: [1, 2], outgoing: [3], learners: [4], learnersNext: [3], autoLeave: true }
   expect(decodeConfig(encodeConfig(state, 9))).toEqual({ config: state, next: 9 })
