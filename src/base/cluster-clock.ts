@@ -17,8 +17,8 @@ export interface ClockSample {
 }
 
 /**
- * Converts the cluster times of one boot of the machine to wall clock times for display: `offsetMs` is added to cluster
- * times up to `untilMs`.
+ * The offset for displaying timestamps of the cluster-wide clock as wall clock times, for one boot of the machine:
+ * `offsetMs` is added to timestamps up to `untilMs`.
  */
 export interface WallOffset {
   untilMs: number
@@ -27,7 +27,9 @@ export interface WallOffset {
 
 /** The saved state from which a {@link ClusterClock} resumes after a restart. */
 export interface ClockState extends ClockSample {
-  /** The offset between cluster time and the wall clock for each earlier boot of the machine, oldest first. */
+  /**
+   * The offset between the cluster-wide clock and the wall clock for each earlier boot of the machine, oldest first.
+   */
   offsets: readonly WallOffset[]
 }
 
@@ -53,12 +55,18 @@ export class ClusterClock implements Clock {
   #offsets: readonly WallOffset[]
   #rank: number
   /**
-   * Cluster time minus monotonic time. Unused while the node has no cluster time and follows its wall clock (rank 0).
+   * The offset in ms from this process's monotonic clock to the cluster-wide clock. Unused while the node has no
+   * cluster-wide time yet and follows its wall clock (rank 0).
    */
   #baseMs: number
-  /** The time that the machine has spent suspended and that has already been added to `#baseMs`. */
+  /**
+   * The time in ms that the machine has spent suspended and that has already been added to this clock's offset,
+   * `#baseMs`.
+   */
   #suspendedMs: number
-  /** Timestamp of the latest Raft log entry applied on this node, which is a lower bound for cluster time. */
+  /**
+   * Timestamp of the latest Raft log entry applied on this node. The cluster-wide clock never reads earlier than this.
+   */
   #floorMs = 1
   #wallOffsetMs = 0
 
@@ -79,11 +87,11 @@ export class ClusterClock implements Clock {
   readonly suspendedMs = (): number => this.system.suspendedMs?.() ?? 0
   readonly after = (delayMs: number, callback: () => void): (() => void) => this.system.after(delayMs, callback)
 
-  /** Converts a cluster time to this node's wall clock, for display. */
+  /** Converts a timestamp of the clock that all nodes share (cluster time) to this node's wall clock, for display. */
   readonly toWallMs = (timeMs: number): number => {
     for (const { untilMs, offsetMs } of this.#offsets) if (timeMs <= untilMs) return timeMs + offsetMs
-    // Keep the cached wall clock offset until it changes noticeably, so that the same event is always displayed with
-    // the same time.
+    // Keep the cached offset between the cluster-wide clock and the wall clock until it changes noticeably, so that the
+    // same event is always displayed with the same time.
     const offsetMs = this.system.now() - this.now()
     if (Math.abs(offsetMs) <= TOLERANCE_MS) this.#wallOffsetMs = 0
     else if (Math.abs(offsetMs - this.#wallOffsetMs) > TOLERANCE_MS) this.#wallOffsetMs = offsetMs
@@ -112,20 +120,23 @@ export class ClusterClock implements Clock {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Advances cluster time by the time that the machine has been suspended since the last call. */
+  /** Advances the cluster-wide clock by the time that the machine has been suspended since the last call. */
   countSuspend(): void {
     const suspendedMs = this.suspendedMs()
     this.#baseMs += suspendedMs - this.#suspendedMs
     this.#suspendedMs = suspendedMs
   }
 
-  /** Compares another node's cluster time with the local one, and adopts it if it takes precedence. */
+  /**
+   * Compares another node's reading of the cluster-wide clock with the local one, and adopts it if it takes precedence.
+   */
   observe({ rank, timeMs }: ClockSample): void {
     if (rank === 0 || rank < this.#rank) return
     this.countSuspend()
     const nowMs = this.now()
     const isReplaced = rank > this.#rank && timeMs < nowMs - TOLERANCE_MS
-    // A wall clock that is slightly ahead must not push the cluster forward each time that a node joins.
+    // A joining node (rank 0) adopts the other node's time even if its own wall clock is ahead. Otherwise every join
+    // could push the cluster-wide clock forward.
     if (isReplaced || this.#rank === 0) this.#set(rank, Math.max(timeMs, this.#floorMs))
     else if (rank > this.#rank || timeMs > nowMs) this.#set(rank, Math.max(timeMs, nowMs))
   }
@@ -142,8 +153,8 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Records the timestamp of a Raft log entry that was applied on this node, so that cluster time never falls behind
-   * it.
+   * Records the timestamp of a Raft log entry that was applied on this node, so that the cluster-wide clock never falls
+   * behind it.
    */
   observeEntry(timeMs: number): void {
     if (timeMs <= this.#floorMs) return
@@ -165,7 +176,7 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Discards the cluster time. Called when this node has wiped its data to join another cluster, whose time it will
+   * Resets the cluster-wide clock. Called when this node has wiped its data to join another cluster, whose time it will
    * adopt.
    */
   reset(): void {
@@ -180,8 +191,8 @@ export class ClusterClock implements Clock {
     // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
     // current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // Forget hybrid timestamps that are now in the future. Without cluster time (rank 0), they came from the wall
-    // clock, which may have been ahead earlier even if it is correct now.
+    // Forget hybrid logical timestamps that are now in the future. Before this node had the cluster-wide time (rank 0),
+    // they came from its wall clock, which may have been ahead then even if it is correct now.
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

@@ -1,6 +1,9 @@
 import type { Clock } from './clock.ts'
 
-/** Maximum delay towards a wall-clock deadline, so that a jump of the wall clock is noticed within this time. */
+/**
+ * Maximum timer delay in ms when waiting for a wall-clock deadline, so that a jump of the wall clock is noticed within
+ * this time.
+ */
 const WALL_DELAY_MS_MAX = 60_000
 
 /**

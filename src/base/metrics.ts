@@ -8,25 +8,28 @@
 export interface MetricSource {
   /** Reports every metric to the sink. Called on each scrape. Must not block or change any state. */
   collect(sink: MetricSink): void
-  /** Splits the source into smaller ones, for sources whose `collect` would block the event loop for too long. */
+  /** Splits a metric source into smaller ones, for sources whose `collect` would block the event loop for too long. */
   portions?(): readonly MetricSource[]
 }
 
 export type MetricLabels = { readonly [name: string]: string }
 
 export interface MetricSink {
-  /** Reports a value that only increases during the life of the process. */
+  /** Reports a counter: a metric whose value only increases during the life of the process. */
   counter(name: string, help: string, value: number, labels?: MetricLabels): void
-  /** Reports a value that can go up and down. */
+  /** Reports a gauge: a metric whose value can go up and down. */
   gauge(name: string, help: string, value: number, labels?: MetricLabels): void
   histogram(name: string, help: string, value: Histogram, labels?: MetricLabels): void
 }
 
 /** A histogram with fixed buckets. Observing a value takes a short loop and allocates nothing. */
 export class Histogram {
-  /** Inclusive upper bounds of the buckets, in ascending order. */
+  /** Inclusive upper bounds of the histogram buckets, in ascending order. */
   readonly bounds: readonly number[]
-  /** Count per bucket, not cumulative. The extra last element counts the values above all bounds. */
+  /**
+   * Count of observed values per histogram bucket, not cumulative. The extra last element counts the values above all
+   * bounds.
+   */
   readonly counts: Float64Array
   sum = 0
 
@@ -42,7 +45,7 @@ export class Histogram {
     this.sum += value
   }
 
-  /** Total number of observed values. */
+  /** Total number of values that the histogram has observed. */
   get count(): number {
     let count = 0
     for (const each of this.counts) count += each

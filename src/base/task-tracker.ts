@@ -10,7 +10,7 @@ export class TaskTracker {
     void work.then(() => this.#work.delete(work))
   }
 
-  /** Resolves when all tasks have finished, or after `msMax`. */
+  /** Resolves when all tracked background tasks have finished, or after `msMax` ms. */
   async settled(clock: Pick<Clock, 'after'>, msMax: number): Promise<void> {
     let timedOut = false
     let cancel = () => {}

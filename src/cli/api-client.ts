@@ -24,7 +24,7 @@ export async function getJson(target: Target, path: string): Promise<unknown> {
 export interface CliApiRequest {
   /** The action as a verb phrase, such as `list sessions`. It completes the error message "Cannot ...". */
   to: string
-  /** Path relative to `/api/v1`. */
+  /** The request's URL path, relative to `/api/v1`. */
   path: string
   method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
   body?: object

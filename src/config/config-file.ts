@@ -6,7 +6,7 @@ import type { Path } from './keys.ts'
 /** A parsed configuration file. References such as `${NAME}` in its values are not expanded yet. */
 export interface ConfigFile {
   content: unknown
-  /** The location of a key, such as `my.yml:12`. */
+  /** Returns where a key is written in the configuration file, such as `my.yml:12`. */
   where(path: Path): string
   /** Whether YAML read a value as a number whose text differs from what was written, such as `1.10` or `12e3`. */
   isRewrittenNumber(path: Path): boolean
@@ -39,7 +39,8 @@ export function readConfigFile(file: string): ConfigFile | string[] {
     Scalar: (_key, node) => {
       const { value, source = '' } = node
       if (typeof value === 'string') node.value = value.replaceAll(OPEN, '{').replaceAll(CLOSE, '}')
-      // Keep the digits as written: a secret or name would lose leading zeros, or precision, as a number.
+      // Keep a number's digits as written in the YAML file: a secret or name would lose leading zeros, or precision, if
+      // read as a number.
       else if (typeof value === 'number' && /^\d+$/.test(source) && String(value) !== source) node.value = source
     },
   })
@@ -73,6 +74,7 @@ export function readConfigFile(file: string): ConfigFile | string[] {
 function hideBraces(text: string): string {
   const innermost = /\$\{([^{}\n'"]*)\}/g
   const hide = (input: string) => input.replaceAll(innermost, (_match, inner: string) => `$${OPEN}${inner}${CLOSE}`)
-  // Two passes handle one level of nesting, as in `${A:-${B}}`. Deeper nesting needs quotes.
+  // Two passes over the `${...}` references handle one level of nesting, as in `${A:-${B}}`. Deeper nesting needs
+  // quotes.
   return hide(hide(text))
 }

@@ -8,22 +8,25 @@ import type { Environment } from './references.ts'
 import { isSecret, isSecretFile } from './secrets.ts'
 import { type ReadValue, readSecretValue, readValue } from './values.ts'
 
-/** The source of a value, in increasing precedence. */
+/** The source of a configuration value, listed in increasing precedence. */
 export type Source = 'default' | 'file' | 'env' | '--set'
 
 interface Origin {
   source: Source
-  /** Location for error messages, such as `my.yml:12`. */
+  /** Where the configuration value was written, for error messages, such as `my.yml:12`. */
   place: string
 }
 
 interface Given extends Origin {
-  /** The key as it was written: `api.tokenFile` for an `api.token` that is read from a file. */
+  /**
+   * The configuration key as the user wrote it: for example `api.tokenFile` for an `api.token` that is read from a
+   * file.
+   */
   written: string
   raw: unknown
   /**
-   * Reads the value. It is called only for the source with the highest precedence, so that an overridden variable or
-   * secret file need not exist.
+   * Reads the value of a configuration key. It is called only for the source with the highest precedence, so that an
+   * overridden variable or secret file need not exist.
    */
   read(): ReadValue
 }
@@ -32,7 +35,7 @@ interface Given extends Origin {
 export interface Built {
   values: Record<string, unknown>
   origins: Map<string, Source>
-  /** Keys whose value differs from their default. */
+  /** The configuration keys whose value differs from their default. */
   changed: Set<string>
   /**
    * Configuration keys that are not declared as secrets, but whose value was read from a separate file and so must not
@@ -65,7 +68,7 @@ export class Layers {
    */
   readonly #entries = new Map<string, Set<string>>()
 
-  /** @param root includes the `File` key of every secret */
+  /** @param root the configuration schema, including the `...File` variant of every secret key */
   constructor(root: GroupOption, environment: Environment) {
     this.#root = root
     this.#environment = environment
@@ -110,7 +113,7 @@ export class Layers {
     else this.#assign(found.path, found.spec, text.slice(equals + 1), { source: '--set', place: '--set' })
   }
 
-  /** Adds one environment variable. `name` is its name without the prefix. */
+  /** Adds one environment variable as a configuration source. `name` is its name without the `FLOCKMQ_` prefix. */
   addVariable(name: string, text: string, prefix: string): void {
     const words = name.split('_')
     const found = findOption(this.#root.options, words, ENVIRONMENT, (path) => this.#names(this.#mapAt(path), path))

@@ -3,7 +3,7 @@ import type { Config } from './schema.ts'
 
 export interface LoadedConfig {
   config: Config
-  /** Source of every value, by its dotted key. */
+  /** Where each configuration value came from, by its dotted key. */
   origins: Map<string, Source>
   /** The configuration keys whose values were read from secret files. Those values are never printed. */
   hidden: ReadonlySet<string>

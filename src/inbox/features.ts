@@ -6,7 +6,10 @@ import { FAST_TAKEOVER } from '../kv/lease/index.ts'
  */
 export const QOS0_ORDER = 'qos0-order'
 
-/** Feature gate: clients with a clean session consume from the queue of a shared group. See `store/group.ts`. */
+/**
+ * Feature gate: clients with a clean session receive a shared subscription's messages from its stored queue. See
+ * `store/group.ts`.
+ */
 export const TRANSIENT_MEMBERS = 'transient-members'
 
 export const INBOX_FEATURES: readonly string[] = [QOS0_ORDER, TRANSIENT_MEMBERS, FAST_TAKEOVER]

@@ -9,20 +9,29 @@ import { nameOf } from './store/schema.ts'
 export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
-  /** This node's leases on the `inbox` ranges. Null on a standalone node. */
+  /**
+   * This node's leases from the ranges that store sessions, which permit it to serve those sessions. Null on a
+   * standalone node.
+   */
   leases: InboxLeaseHolder | null
 }
 
 type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
 
-/** Deadline of an attach or detach, so that a CONNECT is answered within 5 s even if its range is unreachable. */
+/**
+ * Timeout for attaching a stored session to a connection or detaching it, so that a CONNECT is answered within 5 s even
+ * if the session's range is unreachable.
+ */
 const DEADLINE_MS = 4_000
 /**
  * Minimum time allowed for attaching a session, even if the CONNECT has used up its own deadline waiting for other
  * nodes.
  */
 const DEADLINE_MS_MIN = 1_000
-/** Maximum wait for another node to release the session, by closing its connection or by being fenced. */
+/**
+ * Maximum time that a CONNECT waits for another node to release the client's session, by closing its old connection or
+ * by being marked as failed.
+ */
 const FREE_MS = 15_000
 /**
  * Interval in ms between attempts to attach a session that another node holds. Each attempt also tells the range's
@@ -65,14 +74,17 @@ export class SessionOwnership {
     }
   }
 
-  /** Wakes the attaches that wait for this session, after its detach was applied on this node. */
+  /**
+   * Wakes the connections that wait to take over this session, once its release by the previous connection was applied
+   * on this node.
+   */
   freed(name: string): void {
     for (const signal of this.#waiting.get(name) ?? []) signal.fire()
   }
 
   /**
-   * Call this when a node has been fenced. Any session that it held may now be free, so this wakes every attach that is
-   * waiting for another node.
+   * Call this when the cluster has marked a node as failed (fenced it). Any session that it held may now be free, so
+   * this wakes every connection that waits to take over a session from another node.
    */
   fenced(): void {
     for (const name of this.#waiting.keys()) this.freed(name)
@@ -110,8 +122,8 @@ export class SessionOwnership {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // No detach is needed if an earlier incarnation of this node attached the session: fencing that incarnation
-    // detaches it.
+    // No detach is needed if an earlier process of this node attached the session: the range detaches all of that
+    // process's sessions when it marks the process as failed (fences it).
     if (nodeIncarnation < incarnation) return 'done'
     try {
       if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
@@ -141,7 +153,7 @@ export class SessionOwnership {
           this.#options.leases?.isFenced(command.nodeIncarnation)
           throw new BrokerError(
             'UNAVAILABLE',
-            'Cannot open a persistent session: this node was fenced after its lease expired; try again',
+            'Cannot open a persistent session: the cluster treated this node as failed after its lease expired; try again',
           )
         }
         if (clock.monotonic() >= untilMs) {
@@ -164,7 +176,8 @@ export class SessionOwnership {
     try {
       return await ranges.mutate(command.key, command, { deadlineMs })
     } catch (error) {
-      // The attach may have been committed despite the error, so schedule a detach.
+      // The command that attaches the session to this connection may have been committed despite the error, so schedule
+      // a detach to undo it.
       leases?.owners.queueDetach(undoAttach(command), command.nodeIncarnation)
       throw error
     }

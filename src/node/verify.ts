@@ -23,7 +23,10 @@ export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[]
   )
 }
 
-/** Checks that an acknowledged subscription has a route with the session's incarnation and the same options. */
+/**
+ * Checks that an acknowledged subscription has an entry in the routing table, for the same session incarnation and with
+ * the same options.
+ */
 function routeCheck(routes: Reader): SubscriptionCheck {
   return ({ tenant, inbox }, incarnation, { filter, options }, damage) => {
     const shared = parseSharedFilter(filter)
@@ -32,15 +35,17 @@ function routeCheck(routes: Reader): SubscriptionCheck {
       const { group, ordered } = shared
       const receiver: Receiver = { kind: 'group', group, ordered, member }
       const found = findRoute(routes, { tenant, filter: shared.filter, receiver, incarnation })
-      if (found === null) damage('The shared subscription has no route')
+      if (found === null) damage('The stored shared subscription is missing from the routing table')
       return
     }
     const found = findRoute(routes, { tenant, filter, receiver: { kind: 'inbox', inbox, options }, incarnation })
-    if (found === null) damage('The subscription has no route')
+    if (found === null) damage('The stored subscription is missing from the routing table')
     else if (found.incarnation !== incarnation)
-      damage(`The route of the subscription belongs to session incarnation ${found.incarnation}`)
+      damage(
+        `The routing table entry of this subscription belongs to another session of the client (incarnation ${found.incarnation})`,
+      )
     else if (found.receiver.kind === 'inbox' && !isSame(found.receiver.options, options)) {
-      damage('The route of the subscription has different options')
+      damage('The stored subscription and its routing table entry have different subscription options')
     }
   }
 }

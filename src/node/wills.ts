@@ -15,7 +15,10 @@ const LATE_MS = 1_000
 
 type WillAuthorizer = Pick<GuardedAuth, 'mayPublishWill'>
 
-/** Implements the callbacks of the inbox service: publishes wills and removes the routes of ended sessions. */
+/**
+ * Implements the callbacks of the session store (the inbox service): publishes wills and removes the subscription
+ * routes of ended sessions.
+ */
 export class Wills implements WillPublisher {
   readonly #router: Router
   readonly #routes: SessionRoutes
@@ -47,8 +50,9 @@ export class Wills implements WillPublisher {
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
-    // The will's Message Expiry Interval counts from now, not from CONNECT [MQTT 5.0 3.1.3.2.4]. Cap its timestamp, so
-    // that a retained will that is published late does not overwrite a message that the client has retained since.
+    // The will's Message Expiry Interval counts from now, not from CONNECT [MQTT 5.0 3.1.3.2.4]. Keep its timestamp
+    // close to when it was due, so that a retained will that is published late does not overwrite a message that the
+    // client has retained since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {
@@ -96,7 +100,8 @@ export class Wills implements WillPublisher {
   }
 
   dropped(...[key, reason, count]: Parameters<WillPublisher['dropped']>): void {
-    // The publishing node has already reported this dropped message, with its topic.
+    // Do not report this dropped message here: the node that received the PUBLISH has already reported it, with its
+    // topic.
     if (reason === 'full-newest') return
     const dropReason = reason === 'full-oldest' ? 'queue-full' : reason
     this.#events.drop(dropReason, key.tenant, ownerNameOf(key.inbox), '', reason === 'offline' ? 0 : 1, count)

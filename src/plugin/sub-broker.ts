@@ -28,8 +28,8 @@ export interface RoutedDelivery extends Delivery {
 interface Waiting {
   delivery: RoutedDelivery
   /**
-   * Reports the result of the delivery. Null if the publisher does not wait for it: a failure is then counted as a
-   * dropped message.
+   * Callback that reports the result of delivering a message to the plugin. Null if the publisher does not wait for the
+   * result: a failure is then counted as a dropped message.
    */
   done: ((error: Error | null) => void) | null
 }
@@ -59,7 +59,10 @@ export class SubBrokerDispatcher implements MetricSource {
     this.#guard = new PluginGuard(plugin.name, options)
   }
 
-  /** Starts the plugin once the broker is running. Does not wait for it, because adding routes needs other nodes. */
+  /**
+   * Starts the sub-broker plugin once the broker is running. Does not wait for the start, because the plugin's
+   * subscriptions need other nodes.
+   */
   serve(broker: BrokerAccess): void {
     this.#broker = broker
     void this.#start(broker, START_PAUSE_MS)

@@ -11,7 +11,8 @@ interface RangeUsage {
 }
 
 /**
- * Tracks the usage of the `retain` ranges that are open on this node. It is used for metrics only, never for quotas.
+ * Tracks the number and size of the retained messages in the ranges that are open on this node. It is used for metrics
+ * only, never for quotas.
  */
 export class RetainObserver implements RangeObserver<UsageUpdate> {
   readonly #ranges = new Map<string, RangeUsage>()
@@ -27,8 +28,9 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Starts tracking the range that a split created. The original range recounts its retained messages and reports the
-   * totals later. It is no longer tracked if its key span has become too narrow to store usage counters.
+   * Starts tracking the retained message usage of the range that a split created. The original range recounts its
+   * messages and reports the totals later. It is no longer tracked if its key span has become too narrow to store usage
+   * counters.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)
@@ -36,8 +38,8 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Stops tracking the right range, which a merge has absorbed. The left range recounts its retained messages and
-   * reports the new totals later.
+   * Stops tracking the retained message usage of the right-hand range, which a range merge has absorbed. The left-hand
+   * range recounts its messages and reports the new totals later.
    */
   merged(_left: RangeDescriptor, right: RangeDescriptor): void {
     this.closed(right)

@@ -8,11 +8,14 @@ import type { Usage } from './store/usage-index.ts'
 /** A tenant's retained message usage in other ranges is queried again after this many writes. */
 const REFRESH_EVERY = 256
 const TENANTS_MAX = 1_024
-/** Maximum number of ranges queried for one tenant. */
+/** Maximum number of ranges that are queried for one tenant's retained message usage. */
 const RANGES_MAX = 1_024
 
 interface RangeUsage extends Usage {
-  /** The range's boundary version (which changes on a split or merge) when its usage was last queried. */
+  /**
+   * The version of the range's key boundaries (which changes on a split or merge) when its retained message usage was
+   * last queried.
+   */
   version: number
 }
 
@@ -58,7 +61,7 @@ export class RetainQuota {
     return known.refreshing.then(() => this.#remaining(key, known, limits))
   }
 
-  /** Queries the tenant's usage in each of its ranges, keyed by range id. */
+  /** Queries how much retained message storage the tenant uses in each range, keyed by range id. */
   async usages(tenant: TenantId): Promise<Map<string, RangeUsage>> {
     const usages = new Map<string, RangeUsage>()
     const start = tenantStart(tenant)
@@ -115,13 +118,13 @@ export class RetainQuota {
     return known
   }
 
-  /** Refreshes the tenant's usage. Never rejects: on failure, the previous values stay in use. */
+  /** Queries the tenant's retained message usage again. Never rejects: on failure, the previous values stay in use. */
   async #refresh(tenant: TenantId, known: TenantUsage): Promise<void> {
     try {
       known.usages = await this.usages(tenant)
     } catch {
-      // Keep the previous usage: the query fails while ranges are moving or unavailable. Meanwhile each range still
-      // enforces the quota on the messages that it stores.
+      // If the query for the tenant's retained message usage fails, as it does while ranges are moving or unavailable,
+      // keep the previous values. Meanwhile each range still enforces the quota on the messages that it stores.
     }
   }
 }

@@ -36,7 +36,7 @@ export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /**
-   * The requests to wait for retained message writes that were sent in this event loop turn, by tenant. All of a
+   * This event loop turn's requests that ask other nodes to finish storing retained messages, by tenant. All of a
    * tenant's new subscriptions in one turn share one request per node.
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
@@ -69,8 +69,8 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // Do not wait for an unreachable node. The wait only protects messages whose live copy this node already received,
-    // and an unreachable node cannot have delivered any.
+    // Do not wait for an unreachable node to store its retained messages. The wait only matters for a message that it
+    // routed here just before the subscription began, and an unreachable node cannot have routed any.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

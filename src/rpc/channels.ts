@@ -50,6 +50,6 @@ export const CHANNEL = {
    * persisted.
    */
   received: 16,
-  /** Carries the clock readings with which nodes synchronize cluster time. */
+  /** Carries the clock readings with which nodes agree on one cluster-wide time. */
   clock: 17,
 } as const

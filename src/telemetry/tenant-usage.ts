@@ -8,7 +8,7 @@ const TENANTS_MAX = 1_000
 /** The number of tenants whose metrics are collected in one step of a scrape, which takes about 0.1 ms. */
 const PORTION = 32
 
-/** Returns per-tenant session metrics for the inbox ranges that this node leads. */
+/** Returns per-tenant metrics of the stored sessions in the ranges that this node leads. */
 export function storedPortions(stored: InboxUsageByTenant, led?: ReadonlySet<string>): MetricSource[] {
   return inPortions([...stored.named(TENANTS_MAX, led)], collectTenant)
 }

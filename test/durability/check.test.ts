@@ -222,18 +222,26 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'no voter',
   ],
   ['a record of an unknown service', (db) => db.put('meta', Buffer.from('dost\0d'), EMPTY), 'names no known service'],
-  ['a lost route', (db) => db.delete('dist', db.find('dist', 'default\0a/#')), 'The subscription has no route'],
+  [
+    'a lost route',
+    (db) => db.delete('dist', db.find('dist', 'default\0a/#')),
+    'The stored subscription is missing from the routing table',
+  ],
   [
     'a lost route of a group',
     (db) => db.delete('dist', db.find('dist', 'default\0b')),
-    'The shared subscription has no route',
+    'The stored shared subscription is missing from the routing table',
   ],
   [
     'a route of another incarnation',
     (db) => db.flip('dist', db.find('dist', 'default\0a/#'), 8, 8),
-    'The route of the sub',
+    'The routing table entry of this subscription',
   ],
-  ['a route with other options', (db) => db.flip('dist', db.find('dist', 'default\0a/#'), -1, 4), 'different options'],
+  [
+    'a route with other options',
+    (db) => db.flip('dist', db.find('dist', 'default\0a/#'), -1, 4),
+    'different subscription options',
+  ],
   ['a route without a filter', (db) => db.put('dist', Buffer.from('default\0\0\x01n'), EMPTY), 'Cannot read a route'],
   [
     'a lost queue entry',
@@ -422,12 +430,12 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   [
     'a lost retained message',
     (db) => db.delete('retain', topicKey(TENANT, 'r/1')),
-    'The usage index counts 2 messages',
+    'The retained message counters say 2 messages',
   ],
   [
     'a lost expiry of a retained message',
     (db) => db.delete('retain', timeIndex(db)),
-    'Its expiry is missing from the time index',
+    'The retained message is missing from the index of expiry times',
   ],
   ['a slot of an unknown kind', (db) => db.flip('retain', topicKey(TENANT, 'r/1'), 0), 'a slot has kind 254'],
   ['a retained message on a wildcard', (db) => db.put('retain', topicKey(TENANT, 'r/+'), EMPTY), 'a slot has kind'],

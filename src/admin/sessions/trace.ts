@@ -5,7 +5,7 @@ import type { BrokerEvent, EventPlugin } from '../../plugin/index.ts'
 /** Selects the events to trace. An event must match every field that is not null. */
 export interface TraceFilter {
   client: string | null
-  /** A topic filter that the event's topic must match. */
+  /** The trace records only events whose topic matches this filter. */
   topic: string | null
   /** Selects clients that have been connected from this address at any time since the trace began. */
   address: string | null
@@ -13,8 +13,8 @@ export interface TraceFilter {
 
 export interface TracedEvent extends Omit<BrokerEvent, 'tenant'> {
   /**
-   * The event's sequence number on its node. Numbering starts from the current time, so that it also increases across a
-   * restart.
+   * The trace event's sequence number on the node that recorded it. Numbering starts from the current time, so that it
+   * also increases across a restart.
    */
   sequence: number
 }
@@ -23,7 +23,7 @@ const EVENTS_MAX = 5_000
 const BYTES_MAX = 2 * 1024 * 1024
 /** Maximum clients that a trace of one IP address follows. */
 export const CLIENTS_MAX = 1_000
-/** Estimated memory per event, excluding its strings. */
+/** Estimated memory in bytes per trace event, excluding its strings. */
 const EVENT_BYTES = 200
 
 /**

@@ -6,7 +6,7 @@ import type { QuotaReport, Quotas } from '../../tenant/index.ts'
 
 /**
  * Tenant usage reports travel on the RPC link that carries Raft heartbeats, so that they do not queue behind message
- * deliveries. Late reports would give nodes wrong shares of a quota.
+ * deliveries. With late reports, nodes would miscalculate how much of a tenant's quota each may use.
  */
 const QUOTAS: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -23,7 +23,7 @@ export interface QuotaExchangeOptions {
   quotas: Quotas
   peers: Peers
   stored: InboxUsageByTenant
-  /** Returns the inbox ranges that this node leads. */
+  /** Returns the ranges that store sessions and that this node leads. */
   led: () => readonly RangeDescriptor[]
   /** Returns the other nodes that currently have the `mqtt` role. */
   others: () => Iterable<string>

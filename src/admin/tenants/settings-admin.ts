@@ -20,7 +20,7 @@ export interface SettingsAdminOptions {
   /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
   settings: Pick<SettingsSource, 'layers'>
-  /** The limits of this node. Other nodes may be configured differently. */
+  /** This node's own limits, which cap the tenant settings. Other nodes may be configured differently. */
   limits: NodeLimits
   log: Logger
 }
@@ -37,7 +37,10 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
 export interface SettingList {
   /** The tenant whose settings are listed, or null for the defaults of all tenants. */
   tenant: TenantId | null
-  /** Version of the stored record, or 0 if there is none. See {@link SettingsChange.version}. */
+  /**
+   * Version of the tenant's stored settings, or 0 if there are none. A change can name it, to apply only if nothing
+   * else has changed since.
+   */
   version: number
   settings: SettingInfo[]
   /** Settings that have no effect, with the reason. Absent in responses of older nodes. */
@@ -49,11 +52,14 @@ export interface SettingsChange {
   settings: Readonly<Record<string, unknown>>
   /** If not null, the change applies only if the stored settings still have this version. */
   version: number | null
-  /** The caller's name, for the log. */
+  /** The name of the API caller that requested the change, for the log. */
   by: string
 }
 
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+/**
+ * The key used to address requests for cluster metadata. Any key works, because the metadata is stored in a single
+ * range.
+ */
 const ANY_KEY = new Uint8Array(1)
 /**
  * Maximum size of the stored settings of all tenants together. It is half the capacity of the cluster metadata, which
@@ -61,7 +67,7 @@ const ANY_KEY = new Uint8Array(1)
  */
 const BYTES_MAX = 8 * 2 ** 20
 const TENANTS_MAX = 50_000
-/** Maximum compare-and-set attempts when the record is changed concurrently. */
+/** Maximum compare-and-set attempts when a tenant's settings are changed concurrently. */
 const TRIES_MAX = 5
 
 /** Lists and changes tenant settings for the whole cluster. */
@@ -152,7 +158,7 @@ export class SettingsAdmin {
 
 function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantSettings>; unset: SettingName[] } {
   const unset = Object.keys(given).filter((name) => given[name] === null)
-  // The names of settings to unset are validated too.
+  // Validate the names of the settings to unset too, so that an unknown name is an error.
   const valued = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== null))
   const unknown = unset.filter((name) => !Object.hasOwn(SETTINGS, name)).map((name) => [name, ''])
   const { settings, errors } = parseSettings({ ...valued, ...Object.fromEntries(unknown) })

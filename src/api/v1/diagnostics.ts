@@ -32,7 +32,10 @@ interface TraceBody extends TraceFilter {
 
 const TOP = { limit: { type: 'integer', minimum: 1, maximum: TOP_MAX, default: TOP_DEFAULT } } as const
 
-/** Routes for diagnostics: explain, traces and top. */
+/**
+ * HTTP API routes for diagnostics: explaining which subscriptions match a topic, tracing, and listing the busiest
+ * clients.
+ */
 export function diagnosticRoutes(parts: {
   explain: Explain
   traces: Traces
@@ -63,7 +66,7 @@ export function diagnosticRoutes(parts: {
       path,
       role: 'operate',
       tag,
-      summary: 'List the traces of a tenant.',
+      summary: 'List the diagnostic traces of a tenant.',
       handle: ({ params }) => traces.list(tenantOf(params)),
     },
     {
@@ -89,7 +92,8 @@ export function diagnosticRoutes(parts: {
       path: `${one}/events`,
       role: 'operate',
       tag,
-      summary: "Stream a trace's events. A `silent` event lists the nodes that do not respond.",
+      summary:
+        'Stream the events of a diagnostic trace. An event of type `silent` lists the nodes that do not respond.',
       stream: ({ params }, sink) => streamTrace(traces, tenantOf(params), params.id!, sink, clock),
     },
     {

@@ -11,7 +11,7 @@ const PARAMETERS = {
   perSecond: { type: 'number', description: 'Connections that each overloaded node closes per second.' },
 } as const
 
-/** Routes for rebalancing client connections between nodes. */
+/** HTTP API routes for rebalancing client connections between nodes. */
 export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
   const place = { path: '/rebalance', tag: 'cluster' } as const
   return [
@@ -35,7 +35,7 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
       ...place,
       method: 'DELETE',
       role: 'operate',
-      summary: 'Cancel a running rebalance.',
+      summary: 'Cancel a running rebalance of client connections.',
       handle: () => rebalance.cancel(),
     },
   ]

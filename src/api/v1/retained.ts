@@ -6,7 +6,10 @@ import { isTrue, tenantOf } from './messages.ts'
 
 const PAGE = {
   filter: { type: 'string', default: '#', description: 'Topic filter. # does not match topics that start with $.' },
-  after: { type: 'string', description: 'The `next` cursor of the previous page.' },
+  after: {
+    type: 'string',
+    description: 'Cursor for paging: the `next` value from the response for the previous page.',
+  },
   limit: { type: 'integer', minimum: 1, maximum: PAGE_MESSAGES_MAX, default: 100 },
 } as const
 const TOPIC = { topic: MESSAGE.properties.topic } as const
@@ -17,7 +20,10 @@ const NEXT = {
 } as const
 const CLEARED = { type: 'integer', description: 'Number of messages deleted.' } as const
 
-/** Routes for retained messages. Changes need only the role `publish`, since publishing can make the same changes. */
+/**
+ * HTTP API routes for retained messages. Changes need only the role `publish`, since publishing can make the same
+ * changes.
+ */
 export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): ApiRoute[] {
   const place = { tag: 'messages', role: 'publish' } as const
   const all = { ...place, path: '/tenants/:tenant/retained' } as const

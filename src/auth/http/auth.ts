@@ -155,13 +155,14 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const decision = authorize('subscribe', filter, qos, false)
         return decision instanceof Promise ? decision.then(toSubscribeDecision) : toSubscribeDecision(decision)
       },
-      // A client that was allowed to subscribe may receive every matching message.
+      // No check is needed on delivery: a client that was allowed to subscribe may receive every matching message.
       receive: () => true,
     }
   }
 
   /**
-   * Returns the webhook's decision for a topic, or null if it gave no usable response and no cached decision applies.
+   * Returns whether the authorization webhook allows access to a topic, or null if it gave no usable response and no
+   * cached decision applies.
    */
   #check(question: CheckRequest): PublishDecision | Promise<PublishDecision> {
     const { whenDown, allowedSeconds, deniedSeconds, rememberSeconds } = this.#options

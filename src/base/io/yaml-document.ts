@@ -19,14 +19,17 @@ export interface YamlDocument {
   document: Document
   /** Syntax errors, and text that is valid YAML but would not be read as its author meant. */
   problems: YamlProblem[]
-  /** The line number of a character offset. */
+  /** Returns the line number for a character offset in the YAML text. */
   lineAt(offset: number): number
 }
 
 const TABS = 'tabs are not allowed as indentation; use spaces'
 const QUOTE_IT = 'put the value in straight quotes'
 
-/** Replacements for parser messages that quote the source or do not name the usual cause. */
+/**
+ * Clearer texts for the YAML parser's errors that quote the file, which may hold secrets, or that do not name the usual
+ * cause.
+ */
 const MESSAGES: Partial<Record<ErrorCode, string>> = {
   BAD_DQ_ESCAPE: "invalid backslash escape in double quotes; use 'single quotes'",
   BAD_DIRECTIVE: 'unsupported % directive',
@@ -62,7 +65,7 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
       if (message !== null) misread.push({ line: lineAt(node.range![0]), message })
     },
   })
-  // One mistake often causes several errors: keep the first of each line.
+  // One mistake in a YAML file often causes several parser errors, so keep only the first error of each line.
   const problems = new Map<number, YamlProblem>()
   for (const problem of [...misread, ...found]) {
     if (!problems.has(problem.line)) problems.set(problem.line, problem)

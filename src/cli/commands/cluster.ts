@@ -64,7 +64,7 @@ function addRangeActions(command: Command, finish: Finish): void {
         const { at, middle, from, to, ...flags } = own.optsWithGlobals()
         finish(await actOnRange(id, name, { at: middle ? 'middle' : at, from, to }, flags))
       })
-  add('split', 'Split a range in two.', 'inbox-1 --middle', 'dist-1 --at 61636d6500')
+  add('split', 'Split a range (a replicated shard of the data) in two.', 'inbox-1 --middle', 'dist-1 --at 61636d6500')
     .addOption(new Option('--at <key>', 'first key of the right-hand range, in hexadecimal').conflicts('middle'))
     .option('--middle', 'split into two halves of about equal size')
   add('transfer', 'Transfer the leadership of a range to another voter.', 'dist-1 --to n2').requiredOption(
@@ -78,7 +78,11 @@ function addRangeActions(command: Command, finish: Finish): void {
   )
     .requiredOption('--from <node>', 'source node (name or id)')
     .requiredOption('--to <node>', 'target node (name or id)')
-  add('merge', 'Merge a range with its right neighbour. Both must have their replicas on the same nodes.', 'inbox-1')
+  add(
+    'merge',
+    'Merge a range (data shard) with the next one in key order. Both must have their replicas on the same nodes.',
+    'inbox-1',
+  )
 }
 
 function addStores(program: Command, finish: Finish): void {
@@ -92,7 +96,7 @@ function addStores(program: Command, finish: Finish): void {
 
 function addBalancers(program: Command, finish: Finish): void {
   const command = withNode(program.command('balancers'))
-    .description('List the range balancers and their planned actions, or configure them.')
+    .description('List or configure the balancers, which split ranges and move replicas and leaders between nodes.')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -129,7 +133,7 @@ function addBalancers(program: Command, finish: Finish): void {
     .addHelpText('after', examples('flockmq balancers unset services.dist.splitBytes'))
     .action(async (rule, _flags, own: Command) => finish(await unsetRule(rule, own.optsWithGlobals())))
   withNode(command.command('rules'))
-    .description('List the effective balancer rules and the source of each.')
+    .description('List the balancer rules in effect, and where each value was set.')
     .addHelpText('after', examples('flockmq balancers rules', 'flockmq balancers rules --json'))
     .action(async (_flags, own: Command) => finish(await rules(own.optsWithGlobals())))
 }

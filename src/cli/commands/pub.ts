@@ -89,7 +89,7 @@ async function publishAll(
       reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
       open.delete(acknowledged)
     })
-    acknowledged.catch(() => {}) // This rejection can be ignored, because the caller reports the lost connection.
+    acknowledged.catch(() => {}) // This promise rejection can be ignored, because the caller reports the lost MQTT connection.
     open.add(acknowledged)
   }
   await Promise.all(open)

@@ -75,7 +75,10 @@ function formatUnreachable(nodes: readonly QueriedNode[]): string {
   return lines.map(({ name, error }) => `node ${name} did not respond: ${error}\n`).join('')
 }
 
-/** Formats one replica. Range-wide values appear in the leader's row, or in the first row if there is no leader. */
+/**
+ * Formats one replica as a table row. Values that describe the whole range appear in the leader's row, or in the first
+ * row if there is no leader.
+ */
 function row(range: RangeInfo, replica: ReplicaInfo): string[] {
   const { id, epoch, term, leader, joint, sizeBytes, writeLoad, queryLoad, replicas } = range
   const { node, kind, role, commit, applied, lag, logBytes, note } = replica

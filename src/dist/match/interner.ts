@@ -127,7 +127,7 @@ export class LevelBuffer {
   starts = new Int32Array(65)
   count = 0
 
-  /** Ensures capacity for a topic of `length` characters. */
+  /** Grows the topic level buffer so that it can hold the levels of a topic of `length` characters. */
   reserve(length: number): void {
     if (length + 2 <= this.ids.length) return
     this.ids = new Int32Array(length * 2)

@@ -33,7 +33,7 @@ const PEERS_STRIDE = 6
  * ids start at 1.
  */
 const END = 0
-/** Pseudo level ids for `+` and `#`. */
+/** Reserved topic level ids that stand for the wildcards `+` and `#`. */
 const ONE = -1
 const MANY = -2
 const NOWHERE = -1
@@ -77,7 +77,7 @@ export class TopicTrie {
    * has the fewest trie nodes: the id of the list of those nodes (0 if only wildcards follow), and the literal's depth.
    */
   readonly #rarest: number[] = []
-  /** Number of nodes visited by the current search. */
+  /** Number of trie nodes visited by the current search. */
   #visited = 0
 
   /** @param levels the interner of topic levels, which is shared with the route trie */
@@ -200,7 +200,7 @@ export class TopicTrie {
     return true
   }
 
-  /** Appends to `names` the numeric names of all topics below this trie node. */
+  /** Appends to `names` the numbers that identify all topics below this trie node. */
   #collect(node: number, depth: number, names: number[]): void {
     const nodes = this.#nodes
     const stack = this.#stack
@@ -236,8 +236,9 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the search from `node` (at `depth`) by way of the list `peers`, whose nodes are at `peerDepth`. It pushes
-   * each of those nodes that descends from `node` along a path that matches the filter.
+   * Continues the topic trie search below `node` (at `depth`) by jumping to `peers`, the list of trie nodes at
+   * `peerDepth` that equal a later literal level of the filter. Pushes onto the search stack each of them that descends
+   * from `node` along a path that matches the filter.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

@@ -7,22 +7,25 @@ import { decodeCommands, encodeCommands, type RouteCommand } from './codec.ts'
 import { incarnationOf, keyAfter, readRoute, tenantEnd, tenantStart } from './schema.ts'
 
 /**
- * The result of a route change. `stale` means that the stored route has a newer incarnation, and `unchanged` that the
- * route is already in the requested state.
+ * The result of adding or removing a subscription route. `stale` means that the stored route has a newer version
+ * (incarnation), and `unchanged` that the route is already in the requested state.
  */
 export type RouteOutcome = 'applied' | 'unchanged' | 'stale'
 
-/** Requests one page of a tenant's routes. */
+/** Requests one page of a tenant's subscription routes. */
 export interface RouteQuery {
   tenant: TenantId
-  /** The first key to read (inclusive), or null to start at the tenant's first key. */
+  /** The key of the first subscription route to read (inclusive), or null to start at the tenant's first route. */
   from: Uint8Array | null
   limit: number
 }
 
 export interface RouteQueryResult {
   routes: Route[]
-  /** The key to continue from, which may be in the next range. Null after the tenant's last key. */
+  /**
+   * The key at which the next page of subscription routes starts, which may be in the next range. Null on the tenant's
+   * last page.
+   */
   next: Uint8Array | null
 }
 
@@ -56,7 +59,8 @@ function mutate(commands: readonly RouteCommand[], reader: Reader): Mutation<Rou
   const writes: Write[] = []
   const responses: RouteOutcome[] = []
   const effects: RouteChange[] = []
-  // The routes written by this batch so far, which the storage reader does not see yet. Null marks a deleted route.
+  // The subscription routes written so far by the current batch of commands, which storage reads do not see yet. Null
+  // marks a deleted route.
   const written = new Map<string, Uint8Array | null>()
   for (const command of commands) {
     const name = commands.length === 1 ? '' : Buffer.from(command.key).toString('latin1')

@@ -6,12 +6,18 @@ import { demand, type VerifyReport, visitRecords } from '../../kv/range/verify.t
 import type { Route } from '../contract.ts'
 import { readRoute, routeKey, routeValue } from './schema.ts'
 
-/** Checks that every route of a range decodes, and encodes back to the same bytes. */
+/** Checks that every subscription route stored in a range decodes, and encodes back to the same bytes. */
 export function verifyDist(reader: Reader, _boundary: Bounds, report: VerifyReport): void {
   visitRecords(reader, report, (key, value) => {
     const route = readRoute(key, value)
-    demand(compareBytes(routeKey(route), key) === 0, 'The key does not match the decoded route')
-    demand(compareBytes(routeValue(route), value) === 0, 'The value does not match the decoded route')
+    demand(
+      compareBytes(routeKey(route), key) === 0,
+      'The storage key of this subscription route is corrupt: it changes when decoded and encoded again',
+    )
+    demand(
+      compareBytes(routeValue(route), value) === 0,
+      'The stored value of this subscription route is corrupt: it changes when decoded and encoded again',
+    )
     demand(isValidTopicFilter(route.filter), `"${route.filter}" is not a valid topic filter`)
     report.count(route.tenant, 'routes')
   })

@@ -5,8 +5,8 @@ interface MemberFeed {
 }
 
 /**
- * Delays packet id allocation until all shared group feeds of a connection are open. Each feed may resume deliveries
- * whose ids were allocated before the reconnect, and those ids must not be reused.
+ * Delays a connection's packet id allocation until all its readers of shared subscription queues (feeds) are open. Each
+ * may resume deliveries whose ids were allocated before the reconnect, and those ids must not be reused.
  */
 export class PacketIdBarrier<Feed extends MemberFeed> {
   readonly owner: SessionHandle
@@ -28,8 +28,8 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Marks a shared subscription feed as open. Call it after the feed has resent its unacknowledged messages, whose
-   * packet ids are then known to be in use.
+   * Marks a feed (the reader of a shared subscription's queue) as open. Call it after the feed has resent its
+   * unacknowledged messages, so that their packet ids are known to be in use.
    */
   opened(feed: Feed): void {
     this.#opening.delete(feed)
@@ -42,8 +42,9 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Runs `work` once all shared subscription feeds of the connection are open, so that it can allocate packet ids
-   * safely. Callbacks run in the order in which they were added.
+   * Runs `work` once the connection's readers of shared subscription queues (feeds) have all resumed their
+   * unacknowledged messages, so that it can allocate packet ids without collisions. Callbacks run in the order in which
+   * they were added.
    */
   whenOpen(work: () => void): void {
     this.#waiting.push(work)

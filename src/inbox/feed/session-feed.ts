@@ -23,7 +23,7 @@ export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 const PAGE_ENTRIES = 256
 const PAGE_BYTES = 1024 * 1024
 /**
- * Maximum number of new queue entries that a feed keeps in memory while its client cannot accept more messages.
+ * Maximum number of new queue entries kept in memory per session while its client cannot accept more messages.
  * Buffering them avoids reading them from storage later.
  */
 const AHEAD_ENTRIES = 1_024
@@ -52,13 +52,13 @@ export class SessionFeed implements Feed, WatchingFeed {
   #next = 1
   #tail = 0
   /**
-   * The send window: the highest sequence number that this feed may push to the client. It is replicated as
+   * The send window: the highest sequence number of a queue entry that may be sent to the client. It is replicated as
    * `QueueState.window`.
    */
   #window = 0
   /**
-   * The number of entries by which the send window (`#window`) was last extended. It starts small, because most new
-   * sessions receive few messages.
+   * The number of queue entries by which the send window (the limit on what may be sent to the client) was last
+   * extended. It starts small, because most new sessions receive few messages.
    */
   #width = 0
   #floor = 1
@@ -66,11 +66,11 @@ export class SessionFeed implements Feed, WatchingFeed {
   readonly #ahead = new Fifo<Grown>()
   #reading = false
   /**
-   * The highest sequence number of a queue entry that the range leader on another node may send to this feed (flow
-   * control).
+   * The highest sequence number of a queue entry that the range leader on another node may send to this node for the
+   * session (flow control).
    */
   #allowed = 0
-  /** Size in bytes of each unacknowledged entry, in ascending order of sequence. */
+  /** Size in bytes of each queue entry that the client has not acknowledged, in ascending order of sequence number. */
   readonly #outstanding = new Map<number, number>()
   #outstandingBytes = 0
   #acknowledged: number[] = []
@@ -84,7 +84,7 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   trimmed = 0
   #batch: FeedEntry[] = []
-  /** QoS 0 messages that wait for earlier queue entries to be pushed, or null if there are none. */
+  /** QoS 0 messages that wait until the session's earlier queued messages have been sent, or null if there are none. */
   #held: HeldQos0 | null = null
 
   constructor(
@@ -128,7 +128,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Queries the state of the session's queue. Called when the feed opens, and whenever it may have missed updates. If
+   * Queries the state of the session's stored queue, when delivery starts and whenever updates may have been missed. If
    * `here` is true, the local replica is asked first, and the leader only if that replica does not know this connection
    * as the session's owner yet.
    */
@@ -176,7 +176,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   close(): void {
     if (this.#state === 'closed') return
     this.#end()
-    // Propose the deletion of the remaining acknowledged entries. An earlier trim command that is still in flight is
+    // Propose the deletion of the remaining acknowledged queue entries. An earlier deletion that is still in flight is
     // applied first, because commands for the same key stay in order.
     if (this.#acknowledged.length > 0) this.#sendTrim()
   }
@@ -187,26 +187,27 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#sink.lost(reason)
   }
 
-  /** Handles an entry that was appended to the queue. */
+  /** Handles a message that was appended to the session's stored queue. */
   grown(effect: Grown): void {
     const { sequence } = effect.entry
     if (sequence <= this.#tail || !this.#isOwn(effect.incarnation)) return
     this.#tail = sequence
-    // Keep the entry in memory if the buffer has space. Otherwise it is read from storage when its turn comes.
+    // Keep the new queue entry in memory if the buffer has space. Otherwise it is read from storage when it is next to
+    // be sent.
     if (this.#ahead.length < AHEAD_ENTRIES && this.#scheduler.reserve(effect.bytes)) this.#ahead.push(effect)
   }
 
   /**
-   * Handles a message from the range leader on another node that the queue's last sequence number is now `sequence`.
-   * The message does not contain the new entries, so the feed reads them from storage.
+   * Handles a notice from the range leader on another node that the session queue's last sequence number is now
+   * `sequence`. The notice does not contain the new entries, so they are read from storage.
    */
   tailIs(sequence: number, incarnation: number | undefined): void {
     if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
   }
 
   /**
-   * Delivers a QoS 0 message without storing it. To keep the order, it is sent after the queue entry `after` and after
-   * every queue entry that this feed knows of.
+   * Delivers a QoS 0 message to a persistent session without storing it. To keep the order, it is sent after the queue
+   * entry with sequence number `after`, and after every queue entry known so far.
    */
   deliverQos0(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     const entry = unqueuedEntry(message, target)
@@ -222,7 +223,8 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   run(): void {
     if (this.#state === 'opening') {
-      // While the feed is still opening, waiting QoS 0 messages are released only if they exceed the memory limit.
+      // Until the state of the stored queue has been loaded, waiting QoS 0 messages are sent only if they exceed the
+      // memory limit.
       this.#release(-1)
       return this.#deliver()
     }
@@ -236,8 +238,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Sends or retries the command that deletes acknowledged entries. Called every 100 ms while such a command is
-   * pending.
+   * Sends or retries the command that deletes a session's acknowledged queue entries. Called every 100 ms while such a
+   * command is pending.
    */
   tick(): void {
     if (this.#trimFailed) {
@@ -279,8 +281,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // Discard the buffered entries that the stored state records as already sent. A lagging replica may have reported
-    // them as new although the client has acknowledged them.
+    // Discard the buffered queue entries that the stored session records as already sent. A lagging replica may have
+    // reported them as new although the client has acknowledged them.
     this.#forget(response.sentUpTo)
     this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
@@ -326,8 +328,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Expired messages are skipped, except a retained message that a SUBSCRIBE queued (`standing`). The connection
-    // waits for that entry, so it is pushed anyway and the connection drops it.
+    // Expired messages are skipped, except a retained message that was queued for a new subscription (`standing`). The
+    // connection waits for that entry, so it is passed on anyway and the connection drops it.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
@@ -410,8 +412,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // `floor` declares that all entries below it are acknowledged and deleted. When the feed closes, an earlier trim
-    // command may still be in flight and may fail, so `floor` must not pass that command's first entry.
+    // `floor` tells the store that all queue entries below it are acknowledged and deleted. When this queue reader
+    // closes, an earlier delete command may still be in flight and may fail, so `floor` must not pass that command's
+    // first entry.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',

@@ -24,15 +24,15 @@ export interface InboxLeaseHolderOptions {
   requestLocally: (range: string, request: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
 }
 
-/** The store that last granted a range's lease, and when. */
+/** The store that last granted this node a lease from a range, and when. */
 interface LastGrant {
   store: string
   ms: number
 }
 
 /**
- * Lease requests go only to the store that granted the previous lease. If it grants none for this many ms, they go to
- * all voters of the range.
+ * Requests to renew this node's lease from a range go only to the store that granted the previous one. If it grants
+ * none for this many ms, they go to all voters of the range.
  */
 const LAST_GRANT_MS = 750
 /**
@@ -48,19 +48,28 @@ const FIRST_KEY = new Uint8Array(0)
  */
 export class InboxLeaseHolder implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
-  /** Connections closed because a lease ended, or the node was fenced. */
+  /**
+   * Number of connections closed because this node's lease on their sessions ended, or the cluster treated the node as
+   * failed.
+   */
   closed = 0
-  /** Times that this node found itself fenced. */
+  /** Number of times that this node learned that the cluster had treated it as failed (fenced it). */
   fenced = 0
-  /** Number of range splits and merges that forced this node to close suspended connections: see {@link #carryOver}. */
+  /**
+   * Number of range splits and merges after which this node could not prove that it still owned its suspended clients'
+   * sessions, and disconnected them.
+   */
   discontinuities = 0
   readonly owners = new AttachedSessions()
-  /** Adds the routes of this node's subscribers again under a new incarnation. Resolves when all are added. */
+  /**
+   * Adds the subscription routes of this node's clients to the routing table again, under the node's new incarnation.
+   * Resolves when all are added.
+   */
   renew: (incarnation: number) => Promise<void> = async () => {}
   readonly #options: InboxLeaseHolderOptions
   readonly #machine: NodeHolder
   #ranges: InboxRanges | null = null
-  /** All ranges in key order. Empty until they are known. */
+  /** All ranges that store sessions, in key order. Empty until they are known. */
   #spans: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
@@ -74,8 +83,9 @@ export class InboxLeaseHolder implements LeaseWatch {
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * The former descriptors of ranges that were split or merged while this node's lease from them was overdue. Clients
-   * with sessions in those keys stay suspended until the range with the same id grants a lease again.
+   * The former descriptors of session ranges that were split or merged while this node's lease from them was overdue
+   * for renewal. Clients whose sessions were in such a range stay suspended until the range with the same id grants a
+   * lease again.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -99,7 +109,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     return this.#machine.incarnation
   }
 
-  /** Number of leases that are currently valid. */
+  /** Number of ranges from which this node currently holds a valid lease to serve sessions. */
   get held(): number {
     const nowMs = this.#nowMs()
     return this.#spans.filter(({ id }) => this.#machine.holds(id, nowMs)).length
@@ -117,7 +127,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     return range !== null && this.#machine.holds(range.id, this.#nowMs())
   }
 
-  /** Registers a connection that has just attached its session, and suspends it if its lease is overdue. */
+  /**
+   * Registers a connection that has just attached its stored session, and suspends it if this node's lease from the
+   * session's range is overdue.
+   */
   addOwner(connection: string, owner: Omit<AttachedSession, 'isSuspended'>): void {
     const isSuspended = this.#isSuspended(owner.key)
     this.owners.add(connection, { isSuspended, ...owner })
@@ -133,7 +146,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     return ports.fastTakeover() && (await ports.refusesConnections(node))
   }
 
-  /** Resolves when the session may be attached. Rejects if that takes longer than `msMax`. */
+  /**
+   * Resolves when this node holds the lease that it needs to attach the session to a connection. Rejects if that takes
+   * longer than `msMax`.
+   */
   async ready(key: Uint8Array, msMax: number): Promise<void> {
     if (this.#isReady(key)) return
     await new Promise<void>((resolve) => {
@@ -152,14 +168,20 @@ export class InboxLeaseHolder implements LeaseWatch {
     )
   }
 
-  /** Handles a range's response that this node's incarnation has been fenced and may no longer hold sessions. */
+  /**
+   * Handles a range's response that it treats this node's incarnation as failed (fenced), so that the node may no
+   * longer serve its sessions.
+   */
   isFenced(incarnation: number): void {
     if (incarnation !== this.incarnation || this.#machine.state === 'fenced') return
     this.#machine.fence(incarnation)
     this.#reincarnate()
   }
 
-  /** Immediately requests all overdue leases, because a local range may have a new leader. */
+  /**
+   * Immediately requests all of this node's leases that are overdue for renewal, because a range with a replica on this
+   * node may have a new leader.
+   */
   onLeaderChange(): void {
     const nowMs = this.#nowMs()
     for (const { id } of this.#spans) if (nowMs >= this.#machine.activeUntilMs(id)) this.#machine.requestNow(id)
@@ -174,8 +196,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
-    // Suspend connections before closing any, so that a connection whose lease has expired does not flush its buffered
-    // output.
+    // Suspend connections before closing any, so that a connection whose session this node no longer has a lease for
+    // does not flush its buffered output.
     this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
@@ -188,8 +210,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Deregisters this node from all `inbox` ranges (the `exit` command) if it has no attached sessions left. The ranges
-   * then need not fence it when its leases expire.
+   * Deregisters this node from all ranges that store sessions (the `exit` command) if it serves no sessions any more.
+   * The ranges then need not treat it as failed when its leases expire.
    */
   async leave(): Promise<void> {
     const ranges = this.#ranges
@@ -202,8 +224,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const key = range.start ?? FIRST_KEY
       return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000 })
     })
-    // A failed `exit` command is harmless: this incarnation is fenced anyway when the node restarts or its lease
-    // expires.
+    // Failing to deregister this node from a range (`exit`) is harmless: the range stops accepting this process's
+    // commands anyway once the node restarts or its lease expires.
     await Promise.allSettled(exits)
   }
 
@@ -281,8 +303,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Reacts to granted or lost leases: suspends or resumes connections, and continues the session attaches that were
-   * waiting for a lease.
+   * Reacts when this node gains or loses a lease to serve a range's sessions: suspends or resumes their connections,
+   * and continues the CONNECTs that were waiting for a lease.
    */
   #settle(): void {
     this.#updateSuspended()
@@ -294,8 +316,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Registers this node's incarnation in each range that has granted it a lease, which immediately fences the node's
-   * earlier incarnations.
+   * Registers this node's incarnation in each session range that has granted it a lease. The range then rejects the
+   * commands of the node's earlier incarnations (fences them).
    */
   #enterHeld(): void {
     const nowMs = this.#nowMs()
@@ -325,7 +347,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const known = before.find(({ id }) => id === span.id)
       if (known?.epoch.version === span.epoch.version) continue
       changed = true
-      // A new range inherits its parent's lease, which was granted before the split and so covers the child's keys.
+      // A range created by a split inherits this node's lease from the original range, which was granted before the
+      // split and so covers the new range's keys.
       const from = known === undefined ? parentOf(span, before) : null
       this.#machine.enter(span.id, span.epoch.version, from)
     }

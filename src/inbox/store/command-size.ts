@@ -1,12 +1,12 @@
 import type { Message } from '../../base/message.ts'
 import type { Command } from './command.ts'
 
-/** Estimated size of a command without its key and message. */
+/** Estimated size in bytes of a command in the Raft log, without its key and message. */
 const OVERHEAD_BYTES = 64
 
 /**
- * Returns a function that estimates a command's size in the log, for queue and batch limits. A message shared by
- * consecutive commands counts only once, so a fan-out to ten thousand inboxes is not rejected for its size.
+ * Returns a function that estimates a command's size in the Raft log, for queue and batch limits. A message shared by
+ * consecutive commands counts only once, so a fan-out to ten thousand session queues is not rejected for its size.
  */
 export function commandBytesOf(): (command: Command) => number {
   let last: Message | null = null

@@ -20,11 +20,14 @@ import type { InboxTxn } from './transaction.ts'
 export interface NodeRecord {
   /** The incarnation of the node that is currently allowed to attach sessions in this range, or 0 if none is. */
   present: number
-  /** The node's highest fenced incarnation, or 0 if none is fenced. All earlier incarnations are fenced too. */
+  /**
+   * The node's highest incarnation that this range treats as failed (fenced), or 0 if there is none. All earlier
+   * incarnations are fenced too.
+   */
   fenced: number
   /**
-   * Progress of the scan that detaches a fenced node's sessions: all inboxes before this key have been processed. Null
-   * when the scan is complete.
+   * Progress of the scan that detaches the sessions of a node treated as failed: all sessions before this key have been
+   * processed. Null when the scan is complete.
    */
   swept: Uint8Array | null
   /**
@@ -38,8 +41,8 @@ const FROM_START = Buffer.alloc(0)
 const VERSION = 1
 
 /**
- * Returns whether the incarnation may hold sessions in this range. A newer incarnation is admitted and fences the
- * previous one.
+ * Returns whether this incarnation of a node may hold sessions in this range. A newer incarnation is admitted, and the
+ * previous one is rejected from then on (fenced).
  */
 export function admit(txn: InboxTxn, node: string, incarnation: number): boolean {
   const record = readNode(txn, node)
@@ -60,8 +63,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // If this is the first range of the key space, schedule the removal of subscription routes left by the node's earlier
-  // incarnations, even those that shut down cleanly.
+  // If this is the first range of the key space, which cleans up for all ranges, schedule the removal of subscription
+  // routes left by the node's earlier incarnations, even those that shut down cleanly.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
@@ -79,8 +82,8 @@ export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
 }
 
 /**
- * Records that a node's incarnation has shut down cleanly. The incarnation is fenced, but has no sessions left to
- * detach.
+ * Records that a node's incarnation has shut down cleanly. Its further commands are rejected, and it has no sessions
+ * left to detach.
  */
 export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
@@ -118,7 +121,10 @@ export function recordHolder(txn: InboxTxn, node: string, incarnation: number): 
   writeNode(txn, node, record, false)
 }
 
-/** Returns the writes that merge the right range's node records into the left range. See the top of this file. */
+/**
+ * Returns the writes that, when two ranges merge, combine their records of which node incarnations may hold sessions
+ * into the left-hand range.
+ */
 export function mergeNodes(
   reader: Reader,
   left: Uint8Array | undefined,
@@ -144,7 +150,9 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
   return { present, fenced, swept: isSwept ? null : FROM_START, owesRoutes: left.owesRoutes }
 }
 
-/** Returns all node records of a range. */
+/**
+ * Returns a range's record for each node, which says which of the node's incarnations may hold sessions in the range.
+ */
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
   const cursor = reader.cursor({ start: prefix, end: after(prefix) })
@@ -180,7 +188,10 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
   return nodeKey(txn.context.boundary.start, node)
 }
 
-/** Whether an earlier command in the batch being applied changed this range's fencing record of `node`. */
+/**
+ * Whether an earlier command in the batch being applied changed the record of which incarnations of `node` may hold
+ * sessions in this range.
+ */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))
 }

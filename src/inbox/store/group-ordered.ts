@@ -23,17 +23,19 @@ import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } fro
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Assigns each entry of an ordered group to the member that its publisher hashes to, or adds it to that member's
- * backlog. Called after an insert or a membership change.
+ * Assigns each queued message of an ordered shared subscription to the member that its publisher hashes to, or adds it
+ * to that member's backlog. Called after a message is queued or the membership changes.
  */
 export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  // Stop once every member has an entry in flight: their acknowledgements trigger the distribution of the remaining
-  // entries. Continue while a member is idle, because it would send no such acknowledgement.
+  // Stop distributing once every member of the shared subscription has a message in flight: their acknowledgements
+  // trigger the distribution of the rest. Continue while a member is idle, because it would send no such
+  // acknowledgement.
   while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
 }
 
 /**
- * Distributes a bounded batch of an ordered group's entries to its members. Returns true if more entries may remain.
+ * Distributes a bounded batch of an ordered shared subscription's queued messages to its members. Returns true if more
+ * may remain.
  */
 function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): boolean {
   const { inbox, queue, group } = opened
@@ -73,8 +75,8 @@ function placeOne(
 }
 
 /**
- * Assigns the entries that wait in each connected member's backlog to that member, as far as its in-flight limit
- * allows.
+ * Assigns to each connected member of an ordered shared subscription the queue entries that are reserved for it (its
+ * backlog), as far as its in-flight limit allows.
  */
 export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   for (const member of online) {
@@ -91,8 +93,8 @@ export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: read
 }
 
 /**
- * Redistributes the backlogs of an ordered group after `member` connects. Some publishers now hash to the new member,
- * so their entries are taken out of the other members' backlogs.
+ * Redistributes the waiting messages of an ordered shared subscription after `member` connects. Some publishers now
+ * hash to the new member, so their messages are taken out of the other members' backlogs.
  */
 export function rebalanceBacklogs(
   txn: InboxTxn,
@@ -120,7 +122,10 @@ export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: Group
   }
 }
 
-/** Drops the oldest entry of the longest backlog from a full queue. Returns false if all backlogs are empty. */
+/**
+ * Makes space in the full queue of an ordered shared subscription by dropping the oldest message of the member with the
+ * longest backlog. Returns false if all backlogs are empty.
+ */
 export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): boolean {
   const longest = longestBacklog(opened.group)
   const [first] = longest.waiting === 0 ? [] : waitingFor(txn, opened, longest, 1)
@@ -132,9 +137,9 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * Makes space in a full ordered group queue under the drop policy `newest`, by dropping the last entry of the longest
- * member backlog. Returns false if the incoming entry from `publisher` should be dropped instead, because it would make
- * its own backlog at least as long.
+ * Makes space in the full queue of an ordered shared subscription under the drop policy `newest`, by dropping the last
+ * entry of the longest member backlog. Returns false if the incoming entry from `publisher` should be dropped instead,
+ * because it would make its own backlog at least as long.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)
@@ -150,7 +155,9 @@ export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publi
   return txn.removeEntry(opened.inbox, opened.queue, longest.waitsBefore)
 }
 
-/** Returns the member of an ordered group that has the most entries waiting in its backlog, even if that is none. */
+/**
+ * Returns the member of an ordered shared subscription with the most messages waiting for it, even if that number is 0.
+ */
 function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))
 }

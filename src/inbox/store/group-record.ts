@@ -15,28 +15,28 @@ export interface SharedGroupRecord {
 }
 
 export interface GroupMember {
-  /** The member's client id, which is also the name of its inbox. */
+  /** The client id of the shared subscription member, which also names its stored session. */
   inbox: string
   /** The incarnation of the member's session, which distinguishes it from earlier sessions with the same client id. */
   incarnation: number
   /** The member's subscription options. The granted QoS is applied at delivery [MQTT-4.8.2-3]. */
   options: SubscriptionOptions
   /**
-   * The id of the connection through which the member receives the group's messages, or empty while the member is
+   * The id of the connection through which this shared subscription member receives messages, or empty while it is
    * offline.
    */
   connection: string
   /**
-   * The number of times that the member's session had been attached to a connection when it last started receiving from
-   * the group. A command with a lower number comes from an older connection.
+   * A counter of the connections that the member's session has had, as of when it last started receiving from the
+   * shared subscription. A command with a lower number comes from an older connection.
    */
   attachment: number
-  /** The id of the node to which the member is connected. */
+  /** The id of the node to which this shared subscription member is connected. */
   node: string
-  /** Incarnation of the node that holds the member's connection. */
+  /** Incarnation of the node that this shared subscription member is connected to. */
   nodeIncarnation: number
   credit: number
-  /** Number of entries assigned to the member and not yet acknowledged. */
+  /** Number of queued messages assigned to this shared subscription member and not yet acknowledged. */
   assigned: number
   /**
    * The member's backlog in an ordered shared subscription: queue entries that are reserved for this member but not yet
@@ -45,8 +45,9 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * Exclusive upper bound of the sequence numbers of the entries that wait for this member. It is set when the newest
-   * of those entries are dropped, so that later commands in the same batch do not scan them. Not persisted.
+   * Exclusive upper bound of the sequence numbers of the queue entries reserved for this shared subscription member. It
+   * is set when the newest of them are dropped, so that later commands in the same batch do not scan the dropped ones.
+   * Not persisted.
    */
   waitsBefore?: number | undefined
 }

@@ -1,5 +1,6 @@
 /**
- * Queue operations: inserts, trims, and dropping entries when the queue is full.
+ * Operations on a persistent session's message queue: appending messages (insert), deleting acknowledged ones (trim),
+ * and dropping entries when the queue is full.
  *
  * Hot path: inserts read and write the queue state once per batch and put one entry each. A trim reads no entries and
  * uses point deletes (bench: `persistent`).
@@ -15,8 +16,8 @@ import type { QueueState } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * Maximum number of queue entries that one insert drops from a full queue, which bounds the work per Raft log entry.
- * More are dropped only if that is needed to free as many bytes as the new message takes.
+ * Maximum number of entries dropped from a full queue to make space for one new message, which bounds the work per Raft
+ * log entry. More are dropped only if that is needed to free as many bytes as the new message takes.
  */
 const DROPS_MAX = 1_024
 
@@ -48,7 +49,10 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   return 'ok'
 }
 
-/** Drops entries until the new one from `publisher` fits. Returns false if the new entry itself must be dropped. */
+/**
+ * Drops entries from a full message queue until the new one from `publisher` fits. Returns false if the new entry
+ * itself must be dropped.
+ */
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
   const queue = inbox.queue.get()!
   const { messagesMax, bytesMax } = queue.limits
@@ -56,8 +60,8 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // Stop dropping once this insert has reached its drop limit and freed as many bytes as it adds. A queue that is far
-    // above a newly lowered limit thus shrinks gradually, over several inserts.
+    // Stop dropping old entries once the drop limit for one new message is reached and as many bytes are freed as it
+    // adds. A queue that is far above a newly lowered limit thus shrinks gradually, over several messages.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false
@@ -70,16 +74,17 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
 }
 
 /**
- * Drops one entry to make space. Returns null if none may be dropped, and false if the chosen entry was already
- * deleted.
+ * Drops one entry from a full message queue. Returns true on success, null if no entry may be dropped, and false if the
+ * chosen entry was already deleted.
  */
 function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher: string): boolean | null {
   const group = inbox.isGroup ? inbox.group.get() : null
   const opened = group === null ? null : { inbox, queue, group }
   if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
-  // Entries up to the send window may be in flight and are never dropped. The oldest droppable entry is the first one
-  // above both the window and the entries already dropped.
+  // Queue entries up to the send window (the highest sequence number that may be sent to the client) may be in flight
+  // and are never dropped. The oldest droppable entry is the first one above both the window and the entries already
+  // dropped.
   const oldest = Math.max(queue.window, queue.droppedTo) + 1
   if (oldest <= queue.tail) return dropEntry(txn, inbox, queue, oldest)
   return (opened !== null && dropOldestFromBacklog(txn, opened)) || null

@@ -5,7 +5,7 @@ export class ReplicaCounts {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
 
-  /** Returns a store's count for one service, or for all services if `service` is ''. */
+  /** Returns the number of voters or leaders on a store for one service, or for all services if `service` is ''. */
   of(store: string, service = ''): number {
     const counts = service === '' ? this.#all : this.#byService.get(service)
     return counts?.get(store) ?? 0
@@ -24,7 +24,7 @@ export class ReplicaCounts {
   }
 }
 
-/** Counts the replicas being copied to stores, and limits them per store and in total. */
+/** Counts the replicas that are being copied to stores, and limits the concurrent copies per store and in total. */
 export class CopyLimiter {
   readonly #max: number
   readonly #perStoreMax: number
@@ -36,7 +36,7 @@ export class CopyLimiter {
     this.#perStoreMax = perStoreMax
   }
 
-  /** Counts a replica copy that is already in progress. */
+  /** Counts a replica that is already being copied to a store towards the limits on concurrent copies. */
   add(store: string): void {
     this.#sum++
     this.#byStore.set(store, (this.#byStore.get(store) ?? 0) + 1)

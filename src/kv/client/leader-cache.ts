@@ -2,8 +2,8 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * Caches the presumed leader of each range, learned from error hints. Without a hint it tries the replicas in rotation,
- * so that one failed replica does not block the client.
+ * Caches the presumed leader of each range, learned from error responses that name the leader. If none is known it
+ * tries the replicas in rotation, so that one failed replica does not block the client.
  */
 export class LeaderCache {
   readonly #leaders = new Map<string, string>()
@@ -22,7 +22,10 @@ export class LeaderCache {
     return true
   }
 
-  /** Moves on to the next replica, because the presumed leader did not respond or knows no leader. */
+  /**
+   * Makes the range's next replica the target of requests, because the presumed leader did not respond or knows no
+   * leader.
+   */
   tryNextReplica(descriptor: RangeDescriptor, error: Error | null): void {
     const { id, replicas } = descriptor
     if (replicas.length === 0 || (error instanceof BrokerError && !suggestsWrongLeader(error))) return

@@ -94,7 +94,7 @@ export class BalanceController {
     this.#stopTimer?.()
   }
 
-  /** True while this store transfers its leaderships away and accepts no new ones. */
+  /** True while this store transfers its Raft leaderships to other stores and accepts no new ones. */
   get draining(): boolean {
     return this.#draining
   }
@@ -104,7 +104,7 @@ export class BalanceController {
     return this.#transferable().length
   }
 
-  /** Ends the drain that moved this store's leaderships away, so that it can lead ranges again. */
+  /** Allows this store to lead ranges again, after it was told to transfer all its leaderships away (a drain). */
   endDrain(): void {
     this.#draining = false
     this.#publishReports()
@@ -218,7 +218,7 @@ export class BalanceController {
   #unknownStoreView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
     const decommissioning = this.#options.meta().members.get(id as NodeId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
-    // The roles of an unknown store are inferred from the replicas that it holds.
+    // If a store's node is unknown, infer which services it runs (its roles) from the replicas that it holds.
     const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
     return { ...dead, roles: held.map(({ service }) => service), freeBytes: 0, diskBytes: 0, full: false }
   }

@@ -11,12 +11,18 @@ export interface LeasedReplicaContext {
   /** The store id, which identifies its replicas in the lease protocol. */
   readonly name: string
   readonly lease: LeaseOptions
-  /** Returns the monotonic time in ms. If the machine was suspended, all match leases are invalidated first. */
+  /**
+   * Returns the monotonic time in ms. If the machine was suspended, it first invalidates all leases on the local copy
+   * of the subscriptions, which may have expired meanwhile.
+   */
   now(): number
   send(to: string, range: string, message: MatchMessage): void
-  /** Called when a match lease becomes valid or a range boundary changes. */
+  /** Called when a lease on a local replica of the subscriptions becomes valid, or a range's key boundaries change. */
   changed(): void
-  /** Called after a replica's lease state machine has run, because its next deadline may have changed. */
+  /**
+   * Called after a replica's lease state machine has handled an input, so that the timer can be set to its next
+   * deadline.
+   */
   stepped(replica: LeasedReplica, nowMs: number): void
   released(replica: LeasedReplica, heldMs: number): void
   closed(replica: LeasedReplica): void
@@ -28,8 +34,8 @@ interface Held {
 }
 
 /**
- * Maximum number of log entries per range whose client responses are delayed until the holders of match leases have
- * caught up. Each entry can carry many commands.
+ * Maximum number of Raft log entries per range whose responses are delayed until every node that routes publishes from
+ * a leased copy of the subscriptions has applied them. Each entry can carry many commands.
  */
 const HELD_MAX = 10_000
 /**
@@ -85,14 +91,18 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * While this range is frozen for a merge, returns the id of its left neighbour, into which it is merging; otherwise
-   * null. That neighbour may already have absorbed this range, so matching needs a valid lease on the neighbour too.
+   * While this range is frozen to be merged into its left neighbour, returns that neighbour's id; otherwise null. The
+   * neighbour may already have absorbed this range, so routing publishes from this range's subscriptions needs a valid
+   * lease on the neighbour too.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
   }
 
-  /** The time at which this replica's match lease expires. Until then, publishes may be matched against its routes. */
+  /**
+   * The time at which this replica's lease expires. Until then, its copy of the subscriptions counts as current and may
+   * be used to route publishes.
+   */
   get untilMs(): number {
     return this.#machine.untilMs
   }
@@ -163,7 +173,10 @@ export class LeasedReplica implements ReplicaWatcher {
     this.#perform(nowMs)
   }
 
-  /** Renews the match lease if that is due, and sends the delayed client responses whose wait has expired. */
+  /**
+   * Renews the lease on this replica's copy of the subscriptions if that is due, and sends the responses to
+   * subscription changes that have waited their maximum time for other replicas.
+   */
   tick(nowMs: number): void {
     const { group } = this.#replica
     this.#machine.follows(group.leaderStore)
@@ -174,7 +187,9 @@ export class LeasedReplica implements ReplicaWatcher {
     this.#perform(nowMs)
   }
 
-  /** Requests a match lease from the range's leader immediately. */
+  /**
+   * Immediately asks the range's leader for a lease, so that publishes may be routed from this replica's subscriptions.
+   */
   want(nowMs: number): void {
     this.#machine.requestNow()
     this.tick(nowMs)
@@ -236,7 +251,7 @@ export class LeasedReplica implements ReplicaWatcher {
     }
     if (abandoned.length > 0) {
       const hint = { range: this.id, leader: this.#replica.group.leaderStore }
-      const message = `Cannot confirm that all nodes have the route change: this node no longer leads range "${this.id}"`
+      const message = `Cannot confirm that all nodes have applied the subscription change: this node no longer leads range "${this.id}"`
       const error = new BrokerError('UNAVAILABLE', message, { hint })
       for (const { answer } of abandoned) answer.reject(error)
     }

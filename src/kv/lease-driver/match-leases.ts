@@ -17,7 +17,8 @@ export interface MatchLeasesOptions {
 }
 
 /**
- * A key span whose subscription routes may be used to match QoS 1 and 2 publishes until the monotonic time `untilMs`.
+ * A key span in which the local copy of the subscriptions may be used to route QoS 1 and 2 publishes, until the
+ * monotonic time `untilMs`.
  */
 export interface LeasedSpan {
   range: string
@@ -28,17 +29,23 @@ export interface LeasedSpan {
   untilMs: number
 }
 
-/** If the machine was suspended for longer than this, all match leases are invalidated. */
+/**
+ * If the machine was suspended for more than this many ms, all leases on the local copy of the subscriptions are
+ * invalidated.
+ */
 const SUSPEND_MS_MAX = 20
 /** Minimum interval between timer ticks, so that lease renewals that are due together share one network frame. */
 const TICK_MS_MIN = 20
-/** Minimum interval between on-demand requests for the match leases that this node lacks. */
+/**
+ * Minimum interval in ms between on-demand requests for missing leases, which this node needs to route publishes from
+ * its local copy of the subscriptions.
+ */
 const WANT_MS = 20
 const WARN_MS = 10_000
 
 /**
- * Histogram buckets, in seconds, for the delay of a route change's response. The delay is normally one round trip, and
- * at worst lasts until a lease expires.
+ * Histogram buckets, in seconds, for how long a subscription change waits for other nodes to apply it. The wait is
+ * normally one round trip, and at worst lasts until their lease expires.
  */
 const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 1.6]
 
@@ -54,7 +61,7 @@ export class MatchLeases implements MetricSource {
   readonly #replicas = new Map<string, LeasedReplica>()
   readonly #listeners: (() => void)[] = []
   readonly #held = new Histogram(HELD_SECONDS)
-  /** The total time for which the machine had been suspended when the clock was last read. */
+  /** The total time in ms that the machine had spent suspended, as of the last clock reading. */
   #suspendedMs: number
   #incarnation: number
   #nextMs = Number.POSITIVE_INFINITY
@@ -68,8 +75,8 @@ export class MatchLeases implements MetricSource {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
-    // Start the lease holders' incarnation numbers at a random value, so that a lease granted to an earlier process or
-    // replica is never mistaken for a current one.
+    // Number the replicas that hold leases (their incarnations) from a random start, so that a lease granted to an
+    // earlier process or replica is never mistaken for a current one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#context = {
       name,
@@ -86,7 +93,10 @@ export class MatchLeases implements MetricSource {
     }
   }
 
-  /** Attaches match lease handling to a newly opened replica. */
+  /**
+   * Starts managing the lease of a newly opened replica, which lets this node route publishes from the replica's
+   * subscriptions.
+   */
   readonly watch: WatchReplicas = (replica) => {
     const leased = new LeasedReplica(replica, this.#context, ++this.#incarnation)
     this.#replicas.set(replica.id, leased)
@@ -95,8 +105,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Returns the monotonic time in ms, to compare with lease expiry times. If the machine was suspended, all leases are
-   * invalidated first.
+   * Returns the monotonic time in ms, to compare with lease expiry times. If the machine was suspended, it first
+   * invalidates all leases, which may have expired meanwhile.
    */
   now(): number {
     const { clock } = this.#options
@@ -121,12 +131,18 @@ export class MatchLeases implements MetricSource {
     })
   }
 
-  /** Calls `listener` when the leased key spans shrink or a lease becomes valid. Lease renewals do not call it. */
+  /**
+   * Calls `listener` when a lease on this node's copy of the subscription routes becomes valid, or the keys that the
+   * leases cover shrink. Lease renewals do not call it.
+   */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
   }
 
-  /** Requests all missing match leases immediately, because a publish is waiting for them. */
+  /**
+   * Immediately requests all missing leases on the local copy of the subscriptions, because a publish cannot be routed
+   * without them.
+   */
   want(): void {
     const nowMs = this.now()
     if (nowMs - this.#wantedMs < WANT_MS || this.#stopped) return
@@ -155,7 +171,7 @@ export class MatchLeases implements MetricSource {
     sink.gauge('flockmq_match_lease_ranges', 'Subscription ranges with a replica on this node', this.#replicas.size)
     sink.gauge(
       'flockmq_match_held_answers',
-      'Subscription changes whose acknowledgement is waiting for other nodes to apply them',
+      'Subscribes and unsubscribes that are not acknowledged yet, because other nodes have still to apply them',
       held,
     )
     sink.histogram(
@@ -165,7 +181,7 @@ export class MatchLeases implements MetricSource {
     )
     sink.counter(
       'flockmq_match_sleeps_total',
-      'Times that the leases on the local copy of the subscriptions were invalidated because this machine was suspended',
+      'Times that this machine was suspended, after which the node had to confirm again that its copy of the subscriptions is current',
       this.#sleeps,
     )
   }

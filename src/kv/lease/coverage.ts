@@ -13,13 +13,13 @@ export interface Span {
 }
 
 /**
- * True if the leased ranges cover every key of [start, end), such as all routes of a tenant. Only then does a match
- * against the local table give the same result as one against the whole cluster's.
+ * True if the ranges on which this node holds a lease cover every key of [start, end), such as all subscription routes
+ * of a tenant. Only then is the local routing table sure to find all subscribers of a topic.
  */
 export function leasesCover(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   let at = start
-  // Each pass advances `at` to the end of a leased range that contains it. A pass looks at all ranges, so they need not
-  // be sorted.
+  // Check coverage in passes: each one advances the key `at` to the end of a leased range that contains it. A pass
+  // looks at all ranges, so they need not be sorted.
   for (let passes = 0; passes <= spans.length; passes++) {
     let reached: Uint8Array | undefined = at
     for (const span of spans) {

@@ -52,7 +52,7 @@ export class ElectionTimer {
     this.#suspected = true
   }
 
-  /** Advances the timer. Returns true if it has expired. */
+  /** Advances the Raft election timer. Returns true if it has expired. */
   tick(): boolean {
     return ++this.#elapsedTicks >= this.#timeoutTicks
   }

@@ -9,14 +9,20 @@ export type VoteOutcome = 'won' | 'lost' | 'open'
  */
 export class Quorum {
   readonly #halves: readonly (readonly ReplicaId[])[]
-  /** Scratch array reused by {@link agreed}, which runs for every append response. */
+  /**
+   * Scratch array reused when computing the value that a quorum has reached ({@link agreed}), which happens for every
+   * append response.
+   */
   readonly #scratch: number[] = []
 
   constructor(config: ConfState) {
     this.#halves = [config.voters, config.outgoing].filter((half) => half.length > 0)
   }
 
-  /** Returns the highest value of `numberOf` that a quorum has reached. */
+  /**
+   * Returns the highest value, such as a log index, that a quorum of voters has reached. `numberOf` gives each voter's
+   * value.
+   */
   agreed(numberOf: (id: ReplicaId) => number): number {
     let least = Number.POSITIVE_INFINITY
     for (const half of this.#halves) least = Math.min(least, this.#median(half, numberOf))

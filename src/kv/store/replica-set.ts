@@ -149,7 +149,7 @@ export class ReplicaSet implements ReplicaOwner {
     return RangeLog.begin(this.#context.engine, descriptor.id, applied.index, FIRST_TERM).writes
   }
 
-  /** Opens the replica of the new range of a split, once its records are written. */
+  /** Opens the local replica of the range that a split created, once that range's records are written. */
   openChild(child: RangeChild, leads: boolean): Replica {
     const { id } = child.descriptor
     const log = RangeLog.open(this.#context.engine, id)
@@ -172,8 +172,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (own === undefined) return 0
     const here = this.replica(descriptor.id)
     if (here !== undefined) {
-      // If the descriptor gives this store a higher replica id, the existing local replica must have been removed from
-      // the group.
+      // If the range descriptor lists this store with a higher replica id, the existing local replica must have been
+      // removed from the Raft group.
       if (here.group.replica < own.replica) this.remove(here)
       return 0
     }
@@ -249,8 +249,8 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // The right-hand replica has its log up to the freeze entry on this disk. Wake that replica only once: it wakes the
-    // left-hand replica whenever it advances, so the two would wake each other forever.
+    // During a range merge, the right-hand replica has its log on disk up to the entry that freezes it. Schedule it
+    // only once: it schedules the left-hand replica whenever it advances, so the two would wake each other forever.
     localReplica.group.learnCommitted(index, term)
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
@@ -291,14 +291,14 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // An uninitialized replica gets here if it deleted its data for a newer snapshot than the offered one. It still
-      // needs a snapshot, so it refuses this one instead of reporting that it needs none.
+      // A replica that has no data can decline a snapshot because it already deleted its data to install a newer one.
+      // It still needs a snapshot, so it answers "too old" instead of "not needed".
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // Refuse a snapshot from before a split. A snapshot from after a merge includes the data of the absorbed ranges, so
-    // it may overlap their local replicas, which are obsolete.
+    // Refuse a snapshot taken before the range was split. A snapshot taken after a range merge includes the data of the
+    // absorbed ranges, so it may overlap their local replicas, which are obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {

@@ -5,25 +5,30 @@ import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
  * arrive in order but may be lost, which the periodic `digest` checksums detect.
  */
 export type ClientMessage =
-  // The following messages go from a connection's node (the claimant) to the node that owns its client id.
+  // The following client registry messages go from the node that holds a client's connection to the node that tracks
+  // its client id (the owner).
   /**
    * Claims the client id `key` for a connection. `fresh` is true for a new connection whose CONNECT is still waiting
    * for the outcome.
    */
   | { type: 'claim'; key: string; time: number; fresh: boolean }
-  /** Unregisters a client id because its connection has closed. */
+  /** Removes a client id from the cluster-wide registry of connected clients, because its connection has closed. */
   | { type: 'withdraw'; key: string; time: number }
   /**
-   * A checksum for detecting lost messages: the count and the XOR of the hashes of all client id claims that the sender
-   * has at the receiver.
+   * A checksum for detecting lost messages: the count and the XOR of the hashes of all client ids that the sending node
+   * has registered with the receiving node.
    */
   | { type: 'digest'; count: number; hash: number }
-  /** Discards all client id claims that the sender has at the receiver. The sender then sends them again. */
+  /**
+   * Tells the receiving node to forget all client ids that the sending node has registered with it. The sender then
+   * registers them again.
+   */
   | { type: 'reset' }
-  // The following messages go from the node that owns a client id to a connection's node.
+  // The following client registry messages go from the node that tracks a client id (the owner) to the node that holds
+  // the client's connection.
   /** The CONNECT may be accepted: all other connections with this client id are closed, or did not respond in time. */
   | { type: 'granted'; key: string; time: number }
-  /** A later CONNECT has taken over, so the connection must be closed. */
+  /** A later CONNECT with the same client id has taken over, so this connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /**
    * An earlier connection with this client id has a later timestamp, because the nodes' clocks differ. The receiver
@@ -31,8 +36,8 @@ export type ClientMessage =
    */
   | { type: 'behind'; key: string; time: number; by: number }
   /**
-   * The checksum of a node's client id claims does not match the owner's records, so the node must send all of them
-   * again.
+   * The checksum of the client ids that a node has registered does not match the registry's records, so the node must
+   * register all of them again.
    */
   | { type: 'resync' }
 
@@ -60,7 +65,7 @@ export function encodeMessages(incarnation: number, messages: readonly ClientMes
   return writer.copy()
 }
 
-/** Returns null if the bytes are malformed. */
+/** Decodes client registry messages. Returns null if the bytes are malformed. */
 export function decodeMessages(bytes: Buffer): { incarnation: number; messages: ClientMessage[] } | null {
   const reader = new BinaryReader(bytes, NON_THROWING)
   if (reader.u8() !== FORMAT) return null

@@ -17,11 +17,16 @@ export interface ClientInfo {
   readonly session: Readonly<Pick<Session, 'state' | 'connect' | 'agreement' | 'identity' | 'settings'>>
   /** The traffic counters of the client's tenant, or shared placeholder counters until the client has authenticated. */
   readonly traffic: TrafficCounters
-  /** The quota usage of the client's tenant. It has no limits until the client has authenticated. */
+  /**
+   * How much of its quotas the client's tenant has used. Until the client has authenticated, this is a placeholder
+   * without limits.
+   */
   readonly quota: TenantQuotaUsage
-  /** The handle of the client's stored session, or null if the session is not stored in the inbox service. */
+  /** The handle of the client's stored session, or null if the session exists only in this node's memory. */
   readonly owner: SessionHandle | null
-  /** True if the session's subscriptions and message queue are stored in the inbox service. */
+  /**
+   * True if the session's subscriptions and message queue are kept in the replicated session store (the inbox service).
+   */
   readonly persistent: boolean
 }
 

@@ -15,7 +15,7 @@ export interface SharedDispatchLimits {
    */
   messagesMax: number
   bytesMax: number
-  /** Maximum bytes in one batch of messages to a node. */
+  /** Maximum bytes in one batch of shared subscription messages to another node. */
   batchBytes: number
   /** Time in ms that a node gets no messages of a shared group after it reported that its members have no capacity. */
   skipMs: number
@@ -31,7 +31,7 @@ export const SHARED_DISPATCH_LIMITS: SharedDispatchLimits = {
 export interface SharedDispatchLink {
   /** Returns the monotonic time in ms. */
   nowMs(): number
-  /** False if the node is unreachable. */
+  /** False if the given node cannot be reached over RPC. */
   reaches(node: string): boolean
   /**
    * Sends a batch of shared subscription messages to a node, copying the bytes before it returns. The callback gets an
@@ -51,11 +51,14 @@ export interface SharedDispatchLink {
 interface Offer {
   groupMessage: GroupMessage
   bytes: number
-  /** Nodes that this message was already offered to. */
+  /** The nodes that this shared subscription message was already offered to. */
   tried: string[]
   /** The nodes that declined this message because their group members had no capacity. */
   full: string[]
-  /** True if the receiving node must accept the message even if none of its group members has capacity. */
+  /**
+   * True if the receiving node must accept this shared subscription message even if none of its members has capacity
+   * for it.
+   */
   force: boolean
 }
 
@@ -88,8 +91,8 @@ export class SharedDispatcher {
   /** The batch of shared subscription messages collected for each node during the current event loop turn. */
   readonly #batches = new Map<string, Batch>()
   /**
-   * For each shared group and node: the time until which that node is skipped, because its members recently had no
-   * capacity.
+   * For each shared subscription and node: the time until which that node gets none of the subscription's messages,
+   * because its members recently had no capacity.
    */
   readonly #skippedUntil = new WeakMap<MatchedGroup, Map<string, number>>()
   #messages = 0
@@ -107,7 +110,7 @@ export class SharedDispatcher {
     this.#limits = limits
   }
 
-  /** Number of messages that no member has accepted yet. */
+  /** Number of shared subscription messages that no group member has accepted yet. */
   get pendingMessages(): number {
     return this.#messages
   }
@@ -136,12 +139,12 @@ export class SharedDispatcher {
     return true
   }
 
-  /** Sends the batches collected in this turn. */
+  /** Sends each node the shared subscription messages collected for it in this event loop turn. */
   flush(): void {
     for (const node of this.#batches.keys()) this.#send(node)
   }
 
-  /** Drops the dispatch state of a node that is dead or has left. */
+  /** Forgets the shared subscription delivery state kept for a node that is dead or has left. */
   forget(node: string): void {
     if (this.#batches.get(node)?.offers.length === 0) this.#batches.delete(node)
   }

@@ -70,7 +70,7 @@ export class Stages {
     this.#tls?.use(credentials)
   }
 
-  /** Drops all unfinished handshakes. */
+  /** Closes all connections whose PROXY, TLS or WebSocket handshake is unfinished. */
   abort(): void {
     for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted', null)
   }
@@ -101,7 +101,10 @@ export class Stages {
   }
 }
 
-/** Explains a close by the client. Null for a load balancer's health check, which sends nothing or only a PROXY header. */
+/**
+ * Returns a log text for a client that closed its connection during a handshake. Null for a load balancer's health
+ * check, which sends nothing or only a PROXY header.
+ */
 function describeClose({ socket, proxyBytes, stage }: Handshake): string | null {
   if (socket.bytesRead <= proxyBytes) return null
   return stage === 'TLS' ? CLOSED_DURING_TLS : `the client closed the connection during the ${stage} handshake`

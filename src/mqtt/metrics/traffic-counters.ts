@@ -53,13 +53,15 @@ export class TrafficCounters {
   readonly unsubscribes = [0, 0]
   /** Current subscriptions of clean sessions. */
   subscriptions = 0
-  /** The tenant's buffered bytes and in-flight messages, as of the last completed pass over all connections. */
+  /** The tenant's buffered bytes and in-flight messages, as of the last completed scan of all connections. */
   heldBytes = 0
   inFlight = 0
-  /** Running totals of buffered bytes and in-flight messages for the pass over all connections that is in progress. */
+  /**
+   * Totals of a tenant's buffered bytes and in-flight messages, accumulated during the current scan of all connections.
+   */
   countedBytes = 0
   countedInFlight = 0
-  /** Consecutive ticks in which the tenant had no client and no other activity. */
+  /** Number of consecutive timer ticks in which the tenant had no client and no other activity. */
   quietTicks = 0
   /** Seconds from receiving a QoS 1 or 2 PUBLISH until its acknowledgement is ready. */
   readonly publishLatency = new Histogram(ACK_LATENCY_BOUNDS)

@@ -5,16 +5,16 @@ import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { Publication } from './publication.ts'
 
-/** The part of a clean-session connection that routing needs. */
+/** The part of a clean-session connection that the message router needs in order to deliver to it. */
 export interface Subscriber {
   readonly version: ProtocolVersion
   readonly clientId: string
   readonly output: WriteBuffer
-  /** The tenant's counters, which are the same for all subscribers of a topic. */
+  /** The traffic counters of the tenant, which are the same for all subscribers of a topic. */
   readonly traffic: TrafficCounters
   /** The client's maximum packet size. */
   readonly clientPacketBytesMax: number
-  /** Maximum buffered output. Above it, QoS 0 is dropped. */
+  /** Maximum bytes buffered for sending to the client. Above it, QoS 0 messages are dropped. */
   readonly outputBytesMax: number
   /** True if packets must be encoded individually for this subscriber, for example because it uses topic aliases. */
   readonly individual: boolean
@@ -45,7 +45,7 @@ export interface Subscriber {
 export interface LocalTarget {
   readonly subscriber: Subscriber
   qos: number
-  /** True if at least one of the subscriptions has No Local. */
+  /** True if at least one of the client's matching subscriptions has the MQTT 5 No Local option. */
   noLocal: boolean
   retainAsPublished: boolean
   subscriptionIds: number[]

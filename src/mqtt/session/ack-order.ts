@@ -5,7 +5,9 @@ const NO_TYPES = new Uint8Array(0)
 const NO_IDS = new Uint16Array(0)
 const NO_REASONS = new Int16Array(0)
 
-/** Writes an acknowledgement once all earlier ones are written. */
+/**
+ * Callback that writes a publish acknowledgement to the client, called once all earlier acknowledgements are written.
+ */
 export type AckWriter = (type: number, packetId: number, reasonCode: number) => void
 
 /**

@@ -81,7 +81,8 @@ export class SubscriptionHandler {
     const decided = (allowed: SubscribeDecision[]) => client.step({ type: 'subscribe', packet, allowed })
     if (permissions.all) return decided(packet.subscriptions.map(() => true))
     const { filtersPerSubscribeMax: max } = client.session.settings!
-    // Filters over the per-packet limit are refused without authorization, because each check may be a webhook call.
+    // Topic filters beyond the maximum number per SUBSCRIBE are refused without an authorization check, because each
+    // check may be a webhook call.
     const decisions = packet.subscriptions.map(({ filter, qos }, i) => i < max && permissions.subscribe(filter, qos))
     if (!decisions.some((decision) => decision instanceof Promise)) return decided(decisions as SubscribeDecision[])
     pauseUntil(this.#reads, client, Promise.all(decisions), decided)
@@ -161,7 +162,8 @@ export class SubscriptionHandler {
     reportDenied(events, client, denied)
     this.subscriptions.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
       log.warn({ err: error, tenant, clientId }, 'Closing connection: could not remove a denied subscription')
-      // Disconnect the client, because its subscriptions are checked against the ACL again when it reconnects.
+      // If a subscription that the ACL now denies cannot be removed, disconnect the client: its subscriptions are
+      // checked against the ACL again when it reconnects.
       void client.disconnect(
         REASON.SERVER_UNAVAILABLE,
         'A subscription that is no longer authorized could not be removed',
@@ -187,11 +189,15 @@ export class SubscriptionHandler {
     const requests = allowed.map(({ filter, options }) => ({ filter, options, retainHandling: 2, refusal: 0 }))
     void this.subscriptions.subscribe(requests).then((outcomes) => {
       const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
-      if (failed !== undefined) void this.#client.disconnect(failed.refusal, 'A subscription could not be restored')
+      if (failed !== undefined)
+        void this.#client.disconnect(failed.refusal, 'Could not restore a subscription that the ACL allows again')
     })
   }
 
-  /** Cancels the automatic restoring of revoked filters that the client has since subscribed to or unsubscribed from. */
+  /**
+   * Stops the automatic restoring of subscriptions that an ACL change removed, for the filters that the client has
+   * since subscribed to or unsubscribed from.
+   */
   #forgetRevoked(filters: readonly string[]): void {
     if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))
   }

@@ -48,11 +48,14 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
     const { message, deadlineMs } = readSlot(value)
     const topic = topicOf(key)
     demand(isValidTopicName(topic), `"${topic}" is not a valid topic name`)
-    demand(compareBytes(topicKey(tenant, topic), key) === 0, 'The key does not match the decoded topic')
+    demand(
+      compareBytes(topicKey(tenant, topic), key) === 0,
+      'The storage key of this retained message is corrupt: it does not match its topic',
+    )
     if (complete && deadlineMs !== Infinity) {
       demand(
         reader.get(timeKey(indexStart!, deadlineMs, key)) !== undefined,
-        'Its expiry is missing from the time index',
+        'The retained message is missing from the index of expiry times',
       )
     }
     if (!message) return
@@ -88,5 +91,5 @@ function checkUsageIndex(
 function demandSame(counted: Usage, found: Usage): void {
   const same = counted.topics === found.topics && counted.bytes === found.bytes
   const text = ({ topics, bytes }: Usage) => `${topics} messages of ${bytes} bytes`
-  demand(same, `The usage index counts ${text(counted)}, but ${text(found)} are stored`)
+  demand(same, `The retained message counters say ${text(counted)}, but ${text(found)} are stored`)
 }

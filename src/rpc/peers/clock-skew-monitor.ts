@@ -17,7 +17,7 @@ export class ClockSkewMonitor implements PeerClocks {
     this.#log = log
   }
 
-  /** Starts synchronizing `clock` with the cluster time of the other nodes. */
+  /** Starts synchronizing `clock` with the other nodes, so that all share one cluster-wide time. */
   synchronize(peers: Peers, clock: ClusterClock): void {
     this.#cluster = { clock, sync: new ClockSync(peers, clock, (host, aheadMs) => this.#noteSkew(host, aheadMs)) }
   }
@@ -35,7 +35,7 @@ export class ClockSkewMonitor implements PeerClocks {
     return () => void this.#watchers.delete(listener)
   }
 
-  /** Drops the state of a node that was removed. */
+  /** Forgets the clock skew recorded for a node that was removed from the cluster. */
   forget(host: NodeId): void {
     this.skewed.delete(host)
     this.#cluster?.sync.nodes.delete(host)

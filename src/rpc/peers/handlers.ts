@@ -84,7 +84,10 @@ export function runRequest(
   }
 }
 
-/** Runs a stream handler, with the same error handling as {@link runRequest}. */
+/**
+ * Runs the handler of a streaming RPC. A BrokerError that it throws fails the stream, and any other exception is
+ * rethrown as a bug.
+ */
 export function runStream(handler: StreamHandler<unknown, unknown>, request: unknown, sink: StreamSink<unknown>): void {
   try {
     handler(request, sink)

@@ -19,7 +19,7 @@ export class LinkLog {
   readonly #host: NodeId
   readonly #kind: LinkKind
   #isOpen = false
-  // The remaining fields describe the current outage, and are reset when the link opens.
+  // The remaining fields describe the current outage of the RPC link, and are reset when it reconnects.
   #downSinceMs: number | null = null
   #sawStop = false
   #warnedDown = false

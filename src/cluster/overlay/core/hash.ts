@@ -14,7 +14,7 @@ export function hashText(text: string): readonly [number, number] {
   return finish(a, b)
 }
 
-/** Like {@link hashText}, for bytes. */
+/** Returns a 64-bit, non-cryptographic hash of a byte array. */
 export function hashBytes(bytes: Uint8Array): readonly [number, number] {
   let a = 0xdeadbeef
   let b = 0x41c6ce57

@@ -27,7 +27,7 @@ export class LocalState implements Source {
     return { sourceId: this.sourceId, version: this.entries.version, resetTo: 0 }
   }
 
-  /** True if writing this entry would exceed the per-node limit on bytes or entries. */
+  /** True if writing this entry would exceed the limit on bytes or entries of one node's gossiped state. */
   isFull(key: string, value: Uint8Array): boolean {
     const { entries } = this
     const previous = entries.get(key)
@@ -37,8 +37,8 @@ export class LocalState implements Source {
   }
 
   /**
-   * Writes an entry, or deletes it if `value` is null. Returns the previous entry, or null if the write changes
-   * nothing.
+   * Writes an entry of this node's gossiped state, or deletes it if `value` is null. Returns the previous entry, or
+   * null if the write changes nothing.
    */
   write(key: string, value: Uint8Array | null, nowMs: number): { previous: Entry | undefined } | null {
     const { entries } = this
@@ -52,7 +52,10 @@ export class LocalState implements Source {
     return { previous }
   }
 
-  /** Returns when the oldest tombstone may be purged, or Infinity if there are none. */
+  /**
+   * Returns when the oldest tombstone (deleted key) in this node's gossiped state may be purged, or Infinity if there
+   * are none.
+   */
   deadlineMs(): number {
     const oldest = this.#deletions.peek()
     return oldest === undefined ? Number.POSITIVE_INFINITY : oldest.atMs + this.#keepMs

@@ -49,7 +49,7 @@ export function encodePayload(messages: readonly Message[]): Uint8Array {
   return writer.copy()
 }
 
-/** Decodes a payload. Returns null if it is malformed. */
+/** Decodes a gossip payload into its messages. Returns null if it is malformed. */
 export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
   const reader = new BinaryReader(asBuffer(bytes), NON_THROWING)
   if (reader.u8() !== WIRE_VERSION) return null
@@ -66,12 +66,15 @@ export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
   return decoded
 }
 
-/** Returns the encoded size of one node's version record in a digest. */
+/**
+ * Returns the encoded size in bytes of one node's entry in a gossip digest, which lists the state version known for
+ * each node.
+ */
 export function positionBytes(position: Position): number {
   return varintBytes(position.sourceId) + varintBytes(position.version) + varintBytes(position.resetTo)
 }
 
-/** Returns an upper bound on the encoded size of an entry of the shared last-writer-wins map. */
+/** Returns an upper bound on the encoded size in bytes of an entry of the gossiped last-writer-wins map. */
 export function hintBytes(hint: Hint): number {
   return Buffer.byteLength(hint.key) + Buffer.byteLength(hint.by) + (hint.value?.length ?? 0) + 24
 }
@@ -96,7 +99,7 @@ function writeBody(writer: BinaryWriter, message: Message): void {
   }
 }
 
-/** Decodes a message body. Returns null for a message type that this release does not know. */
+/** Decodes the body of a gossip message. Returns null for a message type that this release does not know. */
 function readBody(type: number, body: BinaryReader): Message | null {
   switch (type) {
     case TYPE.digest:

@@ -50,7 +50,7 @@ export type BootstrapInput =
   | { type: 'user-data'; present: boolean }
   /** The founder has initialized the cluster and persisted the result. */
   | { type: 'founded' }
-  /** Another member has been seen in our cluster. */
+  /** Another node has been seen in this node's cluster. */
   | { type: 'member-joined' }
   /**
    * The driver's response to a request to wipe the local single-node cluster (`dissolve`). `done` is false if it could
@@ -67,13 +67,15 @@ interface DiscoveredNode {
   lastSeenMs: number
 }
 
-/** Interval at which a node without a cluster sends discovery messages (hellos) to every address that it knows. */
+/**
+ * Interval in ms at which a node without a cluster sends discovery messages (hellos) to every address that it knows.
+ */
 export const HELLO_MS = 500
 /** Time in ms after which a discovered node is forgotten if no further discovery message (hello) arrives from it. */
 export const DISCOVERY_TTL_MS = 5_000
 /**
- * Maximum age in ms of the discovery message (hello) that a peer's reply echoes, for that reply to count as support for
- * founding a cluster. An older reply may have waited in a socket buffer during a pause.
+ * A node founds a cluster only if its peers have recently replied to its discovery messages. This is the maximum age in
+ * ms of the message that a reply answers. An older reply may have waited in a socket buffer during a pause.
  */
 export const ECHO_MS = 3_000
 /** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
@@ -104,7 +106,9 @@ export class ClusterBootstrap {
   hellos: { to: Address; hello: Hello }[] = []
   readonly events: BootstrapEvent[] = []
   #cluster: ClusterIdentity | null
-  /** Set while the node wipes the cluster that it founded. Holds the cluster to join afterwards. */
+  /**
+   * The cluster to join after this node has wiped the single-node cluster that it founded. Set only during that wipe.
+   */
   #dissolving: { into: ClusterIdentity; contact: Address } | null = null
   readonly #options: BootstrapOptions
   readonly #startMs: number
@@ -293,8 +297,8 @@ export class ClusterBootstrap {
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
-      // Ignore a discovery message that arrived out of order. Also keep the highest sequence number that the peer has
-      // echoed, because messages that it sends to this node's other addresses echo none.
+      // Ignore a discovery message that arrived out of order. Each such message echoes the last sequence number
+      // received from this node: keep the highest echo, because messages sent to this node's other addresses echo none.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }

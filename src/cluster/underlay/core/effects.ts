@@ -18,7 +18,8 @@ export type Command =
   /** A higher layer has lost its connection to the given member, so the failure detector probes that member next. */
   | { type: 'probe-next'; host: NodeId }
   /**
-   * Sends a payload of at most 65,535 bytes to the overlay on another node. Dropped if that node is dead or has left.
+   * Sends a payload of at most 65,535 bytes to the state gossip layer (the overlay) of another node. Dropped if that
+   * node is dead or has left.
    */
   | { type: 'send'; to: NodeId; payload: Uint8Array }
   /**
@@ -53,7 +54,7 @@ export interface ExchangeResponse {
 }
 
 export type MembershipEvent =
-  /** The member was seen for the first time. */
+  /** A cluster member was seen for the first time. */
   | { type: 'joined'; host: UnderlayMember }
   /** The member is alive again after being in the state `suspect`, `dead` or `left`. */
   | { type: 'alive'; host: UnderlayMember; previous: UnderlayMember }
@@ -63,7 +64,7 @@ export type MembershipEvent =
   | { type: 'left'; host: UnderlayMember }
   /** A new process runs under the member's id. If the member also becomes alive, this event comes first. */
   | { type: 'restarted'; host: UnderlayMember; previous: UnderlayMember }
-  /** The member's address or metadata changed. */
+  /** Another cluster member's address or metadata changed. */
   | { type: 'changed'; host: UnderlayMember; previous: UnderlayMember }
   /** The member was removed from the member list, after a long time in the state `dead` or `left`. */
   | { type: 'forgotten'; host: UnderlayMember }
@@ -95,8 +96,8 @@ export type SwimEvent =
 export type BootstrapEvent =
   | DuplicateId
   /**
-   * Why no cluster has formed yet. Repeated every 10 s. `sees` counts the visible nodes without a cluster, including
-   * this one.
+   * Reports every 10 s why no cluster has formed yet. `sees` counts the visible nodes without a cluster, including this
+   * one.
    */
   | { type: 'waiting'; reason: 'listening' | 'expecting' | 'seeds-silent'; sees: number; expect: number }
   /** This node founded the cluster. */

@@ -18,7 +18,7 @@ export class LocalHealth {
     return this.#score
   }
 
-  /** The factor to apply to probe timeouts. */
+  /** The factor by which SWIM probe timeouts are lengthened while this node is slow. */
   get multiplier(): number {
     return this.#score + 1
   }

@@ -80,7 +80,7 @@ export class Prober {
     if (this.#probe === null && now >= this.#nextMs) this.#begin(now)
   }
 
-  /** Schedules a member to be probed next. */
+  /** Schedules a member to be the next target of a SWIM probe. */
   probeNext(id: NodeId): void {
     const member = this.#table.get(id)
     if (member !== undefined && isAliveOrSuspect(member) && this.#probe?.target !== member)
@@ -140,7 +140,10 @@ export class Prober {
     this.#context.outbox.send(request.address, { type: 'ping', seq, target: request.target })
   }
 
-  /** Extends all probe deadlines after a local stall. */
+  /**
+   * Extends the deadlines of all SWIM probes after this process has stalled, so that the stall is not blamed on their
+   * targets.
+   */
   shift(ms: number): void {
     this.#nextMs += ms
     if (this.#probe === null) return
@@ -150,7 +153,7 @@ export class Prober {
   }
 
   #advance(probe: Probe, now: number): void {
-    // Cancel the probe if gossip has reported the target dead, left, or alive at a higher incarnation.
+    // Cancel the SWIM probe if gossip has reported its target dead, left, or alive at a higher incarnation.
     if (!isAliveOrSuspect(probe.target) || probe.target.incarnation > probe.incarnation) this.#probe = null
     else if (!probe.indirect && now >= probe.directUntilMs) this.#probeIndirectly(probe, now)
     else if (probe.indirect && now >= probe.deadlineMs) this.#fail(probe, now)

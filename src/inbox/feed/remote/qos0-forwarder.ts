@@ -3,7 +3,9 @@ import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
 import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'
 
-/** A node's batch is sent without waiting for the next flush once it reaches this size. */
+/**
+ * The messages collected for another node are sent without waiting for the next flush once they reach this many bytes.
+ */
 const BATCH_BYTES = 256 * 1024
 
 /**
@@ -27,8 +29,8 @@ export class Qos0Forwarder {
   }
 
   send(node: NodeId, message: ForwardedQos0): void {
-    // Drop the message. The link would buffer it until it reconnects, and by then it could arrive after the publisher's
-    // later messages.
+    // Drop the QoS 0 message if the link to its node is down. The link would buffer it until it reconnects, and by then
+    // it could arrive after the publisher's later messages.
     if (!this.reaches(node)) return this.#refused([message])
     let own = this.#writers.get(node)
     if (own === undefined) this.#writers.set(node, (own = { writer: new WatchRequestWriter(), messages: [] }))
@@ -37,7 +39,7 @@ export class Qos0Forwarder {
     if (own.writer.length >= BATCH_BYTES) this.#flush(node)
   }
 
-  /** Hands all buffered messages to the links. */
+  /** Hands all buffered QoS 0 messages to the RPC links to their destination nodes. */
   flush(): void {
     for (const node of this.#writers.keys()) this.#flush(node)
   }

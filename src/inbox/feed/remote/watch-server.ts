@@ -19,15 +19,15 @@ export interface FeedWatchServerOptions {
   onQos0: (request: ForwardedQos0) => void
 }
 
-/** The state machine's notifications that are forwarded to feeds on other nodes. */
+/** The session store's notifications that are forwarded to the other nodes that deliver its queues to clients. */
 export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
 
-/** One node's subscription to the updates of one inbox. */
+/** Another node's request to be notified of changes to one stored message queue. */
 interface Watch {
   name: string
   key: Uint8Array
   /**
-   * If the watched inbox is a shared subscription's queue, the connection id of the member that reads it. Empty for a
+   * If the watched queue belongs to a shared subscription, the connection id of the member that reads it. Empty for a
    * session's own queue.
    */
   connection: string
@@ -36,18 +36,21 @@ interface Watch {
 }
 
 /**
- * Inbox updates are buffered and sent at the end of the event loop turn, or as soon as the buffer holds this many
- * bytes.
+ * Session queue updates for another node are buffered and sent at the end of the event loop turn, or as soon as the
+ * buffer holds this many bytes.
  */
 const CHUNK_BYTES = 256 * 1024
 /**
- * Maximum bytes of inbox updates buffered for a node that is not reading them. Above it, the update stream to that node
- * is closed.
+ * Maximum bytes of session queue updates buffered for a node that is not reading them. Above it, the RPC stream to that
+ * node is closed.
  */
 const HELD_BYTES_MAX = 16 * 1024 * 1024
-/** Interval of the heartbeats on idle streams, and of the check for lost leadership. */
+/**
+ * Interval of the heartbeats on idle RPC streams of queue updates, and of the check whether this node still leads their
+ * ranges.
+ */
 const HEARTBEAT_MS = 1_000
-/** Maximum subscriptions to inbox updates (watches) that one other node may hold. Further requests are rejected. */
+/** Maximum number of session queues whose updates one other node may watch. Further requests are rejected. */
 const WATCHES_MAX = 1_000_000
 
 /**
@@ -67,7 +70,7 @@ export class FeedWatchServer {
   readonly #options: FeedWatchServerOptions
   readonly #streams = new Map<NodeId, Stream>()
   readonly #watches = new Map<string, Watch[]>()
-  /** Ids of the ranges with an inbox whose updates another node has subscribed to. */
+  /** Ids of the ranges that store a session queue that another node watches. */
   readonly #ranges = new Set<string>()
   #count = 0
   #stopHeartbeat: (() => void) | null = null
@@ -84,7 +87,7 @@ export class FeedWatchServer {
     return this.#count
   }
 
-  /** Forwards a change to an inbox, once it is applied, to the nodes that watch that inbox. */
+  /** Forwards an applied change of a session's queue to the nodes that watch that queue. */
   forward(effect: ForwardedEffect): void {
     const watches = this.#watches.get(effect.name)
     if (watches === undefined) return
@@ -94,10 +97,7 @@ export class FeedWatchServer {
     }
   }
 
-  /**
-   * Called when this node stops leading a range. Cancels other nodes' subscriptions to the updates of that range's
-   * inboxes.
-   */
+  /** Called when this node stops leading a range. Cancels other nodes' watches on the session queues in that range. */
   follows(range: RangeDescriptor): void {
     if (this.#ranges.delete(range.id)) this.#lose((key) => within(key, range))
   }
@@ -227,8 +227,8 @@ export class FeedWatchServer {
 }
 
 /**
- * The stream of inbox updates to one other node. While flow control blocks it, updates are dropped instead of buffered.
- * The stream records which subscribers (watches) missed some, and notifies them when it resumes.
+ * The RPC stream of session queue updates to one other node. While flow control blocks it, updates are dropped instead
+ * of buffered. It records which watchers missed some, and notifies them when it resumes.
  */
 class Stream {
   readonly number: number
@@ -236,7 +236,10 @@ class Stream {
   readonly watches = new Set<Watch>()
   readonly #peers: Peers
   readonly #writer: FeedUpdateWriter
-  /** For each inbox, the newest queue entry that was not sent because it is above the receiver's flow control limit. */
+  /**
+   * For each session queue, the newest entry that was not sent because it is above the receiving node's flow control
+   * limit.
+   */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
@@ -256,7 +259,10 @@ class Stream {
     this.#wrote()
   }
 
-  /** Writes an inbox update to the stream. Returns true if the update included a full queue entry. */
+  /**
+   * Writes a session queue update to the RPC stream to the watching node. Returns true if the update included a whole
+   * queue entry.
+   */
   writeEffect(watch: Watch, effect: ForwardedEffect): boolean {
     if (this.#stalled) {
       this.#missed.add(watch)
@@ -272,7 +278,10 @@ class Stream {
     this.#missed.delete(watch)
   }
 
-  /** Resumes sending inbox updates once flow control allows it, and notifies the readers that missed some. */
+  /**
+   * Resumes sending session queue updates to the other node once flow control allows it, and notifies the queue readers
+   * that missed some.
+   */
   ready(): void {
     if (!this.#stalled) return
     this.#stalled = false
@@ -336,8 +345,8 @@ class Stream {
   }
 
   /**
-   * Sends the buffered inbox updates to the other node. If flow control blocks the stream, they stay buffered. Until it
-   * resumes, new updates are skipped and only control messages (`lost`, `watching`) are buffered.
+   * Sends the buffered session queue updates to the other node. If flow control blocks the RPC stream, they stay
+   * buffered. Until it resumes, new updates are skipped and only control messages (`lost`, `watching`) are buffered.
    */
   #send(): void {
     if (this.#ended) return

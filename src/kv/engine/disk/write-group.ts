@@ -20,7 +20,9 @@ const KEPT_MAX = 2
 /** Keys and values up to this length are copied with a loop, which is faster than `set()`. */
 const LOOP_BYTES_MAX = 24
 
-/** A group of batches, serialized into one buffer for the storage worker. See `layout.ts` for the format. */
+/**
+ * A group of write batches, serialized into one buffer for the storage worker thread. See `layout.ts` for the format.
+ */
 export class WriteGroup {
   bytes: Uint8Array
   used = 0
@@ -28,7 +30,10 @@ export class WriteGroup {
   /** The total size of the keys and values that these batches write to each column family, in the order of FAMILIES. */
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
-  /** The id of the last deduplicated value that these write batches store, or 0 if they store none. */
+  /**
+   * The id of the last deduplicated value (one stored once for many keys) that these write batches store, or 0 if they
+   * store none.
+   */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []
   #view: DataView
@@ -38,7 +43,10 @@ export class WriteGroup {
     this.#view = new DataView(buffer)
   }
 
-  /** Serializes a write batch into the buffer. Passing `share` enables value deduplication: see `value-dedup.ts`. */
+  /**
+   * Serializes a write batch into the buffer. Passing `share` lets several keys share one stored copy of the same
+   * value: see `value-dedup.ts`.
+   */
   add(batch: Batch, share: Share | null = null): void {
     const start = this.used
     this.#reserve(BATCH_HEADER_BYTES)

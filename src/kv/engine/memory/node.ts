@@ -9,7 +9,7 @@ import { searchPacked } from './packed.ts'
  */
 export type Node = Leaf | Inner
 
-/** The maximum number of entries in a leaf, and of children in an inner node. */
+/** The maximum number of entries in a B+tree leaf, and of children in an inner node. */
 export const LEAF_ENTRIES_MAX = 64
 export const CHILDREN_MAX = 64
 /**
@@ -31,11 +31,11 @@ export class Leaf {
   bytes: Uint8Array
   used = 0
   /**
-   * The size of the leaf's live keys and inline values. The rest of its used bytes are garbage from overwrites and
-   * deletes.
+   * The size in bytes of the B+tree leaf's live keys and inline values. The rest of its used bytes are garbage from
+   * overwrites and deletes.
    */
   live = 0
-  /** The total size of the leaf's large values, which are stored in separate arrays. */
+  /** The total size in bytes of the B+tree leaf's large values, which are stored in separate arrays. */
   blobBytes = 0
   blobs: (Uint8Array | undefined)[] | null = null
 
@@ -63,7 +63,7 @@ export class Leaf {
     return copy
   }
 
-  /** Searches the leaf for a key. {@link searchPacked} describes the result. */
+  /** Searches the B+tree leaf for a key. Returns `~index` if found, and otherwise the index at which to insert it. */
   search(key: Uint8Array): number {
     return searchPacked(this, SLOT, key)
   }
@@ -74,7 +74,7 @@ export class Leaf {
     return found < 0 ? ~found : found
   }
 
-  /** Compares the key of an entry with `key`. */
+  /** Compares the key of a B+tree leaf entry with `key`. */
   compareAt(index: number, key: Uint8Array): number {
     const bytes = this.bytes
     const offset = this.slots[index * SLOT]!
@@ -97,7 +97,7 @@ export class Leaf {
     return length > INLINE_BYTES_MAX ? this.blobs![offset]! : this.bytes.subarray(offset, offset + length)
   }
 
-  /** The total size of the leaf's keys and values, in bytes. */
+  /** The total size of the B+tree leaf's keys and values, in bytes. */
   size(): number {
     return this.live + this.blobBytes
   }
@@ -118,7 +118,7 @@ export class Leaf {
     this.#setValue(index * SLOT, value)
   }
 
-  /** Removes the leaf's entries with an index in [from, to). */
+  /** Removes the B+tree leaf's entries with an index in [from, to). */
   remove(from: number, to: number): void {
     for (let i = from; i < to; i++) {
       this.#dropValue(i * SLOT)
@@ -132,7 +132,7 @@ export class Leaf {
     return this.count === LEAF_ENTRIES_MAX || (this.live > LEAF_BYTES_MAX && this.count > 1)
   }
 
-  /** Appends the entries of the leaf `other` with an index in [from, to) to this leaf. */
+  /** Appends the entries of the B+tree leaf `other` with an index in [from, to) to this leaf. */
   take(other: Leaf, from: number, to: number): void {
     for (let i = from; i < to; i++) this.insert(this.count, other.keyAt(i), other.valueAt(i))
   }
@@ -146,7 +146,10 @@ export class Leaf {
     } else this.slots[at + 2] = this.#append(value)
   }
 
-  /** Marks an entry's value as garbage, and sets its length to zero so that compacting the leaf does not copy it. */
+  /**
+   * Marks the value of a B+tree leaf entry as garbage, and sets its length to zero so that compacting the leaf does not
+   * copy it.
+   */
   #dropValue(at: number): void {
     const length = this.slots[at + 3]!
     if (length > INLINE_BYTES_MAX) {
@@ -165,7 +168,7 @@ export class Leaf {
   }
 
   /**
-   * Makes space in the leaf by compacting its live bytes into a new array. The old array is left intact, because
+   * Makes space in a B+tree leaf by compacting its live bytes into a new array. The old array is left intact, because
    * callers may still hold views of it.
    */
   #reserve(length: number): void {
@@ -233,7 +236,7 @@ export class Inner {
     return found < 0 ? ~found + 1 : found
   }
 
-  /** Returns the inner node's separator keys, as views of its byte array. */
+  /** Returns the separator keys of an inner B+tree node, as views of its byte array. */
   keys(): Uint8Array[] {
     const keys: Uint8Array[] = []
     for (let i = 0; i < this.count; i++) {
@@ -274,8 +277,8 @@ export class Inner {
 }
 
 function copyRange(target: Uint8Array, at: number, source: Uint8Array, from: number, length: number): void {
-  // Short ranges are copied with a loop, because creating a view for `set` costs as much as looping over about 32
-  // bytes.
+  // Short byte sequences are copied with a loop, because creating a view for `Uint8Array.set` costs as much as looping
+  // over about 32 bytes.
   if (length > 32) target.set(length === source.length ? source : source.subarray(from, from + length), at)
   else for (let i = 0; i < length; i++) target[at + i] = source[from + i]!
 }

@@ -32,8 +32,8 @@ interface Entry {
   /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
   /**
-   * The number of the latest key range deletion (`deleteRange`) that this cache entry is known to have survived. Only
-   * later deletions must still be checked against its key.
+   * Key range deletions (`deleteRange`) are numbered. This is the latest one known not to affect this cache entry, so
+   * only later ones must be checked against its key.
    */
   range: number
   /** True while a write to this cached key is in flight. `next` then holds the value being written. */
@@ -41,7 +41,10 @@ interface Entry {
   next: Uint8Array | undefined
 }
 
-/** A bounded cache of recently read keys, including missing ones. It covers the families listed in {@link SHARES}. */
+/**
+ * A bounded cache of keys recently read from RocksDB, including keys that were not found. It covers the column families
+ * listed in {@link SHARES}.
+ */
 export class ReadCache {
   readonly #families = new Map<Family, FamilyCache>()
 
@@ -54,7 +57,10 @@ export class ReadCache {
     return this.#families.get(family)
   }
 
-  /** Must be called before batches are written. Until the write completes, reads of their keys bypass the cache. */
+  /**
+   * Tells the read cache that these batches are about to be written. Until the write completes, reads of their keys
+   * bypass the cache.
+   */
   begin(batches: readonly Batch[]): void {
     for (const { writes } of batches) {
       for (const { family, write } of writes) this.#families.get(family)?.begin(write)
@@ -91,7 +97,7 @@ export class FamilyCache {
    */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
-  /** The cache entries whose keys are being changed by the writes in flight. */
+  /** The read cache entries whose keys are being changed by the disk writes in flight. */
   #changing: Entry[] = []
   /**
    * The deletions of key ranges (`deleteRange`) in flight. While there are any, a key's final value depends on the

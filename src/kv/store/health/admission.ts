@@ -48,11 +48,14 @@ export interface FreeSpaceMonitorOptions {
 
 /** Polls the storage engine for free disk space and write latency, and decides whether writes must be rejected. */
 export class FreeSpaceMonitor {
-  /** The error for commands that need space, while the disk is almost full or overloaded. Otherwise null. */
+  /**
+   * The error returned for write commands that need disk space, while the disk is almost full or overloaded. Otherwise
+   * null.
+   */
   refusal: BrokerError | null = null
   /**
-   * The error with which writes are rejected during a lasting disk problem, for which a retry is pointless. Null if the
-   * disk is healthy or the problem is likely to be brief.
+   * The error for rejecting writes during a lasting disk problem, when retrying would not help. Null if the disk is
+   * healthy or the problem is likely to be brief.
    */
   lastingRefusal: BrokerError | null = null
   readonly #options: FreeSpaceMonitorOptions

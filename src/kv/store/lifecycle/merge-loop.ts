@@ -24,14 +24,14 @@ export interface MergeLoopOptions {
 /** Retry interval for range merge requests. It is short because the right-hand range is unavailable during a merge. */
 const RETRY_MS = 50
 /**
- * How often to ask all stores to unfreeze the right-hand range of a cancelled range merge. All stores are asked because
- * that range may have moved or been merged into another range.
+ * How often to ask all stores to resume (unfreeze) the right-hand range after a merge of two ranges was cancelled. All
+ * stores are asked because that range may have moved or been merged into another range.
  */
 const BROADCAST_MS = 1_000
 
 /**
- * Sends and retries the messages of each range merge that this store leads, until the merge has ended. {@link Merger}
- * makes the decisions.
+ * Sends and retries the messages that coordinate the merge of two adjacent ranges, for each merge that this store
+ * leads, until it has ended. {@link Merger} makes the decisions.
  */
 export class MergeLoop {
   readonly #options: MergeLoopOptions
@@ -43,7 +43,7 @@ export class MergeLoop {
     this.#options = options
   }
 
-  /** Starts driving a range merge, if this replica leads the left-hand range of one. */
+  /** Starts coordinating a merge of two adjacent ranges, if this replica leads the left-hand one. */
   watch(replica: MergingReplica): void {
     if (!replica.merger.busy) return
     this.#replicas.add(replica)
@@ -58,8 +58,8 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // Report the right-hand range as unfrozen. It has since been merged into a different range, which is possible
-      // only after it was unfrozen.
+      // Report that the right-hand range of the cancelled merge is no longer frozen. It has since been merged into a
+      // different range, which is possible only after it was unfrozen.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

@@ -12,7 +12,7 @@ const RETRY_MS = 100
 
 /** Tracks when a range's scheduled commands, such as expiry and wills, are due while this replica leads. */
 export class ScheduledCommands {
-  /** The next deadline in ms since 1970; Infinity if none is known. */
+  /** When the range's next time-triggered command is due, in ms since 1970; Infinity if none is known. */
   dueMs = Number.POSITIVE_INFINITY
   readonly #range: ErasedRange
   readonly #group: RaftGroup
@@ -22,7 +22,8 @@ export class ScheduledCommands {
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
   /**
-   * True if `dueMs` is not a command's deadline, but only the time at which to ask the service for its next deadline.
+   * True if `dueMs` is only the time at which to ask the range's state machine for its next deadline, and not the
+   * deadline of a command.
    */
   #pollPending = false
   /**
@@ -103,8 +104,8 @@ export class ScheduledCommands {
     this.#inFlight = true
     this.#takenMs = nowMs
     const run = { stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }
-    // Propose the commands with the range's most recently applied epoch. They were computed from that state, and the
-    // proposal is checked against it.
+    // Tag the proposal with the range's most recently applied epoch (the version of its key boundaries), because the
+    // commands were computed from the state at that epoch.
     const { id, epoch } = this.#range.latest
     return { range: id, epochVersion: epoch.version, run, keys: [], commands, bytes: 0, early: false }
   }

@@ -14,8 +14,8 @@ export interface LinkOptions {
    */
   messageBytesMax: number
   /**
-   * How long an acknowledgement waits for a frame to piggyback on, because sending it alone costs as much as a message.
-   * It is sent earlier once a quarter of the window has been received.
+   * How long an RPC acknowledgement waits for an outgoing frame to piggyback on, because sending it alone costs as much
+   * as a message. It is sent earlier once a quarter of the receive window has arrived.
    */
   ackDelayMs: number
   /** The dialling node sends a ping if it has received nothing for this long. */
