@@ -45,7 +45,7 @@ export function decodeConnect(buffer: Buffer, first: number, body: number, end: 
     reader.malformed('remaining length is not encoded in the fewest possible bytes')
   const packet = readConnect(reader, version, (level & BRIDGE_BIT) !== 0)
   if (reader.left > 0) reader.malformed('bytes follow the last field')
-  return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // [MQTT-3.1.4-1]
+  return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // For a malformed CONNECT, only MQTT 5 sends a CONNACK before it closes the connection [MQTT-3.1.4-1].
 }
 
 /**
@@ -99,7 +99,7 @@ function checkFlags(reader: ByteReader, flags: number, version: ProtocolVersion)
     reader.malformed('the Will QoS or Will Retain flag is set, but the Will Flag is not') // [MQTT-3.1.2-11] [MQTT-3.1.2-13]
   }
   if (version < 5 && (flags & PASSWORD_FLAG) !== 0 && (flags & USER_NAME_FLAG) === 0) {
-    reader.malformed('there is a password without a user name') // [MQTT-3.1.2-22]
+    reader.malformed('there is a password without a user name') // [MQTT-3.1.2-22] of 3.1.1
   }
 }
 
