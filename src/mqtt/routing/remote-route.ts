@@ -59,8 +59,8 @@ export interface OtherNodes {
   /** True if the node is dead or has left the cluster, so it has no subscribers. */
   isGone(node: string): boolean
   /**
-   * Returns an estimate of how many more messages a shared subscription's members on another node can take: 0 if the
-   * node is unreachable or they were recently full.
+   * Returns 1 if a shared subscription's members on another node can probably take a message, and 0 if the node is
+   * unreachable or they were recently full.
    */
   groupCredit(node: string, group: MatchedGroup): number
   /**
