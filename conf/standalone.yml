@@ -55,7 +55,8 @@ cluster:
   # bootstraps a new cluster.
   #seeds: []
   # Number of nodes that bootstrap a new cluster together, once they all see each other. Set the same value on
-  # each. (an integer from 1 to 256) If unset: a node with seeds waits until one of them is in a cluster.
+  # each. (an integer from 1 to 256) If unset: a node with seeds waits until one of the seeds belongs to a
+  # cluster, and then joins it.
   #expect:
   # Shared secrets that encrypt gossip and authenticate RPC connections. The first one encrypts and all of
   # them decrypt, so a secret can be rotated node by node.
@@ -86,7 +87,7 @@ mqtt:
   # Client listeners, each with a name of your choice. `enabled: false` disables a default listener.
   listeners:
     tcp:
-      # Whether the listener is opened.
+      # Whether the node opens this MQTT listener at start-up.
       #enabled: true
       # Transport of the listener. (one of tcp, tls, ws, wss, unix)
       #type: tcp
@@ -179,13 +180,14 @@ mqtt:
     # Number of abnormal disconnects of one client id within the window that triggers a ban. (an integer from
     # 2 to 10000)
     #disconnectsMax: 15
-    # Length of the window in which abnormal disconnects are counted. (an integer from 1 to 86400 seconds)
+    # Length of the time window in which a client's abnormal disconnects are counted towards a ban. (an
+    # integer from 1 to 86400 seconds)
     #windowSeconds: 60
     # Duration of a ban. Banned MQTT 5 clients are refused with reason code 0x8A. (an integer from 1 to 86400
     # seconds)
     #banSeconds: 300
-    # Maximum number of tracked clients. The one whose last abnormal disconnect is oldest is evicted first.
-    # (an integer from 100 to 10000000)
+    # Maximum clients whose abnormal disconnects are tracked. Above it, the client whose last abnormal
+    # disconnect is oldest is forgotten. (an integer from 100 to 10000000)
     #clientsMax: 100000
   # Moves connections from overloaded nodes to others. `flockmq rebalance` starts it manually.
   rebalance:
@@ -296,55 +298,57 @@ plugins:
     #clockToleranceSeconds: 5
     # Refuses tokens without an exp claim. A connection is closed when its token expires.
     #expiryRequired: true
-    # The CONNECT field that contains the token. (one of password, username)
+    # The CONNECT field that contains the JWT. (one of password, username)
     #tokenFrom: password
     # Name of the MQTT 5 authentication method that carries a token. Clients use it to renew their token.
     #method: jwt
-    # Claim that contains the tenant. If unset: clients belong to the tenant `default`.
+    # JWT claim that contains the tenant name. If unset: clients belong to the tenant `default`.
     #tenantClaim:
     # Claim that contains the user name. Write a.b for a nested claim.
     #userClaim: sub
-    # Claim that must equal the client id. If unset: a token is valid for any client id.
+    # JWT claim whose value must equal the MQTT client id. If unset: a token is valid for any client id.
     #clientIdClaim:
-    # Claims that are copied to the attributes of the client.
+    # JWT claims that are copied to the authenticated client's attributes.
     #attributeClaims: []
     # Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing. If
     # unset: a valid token allows everything within its tenant.
     #permissionsClaim:
-    # Interval at which the key set is refreshed in the background. An unknown key id triggers an immediate
-    # fetch. (an integer from 10 to 86400 seconds)
+    # Interval at which the JWT key set is refreshed in the background. A token with an unknown key id
+    # triggers an immediate fetch. (an integer from 10 to 86400 seconds)
     #refreshSeconds: 300
-    # Maximum age of a key set that cannot be refreshed. After that, logins fail until a fetch succeeds. (an
-    # integer from 10 to 2592000 seconds)
+    # How long the cached JWT key set stays in use when it cannot be refreshed. After that, logins fail until
+    # a fetch succeeds. (an integer from 10 to 2592000 seconds)
     #staleSecondsMax: 86400
   # Options of `auth: 'http'`: an external HTTP service authenticates and authorizes clients.
   authHttp:
     # Authentication webhook URL. It gets a JSON POST for each CONNECT, and returns the identity and
     # permissions. If unset: required with plugins.auth: http.
     #url:
-    # Authorization webhook URL. It is called for each topic and filter if the CONNECT response had no
-    # permissions. If unset: the CONNECT response must contain the permissions.
+    # Authorization webhook URL. It is called for each topic and filter if the authentication webhook's
+    # response had no permissions. If unset: the authentication webhook's response must contain the
+    # permissions.
     #checkUrl:
     # Headers sent with every request, such as 'Authorization: Bearer ...'.
     #headers: []
     # File to read `headers` from at start-up, one item per line.
     #headersFile:
-    # Maximum concurrent requests to each URL. Further requests wait, for at most plugins.deadlineMs. (an
-    # integer from 1 to 10000)
+    # Maximum concurrent requests to each auth webhook URL. Further requests wait, for at most
+    # plugins.deadlineMs. (an integer from 1 to 10000)
     #callsMax: 50
-    # How long an allow decision from checkUrl is cached. A revoked permission takes effect within this time.
-    # (an integer from 2 to 86400 seconds)
+    # How long an allow decision from the authorization webhook (checkUrl) is cached. A revoked permission
+    # takes effect within this time. (an integer from 2 to 86400 seconds)
     #allowedSeconds: 60
-    # How long a deny decision from checkUrl is cached. (an integer from 1 to 86400 seconds)
+    # How long a deny decision from the authorization webhook (checkUrl) is cached. (an integer from 1 to
+    # 86400 seconds)
     #deniedSeconds: 5
     # Maximum entries in each cache of webhook responses. The least recently used entry is evicted first. (an
     # integer from 100 to 10000000)
     #rememberedMax: 100000
-    # What to do while the webhook is down: 'refuse' the request, or 'remember' and reuse the last response to
-    # the same request with the same password. (one of refuse, remember)
+    # What to do while the auth webhook is down: 'refuse' the client's request, or 'remember': reuse the last
+    # response to the same request and password. (one of refuse, remember)
     #whenDown: refuse
-    # Maximum age of a cached response that is reused under whenDown: remember. (an integer from 1 to 2592000
-    # seconds)
+    # Maximum age of a cached webhook response that is reused while the webhook is down (whenDown: remember).
+    # (an integer from 1 to 2592000 seconds)
     #rememberSeconds: 86400
   # Event plugin modules, which receive events such as connects, dropped messages and denials.
   #events: []
@@ -446,8 +450,8 @@ tenants:
     #topicLevelBytesMax: 65535
     # Maximum length of a topic or filter. The default is the protocol limit. (bytes from 1 to 65535)
     #topicBytesMax: 65535
-    # Refuses a payload that is not valid UTF-8 although its Payload Format Indicator says so. Other messages
-    # are not checked.
+    # Refuses a message whose Payload Format Indicator declares UTF-8 but whose payload is not valid UTF-8.
+    # Other messages are not checked.
     #payloadFormatValidation: true
     # Refuses control characters and Unicode non-characters in topics, filters, client ids and user names
     # (MQTT 5.0 5.4.9).
@@ -467,8 +471,8 @@ tenants:
     # Maximum publish rate of one client, with bursts of up to one second of messages; 0 = no limit. (an
     # integer from 0 to 1000000 per second)
     #publishesPerSecondMax: 0
-    # What happens above publishesPerSecondMax: reads from the client are delayed, or it is disconnected
-    # (0x96). MQTT 3.x clients are always delayed. (one of delay, disconnect)
+    # What happens when a client publishes faster than publishesPerSecondMax: reads from it are delayed, or it
+    # is disconnected (0x96). MQTT 3.x clients are always delayed. (one of delay, disconnect)
     #publishRatePolicy: delay
     # Maximum rate at which bytes are read from one client. Above it, reads are delayed; 0 = no limit. (bytes
     # per second from 0 to 1GiB)
@@ -512,8 +516,8 @@ tenants:
     # Maximum messages queued for one session. The default holds almost three hours at one message per second.
     # (an integer from 1 to 10000000)
     #queueMessagesMax: 10000
-    # Maximum bytes queued for one session. The default fits the default maximum number of messages at 6 KiB
-    # each. (bytes from 64KiB to 64GiB)
+    # Maximum bytes queued for one session. The default is enough for a full queue of the default length, at 6
+    # KiB per message. (bytes from 64KiB to 64GiB)
     #queueBytesMax: 64MiB
     # Which messages a full queue drops. Messages in flight are never dropped. (one of oldest, newest)
     #queueDropPolicy: oldest
@@ -526,21 +530,22 @@ tenants:
     #retainTopicsMax: 2000000
     # Maximum total size of retained messages, including their topics. (bytes from 0 to 1024GiB)
     #retainBytesMax: 1GiB
-    # Maximum session queues that one message may fan out to. Above it, a QoS 1 or 2 message is rejected
-    # (0x97) and a QoS 0 message is not queued; 0 = no limit. (an integer from 0 to 10000000)
+    # Maximum persistent sessions that one message may be queued for. Above it, a QoS 1 or 2 message is
+    # rejected (0x97) and a QoS 0 message is not queued; 0 = no limit. (an integer from 0 to 10000000)
     #queueFanoutMax: 0
-    # Maximum payload size times the number of session queues that one message fans out to. Enforced like
-    # queueFanoutMax; 0 = no limit. (bytes from 0 to 1024GiB)
+    # Maximum bytes that one message may add to session queues: its payload size times the number of queues.
+    # Above it, a QoS 1 or 2 message is rejected (0x97) and a QoS 0 message is not queued; 0 = no limit.
+    # (bytes from 0 to 1024GiB)
     #queueFanoutBytesMax: 0
-    # Maximum shared subscriptions that one message may fan out to. Enforced like queueFanoutMax; 0 = no
-    # limit. (an integer from 0 to 1000000)
+    # Maximum shared subscriptions that one message may be delivered to. Above it, a QoS 1 or 2 message is
+    # rejected (0x97) and a QoS 0 message is not queued; 0 = no limit. (an integer from 0 to 1000000)
     #groupFanoutMax: 0
     # Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list
     # is written with each message; 0 = no limit. (an integer from 0 to 100000)
     #groupMembersMax: 1000
-    # How long a member of an ordered shared subscription ($oshare) may go without acknowledging anything. Its
-    # pending messages and its publishers then move to other members, until it acknowledges again; 0 = no
-    # limit. (an integer from 0 to 86400 seconds)
+    # How long a member of an ordered shared subscription ($oshare) may go without acknowledging a message.
+    # After that, its pending messages and the publishers assigned to it move to other members until it
+    # acknowledges again; 0 = no limit. (an integer from 0 to 86400 seconds)
     #groupSilenceSecondsMax: 60
     # How a shared subscription picks a member: 'local' prefers members on the publisher's node while they
     # have capacity, and 'even' treats all nodes alike. (one of local, even)
@@ -554,22 +559,25 @@ tenants:
     #sessionMemoryBytesMax: 0
     # Maximum persistent sessions; 0 = no limit. (an integer from 0 to 1000000000)
     #persistentSessionsMax: 0
-    # Maximum bytes queued for persistent sessions; 0 = no limit. (bytes from 0 to 1048576GiB)
+    # Maximum bytes of messages queued for all of the tenant's persistent sessions; 0 = no limit. (bytes from
+    # 0 to 1048576GiB)
     #persistentSessionBytesMax: 0
     # Maximum subscriptions of transient sessions, which end with their connection; 0 = no limit. (an integer
     # from 0 to 1000000000)
     #transientSubscriptionsMax: 0
-    # Maximum subscriptions of persistent sessions; 0 = no limit. (an integer from 0 to 1000000000)
+    # Maximum number of subscriptions across the tenant's persistent sessions; 0 = no limit. (an integer from
+    # 0 to 1000000000)
     #persistentSubscriptionsMax: 0
-    # Maximum members of all shared subscriptions; 0 = no limit. (an integer from 0 to 1000000000)
+    # Maximum number of members across all of the tenant's shared subscriptions; 0 = no limit. (an integer
+    # from 0 to 1000000000)
     #sharedSubscriptionsMax: 0
     # Maximum rate of accepted connections; 0 = no limit. (an integer from 0 to 1000000000 per second)
     #connectsPerSecondMax: 0
-    # Maximum rate of bytes published by clients. Above it, reads are delayed; 0 = no limit. (bytes per second
-    # from 0 to 1024GiB)
+    # Maximum rate of bytes published by clients. Above it, the broker pauses reading from publishers; 0 = no
+    # limit. (bytes per second from 0 to 1024GiB)
     #inboundBytesPerSecondMax: 0
-    # Maximum rate of messages published by clients. Above it, reads are delayed; 0 = no limit. (an integer
-    # from 0 to 1000000000 per second)
+    # Maximum rate of messages published by clients. Above it, the broker pauses reading from publishers; 0 =
+    # no limit. (an integer from 0 to 1000000000 per second)
     #inboundMessagesPerSecondMax: 0
     # Maximum rate of new subscriptions by transient sessions; 0 = no limit. (an integer from 0 to 1000000000
     # per second)
@@ -577,11 +585,11 @@ tenants:
     # Maximum rate of new subscriptions by persistent sessions; 0 = no limit. (an integer from 0 to 1000000000
     # per second)
     #persistentSubscribesPerSecondMax: 0
-    # Maximum rate of unsubscribes by transient sessions. Above it, they wait; 0 = no limit. (an integer from
-    # 0 to 1000000000 per second)
+    # Maximum rate of unsubscribes by transient sessions. Above it, unsubscribes are delayed; 0 = no limit.
+    # (an integer from 0 to 1000000000 per second)
     #transientUnsubscribesPerSecondMax: 0
-    # Maximum rate of unsubscribes by persistent sessions. Above it, they wait; 0 = no limit. (an integer from
-    # 0 to 1000000000 per second)
+    # Maximum rate of unsubscribes by persistent sessions. Above it, unsubscribes are delayed; 0 = no limit.
+    # (an integer from 0 to 1000000000 per second)
     #persistentUnsubscribesPerSecondMax: 0
     # Maximum rate of bytes delivered to transient sessions. Above it, messages are dropped; 0 = no limit.
     # (bytes per second from 0 to 1024GiB)
@@ -595,11 +603,11 @@ tenants:
     # Maximum rate of retained message bytes stored. Above it, publishers wait; 0 = no limit. (bytes per
     # second from 0 to 1024GiB)
     #retainSetBytesPerSecondMax: 0
-    # Maximum rate of retained messages sent to new subscribers. Above it, they wait; 0 = no limit. (an
-    # integer from 0 to 1000000000 per second)
+    # Maximum rate of retained messages sent to new subscribers. Above it, delivery is delayed; 0 = no limit.
+    # (an integer from 0 to 1000000000 per second)
     #retainMatchesPerSecondMax: 0
-    # Maximum rate of retained message bytes sent to new subscribers. Above it, they wait; 0 = no limit.
-    # (bytes per second from 0 to 1024GiB)
+    # Maximum rate of retained message bytes sent to new subscribers. Above it, delivery is delayed; 0 = no
+    # limit. (bytes per second from 0 to 1024GiB)
     #retainMatchBytesPerSecondMax: 0
 
 # Logging, to standard output.
