@@ -1,18 +1,18 @@
 import type { Clock } from '../base/clock.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
-import { DistClient, type RouteChanged, type RouteRanges } from './client.ts'
 import type { Dist, GroupQueues, RouteChange } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
 import { MatchBarrier, type RouteLeases } from './match-barrier.ts'
 import type { RouteCommand } from './store/codec.ts'
 import { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
+import { DistStoreClient, type RouteChanged, type RouteRanges } from './store-client.ts'
 
-export type { RouteChanged, RouteRanges } from './client.ts'
 export type * from './contract.ts'
 export { type PickOptions, pickMember } from './shared-selection.ts'
 export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { findRoute, verifyDist } from './store/verify.ts'
+export type { RouteChanged, RouteRanges } from './store-client.ts'
 
 export interface DistOptions extends RouteTableOptions {
   /**
@@ -63,10 +63,10 @@ export function createDist(options: DistOptions): DistService {
   const commandBytes = ({ key, value }: RouteCommand) => COMMAND_BYTES + key.length + value.length
   const { serve, leased, defer, changed } = options
   if (leased === undefined) {
-    return new DistClient(serve(routeCoprocessor, table, { commandBytes }), table, null, changed)
+    return new DistStoreClient(serve(routeCoprocessor, table, { commandBytes }), table, null, changed)
   }
   const barrier = new MatchBarrier({ ...leased, defer, isLoaded: (range) => table.isLoaded(range) })
   const { watch } = leased.leases
   const ranges = serve(routeCoprocessor, table, { commandBytes, watch, clientLimits: { attemptMs: ATTEMPT_MS } })
-  return new DistClient(ranges, table, barrier, changed)
+  return new DistStoreClient(ranges, table, barrier, changed)
 }

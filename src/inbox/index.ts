@@ -2,7 +2,6 @@ import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
-import { InboxClient, type OtherInboxes } from './client.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
@@ -11,6 +10,7 @@ import { InboxObserver } from './observer.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
+import { InboxStoreClient, type OtherInboxes } from './store-client.ts'
 
 export type * from './contract.ts'
 export { INBOX_FEATURES } from './features.ts'
@@ -79,7 +79,17 @@ export function createInbox(options: InboxOptions): Inbox & { readonly stored: I
   })
   const { watch } = leases.leaders
   const ranges = options.serve(inboxCoprocessor, observer, { commandBytes: commandBytesOf(), watch })
-  const client: InboxClient = new InboxClient({ ranges, observer, clock, defer, log, node, others, leases, isOpen })
+  const client: InboxStoreClient = new InboxStoreClient({
+    ranges,
+    observer,
+    clock,
+    defer,
+    log,
+    node,
+    others,
+    leases,
+    isOpen,
+  })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return client
 }

@@ -1,6 +1,5 @@
 import type { Clock } from '../base/clock.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
-import { RetainClient } from './client.ts'
 import type { Retain } from './contract.ts'
 import { RetainObserver } from './observer.ts'
 import type { RetainRanges } from './ranges.ts'
@@ -8,6 +7,7 @@ import type { OtherNodes } from './remote-write-barrier.ts'
 import { commandBytes, type RetainCommand } from './store/codec.ts'
 import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 import type { UsageUpdate } from './store/usage-index.ts'
+import { RetainStoreClient } from './store-client.ts'
 
 export type * from './contract.ts'
 export { RetainFull } from './errors.ts'
@@ -34,5 +34,5 @@ export interface RetainOptions {
 export function createRetain(options: RetainOptions): Retain {
   const { serve, clock, others } = options
   const observer = new RetainObserver()
-  return new RetainClient(serve(retainCoprocessor, observer, { commandBytes }), observer, clock, others)
+  return new RetainStoreClient(serve(retainCoprocessor, observer, { commandBytes }), observer, clock, others)
 }

@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
-import { DistClient } from '../../src/dist/client.ts'
 import type { RouteChange, TopicEntry } from '../../src/dist/index.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
 import { routeCoprocessor } from '../../src/dist/store/coprocessor.ts'
+import { DistStoreClient } from '../../src/dist/store-client.ts'
 import { chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { World } from '../sim/world.ts'
@@ -25,7 +25,7 @@ class Scene {
   readonly chaos
   table!: RouteTable
   acknowledged = 0
-  readonly #dist: DistClient
+  readonly #dist: DistStoreClient
   /** Number of changes in flight, by route. */
   readonly #pending = new Map<string, number>()
   readonly #entries = new Set<TopicEntry>()
@@ -51,7 +51,7 @@ class Scene {
       },
       splits: ['t1\0a/', 't2\0#'].map((key) => Buffer.from(key)),
     })
-    this.#dist = new DistClient(this.chaos.client, this.table, null)
+    this.#dist = new DistStoreClient(this.chaos.client, this.table, null)
     const sample = { seed, numRuns: 400 }
     this.#changes = fc.sample(routes, sample).map((route) => ({ ...route, op: 'add', filter: this.#one(FILTERS) }))
     this.#topics = fc.sample(topics, { seed, numRuns: 12 })

@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
-import { InboxClient } from '../../src/inbox/client.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { inboxStart } from '../../src/inbox/store/schema.ts'
+import { InboxStoreClient } from '../../src/inbox/store-client.ts'
 import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import { type ChaosOptions, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
@@ -58,7 +58,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
   })
   const led = () => (chaos.store?.ranges() ?? []).filter(({ leads }) => leads).map(({ descriptor }) => descriptor)
   const others = (name: string) => ({ peers: links.node(name).peers, led })
-  const back = new InboxClient({
+  const back = new InboxStoreClient({
     ranges: client,
     observer,
     clock,

@@ -1,6 +1,5 @@
 import { silentLogger } from '../../src/base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/base/message.ts'
-import { InboxClient, type OtherInboxes } from '../../src/inbox/client.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import type {
   Dedup,
@@ -12,6 +11,7 @@ import type {
   WillPublisher,
 } from '../../src/inbox/index.ts'
 import type { InboxObserver } from '../../src/inbox/observer.ts'
+import { InboxStoreClient, type OtherInboxes } from '../../src/inbox/store-client.ts'
 import type { World } from '../sim/world.ts'
 import { TENANT } from './harness.ts'
 
@@ -20,7 +20,7 @@ const LIMITS: InboxLimits = { messagesMax: 100_000, bytesMax: 10 ** 9, dropPolic
 /** The clients of one node under faults. It records what they saw, which the guarantees are checked against. */
 export class Fleet implements WillPublisher {
   readonly world: World
-  readonly inbox: InboxClient
+  readonly inbox: InboxStoreClient
   readonly devices: Device[] = []
   readonly publishers: Publisher[] = []
   /** Descriptions of the violations found. */
@@ -40,7 +40,7 @@ export class Fleet implements WillPublisher {
   ) {
     this.world = world
     this.#watcher = watcher
-    this.inbox = new InboxClient({
+    this.inbox = new InboxStoreClient({
       ranges,
       observer,
       clock: world.clock,

@@ -7,11 +7,11 @@ import { engineReader } from '../../src/kv/range/boundary.ts'
 import type { RangeDescriptor, Reader } from '../../src/kv/range/coprocessor.ts'
 import { decodeEntry, encodeEntry } from '../../src/kv/range/entry.ts'
 import { Range } from '../../src/kv/range/range.ts'
-import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import type { RetainCommand, RetainResponse } from '../../src/retain/store/codec.ts'
 import { type RetainQuery, type RetainQueryResult, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
 import type { UsageUpdate } from '../../src/retain/store/usage-index.ts'
+import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import type { RequestHandler } from '../../src/rpc/index.ts'
 
 export const TENANT = 'acme' as TenantId
@@ -43,7 +43,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
   readonly observer = new RetainObserver()
   /** The client's pending timers, which the test fires by hand. */
   readonly timers = new Set<() => void>()
-  readonly client = new RetainClient(this, this.observer, {
+  readonly client = new RetainStoreClient(this, this.observer, {
     after: (_ms, callback) => {
       this.timers.add(callback)
       return () => void this.timers.delete(callback)
@@ -159,7 +159,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
 }
 
 /** Creates the clients of several nodes, connected to each other. */
-export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainClient[] {
+export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainStoreClient[] {
   const handlers = new Map<string, RequestHandler<Uint8Array, Uint8Array>>()
   const defer = (callback: () => void) => void setImmediate(callback)
   return names.map((node) => {
@@ -177,13 +177,13 @@ export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainCl
       return () => {}
     }
     const others = { peers: peers as never, watchAlive }
-    return new RetainClient(ranges, new RetainObserver(), { after: () => () => {} }, others)
+    return new RetainStoreClient(ranges, new RetainObserver(), { after: () => () => {} }, others)
   })
 }
 
 /** Reads every page of a filter, and counts the calls. */
 export async function matchAll(
-  client: RetainClient,
+  client: RetainStoreClient,
   filter: string,
   { messagesMax = 1_000, bytesMax = 1_000_000, tenant = TENANT } = {},
 ): Promise<{ messages: Message[]; pages: number }> {

@@ -5,7 +5,6 @@ import type { TenantId } from '../../src/base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../src/base/message.ts'
 import { topicMatches } from '../../src/base/topic.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
-import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import {
   afterUsageIndex,
@@ -20,6 +19,7 @@ import {
   usageIndexStart,
 } from '../../src/retain/store/schema.ts'
 import { readUsage } from '../../src/retain/store/usage-index.ts'
+import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import { filterArbitrary, topicArbitrary } from './arbitraries.ts'
 import { LocalRanges, matchAll, message, NO_LIMITS, nodesOn, START_MS, TENANT } from './harness.ts'
 
@@ -361,7 +361,7 @@ describe('quotas', () => {
     expect(await client.set(TENANT, message('a/2', 'x'), limits)).toBe('stored')
     await expect(client.set(TENANT, message('b/2', 'x'), limits)).rejects.toMatchObject(refused)
     // Another node's client has its own cache, and queries the usage itself.
-    const other = new RetainClient(ranges, ranges.observer, systemClock)
+    const other = new RetainStoreClient(ranges, ranges.observer, systemClock)
     await expect(other.set(TENANT, message('c/2', 'x'), limits)).rejects.toMatchObject(refused)
     expect(client.stats().topics).toBe(3)
   })

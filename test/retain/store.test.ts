@@ -7,13 +7,13 @@ import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { Store } from '../../src/kv/store/store.ts'
-import { RetainClient } from '../../src/retain/client.ts'
 import { createRetain, retainCoprocessor } from '../../src/retain/index.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import { commandBytes, type RetainCommand, type RetainResponse } from '../../src/retain/store/codec.ts'
 import type { RetainQuery, RetainQueryResult } from '../../src/retain/store/coprocessor.ts'
 import { afterUsageIndex, slotBytes, TOMBSTONE_MS, topicKey } from '../../src/retain/store/schema.ts'
 import type { UsageUpdate } from '../../src/retain/store/usage-index.ts'
+import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import { chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { World } from '../sim/world.ts'
@@ -37,7 +37,7 @@ function openStore(world: World, engine: MemoryEngine, splits: string[]) {
     serve: (coprocessor, observer, options) =>
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map(key) }),
   })
-  return { store, retain: retain as RetainClient }
+  return { store, retain: retain as RetainStoreClient }
 }
 
 describe('on a store', () => {
@@ -101,7 +101,7 @@ describe('under chaos', () => {
       hangMs: 2_000,
     })
     const { world } = chaos
-    const retain = new RetainClient(chaos.client, observer, world.clock)
+    const retain = new RetainStoreClient(chaos.client, observer, world.clock)
     /** The writes by topic, in call order. Each has a later timestamp than the one before. */
     const requested = new Map<string, { message: Message; answered: boolean }[]>(TOPICS.map((topic) => [topic, []]))
     let open = 0

@@ -1,6 +1,6 @@
 import { ClusterClock } from '../../src/base/cluster-clock.ts'
 import { HybridClock } from '../../src/base/hlc.ts'
-import { DistClient } from '../../src/dist/client.ts'
+import { DistStoreClient } from '../../src/dist/store-client.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import { ClientSessions } from '../../src/kv/range/client-sessions.ts'
@@ -9,7 +9,7 @@ import { ClientRegistryDriver } from '../../src/mqtt/client-registry/driver.ts'
 import { LocalClients } from '../../src/mqtt/lifecycle/local-clients.ts'
 import { Outbound } from '../../src/mqtt/session/outbound.ts'
 import { PacketIds } from '../../src/mqtt/session/packet-ids.ts'
-import { RetainClient } from '../../src/retain/client.ts'
+import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import { MATCH_BUGS } from '../kv/store/match-bugs.ts'
 import type { RunOptions } from './run.ts'
 
@@ -199,12 +199,16 @@ export const BUGS: Record<string, Bug> = {
   },
   'a SUBACK is sent without its route': {
     plant: () => {
-      const { change } = DistClient.prototype
+      const { change } = DistStoreClient.prototype
       let routes = 0
-      return replace(DistClient.prototype, 'change', function (this: DistClient, ...given: Parameters<typeof change>) {
-        const lost = given[0].op === 'add' && ++routes % 3 === 0
-        return lost ? Promise.resolve() : change.apply(this, given)
-      })
+      return replace(
+        DistStoreClient.prototype,
+        'change',
+        function (this: DistStoreClient, ...given: Parameters<typeof change>) {
+          const lost = given[0].op === 'add' && ++routes % 3 === 0
+          return lost ? Promise.resolve() : change.apply(this, given)
+        },
+      )
     },
     breaks: /M1|M6|M7/,
     seed: 3,
@@ -235,32 +239,44 @@ export const BUGS: Record<string, Bug> = {
   },
   'a retained message is acknowledged but not stored': {
     plant: () => {
-      const { set } = RetainClient.prototype
+      const { set } = RetainStoreClient.prototype
       let messages = 0
-      return replace(RetainClient.prototype, 'set', function (this: RetainClient, ...given: Parameters<typeof set>) {
-        return ++messages % 3 === 0 ? Promise.resolve('kept') : set.apply(this, given)
-      })
+      return replace(
+        RetainStoreClient.prototype,
+        'set',
+        function (this: RetainStoreClient, ...given: Parameters<typeof set>) {
+          return ++messages % 3 === 0 ? Promise.resolve('kept') : set.apply(this, given)
+        },
+      )
     },
     breaks: /M5/,
     seed: 1,
   },
   'matching ignores the tenant': {
     plant: () => {
-      const { match } = DistClient.prototype
-      return replace(DistClient.prototype, 'match', function (this: DistClient, _tenant: never, topic: string) {
-        return match.call(this, 'a' as never, topic)
-      })
+      const { match } = DistStoreClient.prototype
+      return replace(
+        DistStoreClient.prototype,
+        'match',
+        function (this: DistStoreClient, _tenant: never, topic: string) {
+          return match.call(this, 'a' as never, topic)
+        },
+      )
     },
     breaks: /M1|M8/,
     seed: 1,
   },
   'retained messages leak to another tenant': {
     plant: () => {
-      const { match } = RetainClient.prototype
+      const { match } = RetainStoreClient.prototype
       type Asked = Parameters<typeof match>
-      return replace(RetainClient.prototype, 'match', function (this: RetainClient, ...[, filter, request]: Asked) {
-        return match.call(this, 'a' as never, filter, request)
-      })
+      return replace(
+        RetainStoreClient.prototype,
+        'match',
+        function (this: RetainStoreClient, ...[, filter, request]: Asked) {
+          return match.call(this, 'a' as never, filter, request)
+        },
+      )
     },
     breaks: /M8/,
     seed: 1,

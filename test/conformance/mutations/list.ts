@@ -298,7 +298,7 @@ const RETAINED: readonly Mutation[] = [
     caughtBy: 'retained messages of $ topics are not matched by a leading wildcard',
   },
   {
-    file: 'retain/client.ts',
+    file: 'retain/store-client.ts',
     before: 'const slot = payload.length === 0 ? null : messageSlot(message)',
     after: 'const slot = payload.length < 0 ? null : messageSlot(message)',
     caughtBy: 'an empty retained message is passed on, clears its topic, and is not kept',

@@ -26,7 +26,7 @@ const COUNT_MAX = 0xffff_ffff
  * A change resolves once its range has applied it. In a cluster, it also waits for every node that holds a lease to
  * match topics against its own copy.
  */
-export class DistClient implements Dist {
+export class DistStoreClient implements Dist {
   readonly #ranges: RouteRanges
   readonly #table: RouteTable
   readonly #barrier: MatchBarrier | null

@@ -23,7 +23,7 @@ import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
 const SLICES_MAX = 64
 
 /** The client of the `retain` service. It validates requests and sends them to their ranges. */
-export class RetainClient implements Retain {
+export class RetainStoreClient implements Retain {
   readonly #ranges: RetainRanges
   readonly #observer: RetainObserver
   readonly #quota: RetainQuota

@@ -62,7 +62,7 @@ import {
 } from './store/schema.ts'
 import { SubscriptionConfirmer } from './subscription-confirmer.ts'
 
-export interface InboxClientOptions {
+export interface InboxStoreClientOptions {
   ranges: InboxRanges
   observer: InboxObserver
   clock: Clock
@@ -103,7 +103,7 @@ const LIST_QUERIES_MAX = 20
  * The client of the `inbox` service, which stores persistent sessions. It turns calls from the MQTT layer into range
  * commands and queries, and delivers queued messages to this node's MQTT clients.
  */
-export class InboxClient implements Inbox {
+export class InboxStoreClient implements Inbox {
   readonly lease: LeaseWatch
   readonly stored: InboxUsageByTenant
   readonly #ranges: InboxRanges
@@ -125,7 +125,17 @@ export class InboxClient implements Inbox {
   readonly #clock: Clock
   readonly #memberGc: GroupMemberGc
 
-  constructor({ ranges, observer, clock, defer, log, node, others, leases, isOpen = () => false }: InboxClientOptions) {
+  constructor({
+    ranges,
+    observer,
+    clock,
+    defer,
+    log,
+    node,
+    others,
+    leases,
+    isOpen = () => false,
+  }: InboxStoreClientOptions) {
     this.#isOpen = isOpen
     this.#leases = leases ?? null
     this.lease = leases?.holder ?? NO_LEASES
