@@ -1,10 +1,11 @@
 /**
  * Runs the same specs against several brokers in alternation, so that a slow period of the machine affects all of them.
  */
+
+import type { BrokerName, Result, Spec } from '../src/loadgen/spec.ts'
 import { type BrokerOptions, unsupported } from './brokers/index.ts'
 import { count, describeSpec, formatNumber, table } from './report.ts'
 import { runOnce } from './run.ts'
-import type { BrokerName, Result, Spec } from './spec.ts'
 
 export interface Cell {
   spec: Spec

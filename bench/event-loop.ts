@@ -1,6 +1,7 @@
 /** The broker's own event-loop delay over the measured window, read from its Prometheus page. */
+
+import type { Progress, Spec } from '../src/loadgen/spec.ts'
 import type { Broker } from './brokers/index.ts'
-import type { Progress, Spec } from './spec.ts'
 
 const answerTimeoutMs = 10_000
 

@@ -1,8 +1,9 @@
 /** The performance goals, as tables of checks. They are reported, and never fail a build. */
+
+import { type BrokerName, completeSpec, type Result, type ScenarioName, type Spec } from '../src/loadgen/spec.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { type Cell, compareSpec } from './compare.ts'
 import { count, formatNumber, table } from './report.ts'
-import { type BrokerName, completeSpec, type Result, type ScenarioName, type Spec } from './spec.ts'
 
 export interface Goal {
   name: string

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Argument, type Command } from 'commander'
+import { completeSpec, type Latency } from '../src/loadgen/spec.ts'
 import { generatorCore, keepAwake, mayGoFirst, startPinned } from './brokers/child.ts'
 import { type Broker, startBroker } from './brokers/index.ts'
 import { tlsListener, yieldTlsProcesses } from './brokers/tls.ts'
@@ -10,7 +11,6 @@ import type { StormOrder, StormResult } from './generator/storm.ts'
 import { latencyOf, Probe, type Second } from './probe.ts'
 import { count, formatNumber, table } from './report.ts'
 import { generate } from './run.ts'
-import { completeSpec, type Latency } from './spec.ts'
 
 interface Load {
   seconds: number

@@ -1,20 +1,27 @@
 /** The command line of the benchmarks: one command per scenario, `compare` and `goals`. */
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { STAMP_BYTES } from '../src/loadgen/codec.ts'
+import {
+  type BrokerName,
+  brokerNames,
+  completeSpec,
+  type ScenarioName,
+  type Spec,
+  scenarioNames,
+} from '../src/loadgen/spec.ts'
 import { apiCommands } from './api/publish.ts'
 import { scrapeCommand } from './api/scrape.ts'
 import { sessionsCommand } from './api/sessions.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { compare } from './compare.ts'
-import { STAMP_BYTES } from './generator/codec.ts'
 import { durableTable, goals, goalTable } from './goals.ts'
 import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
 import { overheadCommand } from './overhead.ts'
 import { describeSpec, progressLine, resultText } from './report.ts'
 import { runOnce } from './run.ts'
-import { type BrokerName, brokerNames, completeSpec, type ScenarioName, type Spec, scenarioNames } from './spec.ts'
 
 interface Given extends Partial<Omit<Spec, 'scenario'>> {
   broker?: BrokerName

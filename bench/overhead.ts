@@ -2,10 +2,10 @@
  * The `overhead` benchmark: the throughput of `pairs` with and without quotas, events and scrapes, in alternating runs.
  */
 import type { Command } from 'commander'
+import { completeSpec, type Measured } from '../src/loadgen/spec.ts'
 import { type Broker, startBroker } from './brokers/index.ts'
 import { count, formatNumber, table } from './report.ts'
 import { generate } from './run.ts'
-import { completeSpec, type Measured } from './spec.ts'
 
 interface Load {
   seconds: number

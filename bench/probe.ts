@@ -2,9 +2,9 @@ import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { LatencyRecorder } from '../src/loadgen/latency.ts'
+import type { Latency, Target } from '../src/loadgen/spec.ts'
 import { brokerCore, type Child, generatorCore, startPinned } from './brokers/child.ts'
-import { LatencyRecorder } from './generator/latency.ts'
-import type { Latency, Target } from './spec.ts'
 
 const program = fileURLToPath(new URL('./generator/probe.js', import.meta.url))
 /** A larger young generation, so that the probe collects garbage every ten seconds instead of every second. */

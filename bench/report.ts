@@ -1,6 +1,7 @@
 /** Results as text: the progress line, the block of one run, and tables. */
+
+import type { Result, Spec } from '../src/loadgen/spec.ts'
 import type { Line } from './run.ts'
-import type { Result, Spec } from './spec.ts'
 
 export function progressLine(line: Line): string {
   const { at, receivedPerSecond, sentPerSecond, brokerCpuPercent, rssMib, more = {} } = line

@@ -2,15 +2,16 @@
  * The `restart` scenario. It fills a data directory with persistent sessions and retained messages, then measures the
  * time from process start until a session is resumed, and until it receives its first message.
  */
+
+import { disconnectPacket, encodePublish, PUBACK, PublishRing } from '../src/loadgen/codec.ts'
+import { noMessages } from '../src/loadgen/context.ts'
+import { Link, setOnLost } from '../src/loadgen/link.ts'
+import { Meter } from '../src/loadgen/meter.ts'
+import { cpuMicros, rssMib } from '../src/loadgen/proc.ts'
+import type { Measured, Spec } from '../src/loadgen/spec.ts'
+import { Flow, Publisher } from '../src/loadgen/traffic.ts'
 import { type BrokerOptions, launch, type RunningBroker, removeDirectory, temporaryDirectory } from './brokers/index.ts'
-import { disconnectPacket, encodePublish, PUBACK, PublishRing } from './generator/codec.ts'
-import { noMessages } from './generator/context.ts'
 import { metricOf, readMetrics } from './generator/disk-cost.ts'
-import { Link, setOnLost } from './generator/link.ts'
-import { Meter } from './generator/meter.ts'
-import { Flow, Publisher } from './generator/traffic.ts'
-import { cpuMicros, rssMib } from './proc.ts'
-import type { Measured, Spec } from './spec.ts'
 
 const retryMs = 5
 const timeoutMs = 60_000

@@ -1,13 +1,13 @@
 /** One run: starts the broker and the load generator, follows both, stops both, returns the result. */
 import { fileURLToPath } from 'node:url'
+import { cpuMicros, rssMib } from '../src/loadgen/proc.ts'
+import { type Measured, type Progress, type Result, type Spec, sharingScenarios } from '../src/loadgen/spec.ts'
 import { generatorCore, startPinned } from './brokers/child.ts'
 import { type Broker, type BrokerOptions, startBroker, unsupported } from './brokers/index.ts'
 import { tlsListener } from './brokers/tls.ts'
 import { watchEventLoop } from './event-loop.ts'
 import type { Order, Report } from './generator/main.ts'
-import { cpuMicros, rssMib } from './proc.ts'
 import { measureRestart } from './restart.ts'
-import { type Measured, type Progress, type Result, type Spec, sharingScenarios } from './spec.ts'
 import { measureStart } from './start.ts'
 
 export interface Line extends Progress {

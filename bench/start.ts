@@ -1,9 +1,10 @@
 /** Scenario `start`: from the start of the broker's process to the first message that went through it. */
+
+import { encodePublish } from '../src/loadgen/codec.ts'
+import { noMessages } from '../src/loadgen/context.ts'
+import { Link } from '../src/loadgen/link.ts'
+import type { Measured } from '../src/loadgen/spec.ts'
 import { type BrokerOptions, launch } from './brokers/index.ts'
-import { encodePublish } from './generator/codec.ts'
-import { noMessages } from './generator/context.ts'
-import { Link } from './generator/link.ts'
-import type { Measured } from './spec.ts'
 
 const retryMs = 5
 const timeoutMs = 15_000

@@ -17,6 +17,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['api'],
   ['config'],
   ['node'],
+  ['loadgen'],
   ['cli'],
 ]
 /** Folders that others may import only through their index.ts. */

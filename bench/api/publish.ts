@@ -1,12 +1,12 @@
 /** The `api-publish` benchmark: publishes over HTTP on keep-alive connections, each with one request in flight. */
 import { connect, type Socket } from 'node:net'
 import type { Command } from 'commander'
+import { clockMicros, LatencyRecorder } from '../../src/loadgen/latency.ts'
+import { Link } from '../../src/loadgen/link.ts'
+import { cpuMicros } from '../../src/loadgen/proc.ts'
+import type { Target } from '../../src/loadgen/spec.ts'
 import { startBroker } from '../brokers/index.ts'
-import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
-import { Link } from '../generator/link.ts'
-import { cpuMicros } from '../proc.ts'
 import { count, formatNumber } from '../report.ts'
-import type { Target } from '../spec.ts'
 
 interface Load {
   connections: number

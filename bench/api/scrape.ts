@@ -6,13 +6,13 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { connectAsync, type MqttClient } from 'mqtt'
+import { clockMicros, LatencyRecorder } from '../../src/loadgen/latency.ts'
+import type { Latency, Target } from '../../src/loadgen/spec.ts'
 import { keepAwake } from '../brokers/child.ts'
 import { startBroker } from '../brokers/index.ts'
-import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { getPage } from '../http.ts'
 import { latencyOf, Probe } from '../probe.ts'
 import { count, formatNumber, table } from '../report.ts'
-import type { Latency, Target } from '../spec.ts'
 
 interface Load {
   tenants: number

@@ -1,11 +1,11 @@
 /** The `api-sessions` benchmark: latency of session queries over HTTP, on three nodes with many sessions. */
 
 import type { Command } from 'commander'
+import { disconnectPacket } from '../../src/loadgen/codec.ts'
+import { clockMicros, LatencyRecorder } from '../../src/loadgen/latency.ts'
+import { Link, setOnLost } from '../../src/loadgen/link.ts'
 import { keepAwake } from '../brokers/child.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
-import { disconnectPacket } from '../generator/codec.ts'
-import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
-import { Link, setOnLost } from '../generator/link.ts'
 import { getPage } from '../http.ts'
 import { formatNumber, table } from '../report.ts'
 

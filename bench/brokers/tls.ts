@@ -1,6 +1,6 @@
 /** Configures a TLS listener for FlockMQ, and schedules its TLS offload processes. */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { childrenOf } from '../proc.ts'
+import { childrenOf } from '../../src/loadgen/proc.ts'
 import { freePort } from './child.ts'
 import { temporaryDirectory } from './index.ts'
 

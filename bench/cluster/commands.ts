@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { completeSpec, type Qos, type ScenarioName, type Spec } from '../../src/loadgen/spec.ts'
 import { describeSpec, formatNumber, progressLine, resultText } from '../report.ts'
-import { completeSpec, type Qos, type ScenarioName, type Spec } from '../spec.ts'
 import { load, start, subscriptions } from './workloads.ts'
 
 interface Given {

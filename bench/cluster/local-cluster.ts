@@ -1,9 +1,9 @@
 /** Runs a cluster of real FlockMQ processes on this machine. */
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
+import type { Target } from '../../src/loadgen/spec.ts'
 import { type Child, freePort, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
 import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
-import type { Target } from '../spec.ts'
 import { Ranges, SERVICES } from './ranges.ts'
 import { until } from './until.ts'
 

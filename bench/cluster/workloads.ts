@@ -1,10 +1,10 @@
 /** The cluster benchmarks: single-broker scenarios with clients on several nodes, and scenarios that need a cluster. */
 import { randomBytes } from 'node:crypto'
-import { encodePublish } from '../generator/codec.ts'
-import { Link, setOnLost } from '../generator/link.ts'
-import { rssMib } from '../proc.ts'
+import { encodePublish } from '../../src/loadgen/codec.ts'
+import { Link, setOnLost } from '../../src/loadgen/link.ts'
+import { rssMib } from '../../src/loadgen/proc.ts'
+import type { Result, Spec } from '../../src/loadgen/spec.ts'
 import { generate, type Line } from '../run.ts'
-import type { Result, Spec } from '../spec.ts'
 import { LocalCluster, type LocalClusterOptions } from './local-cluster.ts'
 import { until } from './until.ts'
 

@@ -3,8 +3,8 @@
  * (proc(5)).
  */
 import { readFileSync } from 'node:fs'
+import type { Target } from '../../src/loadgen/spec.ts'
 import { getPage } from '../http.ts'
-import type { Target } from '../spec.ts'
 
 interface Reading {
   syncs: number | null

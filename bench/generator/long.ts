@@ -5,17 +5,17 @@
  */
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { rssMib } from '../proc.ts'
-import type { Measured, Progress } from '../spec.ts'
-import { disconnectPacket } from './codec.ts'
-import { type Context, closeAll, forEachBounded, openAll, sleep, untilDone } from './context.ts'
+import { disconnectPacket } from '../../src/loadgen/codec.ts'
+import { type Context, closeAll, forEachBounded, openAll, sleep, untilDone } from '../../src/loadgen/context.ts'
+import { LatencyRecorder } from '../../src/loadgen/latency.ts'
+import { Meter } from '../../src/loadgen/meter.ts'
+import { rssMib } from '../../src/loadgen/proc.ts'
+import type { Measured, Progress } from '../../src/loadgen/spec.ts'
+import { anomalyCounts } from '../../src/loadgen/steady.ts'
+import { StridedTracker } from '../../src/loadgen/tracker.ts'
+import { Flow, runSchedule, Subscriber } from '../../src/loadgen/traffic.ts'
 import { DiskCostMeter } from './disk-cost.ts'
-import { LatencyRecorder } from './latency.ts'
-import { Meter } from './meter.ts'
 import { createAckedPublishers, createSessions, sessionLink, topicsOfPublisher } from './offline-acks.ts'
-import { anomalyCounts } from './steady.ts'
-import { StridedTracker } from './tracker.ts'
-import { Flow, runSchedule, Subscriber } from './traffic.ts'
 
 const stallMs = 30_000
 /** Time to wait after the last message, for compaction to reclaim disk space. */

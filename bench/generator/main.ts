@@ -1,16 +1,16 @@
 /** The load generator process. It receives one spec over IPC, runs it, and replies with the results. */
 import { randomBytes } from 'node:crypto'
-import type { Measured, Progress, ScenarioName, Spec, Target } from '../spec.ts'
-import { runConnect, runIdle } from './connects.ts'
-import type { Scenario } from './context.ts'
-import { setOnLost } from './link.ts'
+import { runConnect, runIdle } from '../../src/loadgen/connects.ts'
+import type { Scenario } from '../../src/loadgen/context.ts'
+import { setOnLost } from '../../src/loadgen/link.ts'
+import { Meter } from '../../src/loadgen/meter.ts'
+import { runPersistentOffline } from '../../src/loadgen/offline.ts'
+import { runRetained } from '../../src/loadgen/retained.ts'
+import type { Measured, Progress, ScenarioName, Spec, Target } from '../../src/loadgen/spec.ts'
+import { runSteady } from '../../src/loadgen/steady.ts'
 import { runLong } from './long.ts'
-import { Meter } from './meter.ts'
-import { runPersistentOffline } from './offline.ts'
 import { runOfflineAcks } from './offline-acks.ts'
 import { runOfflineFanOut } from './offline-fan-out.ts'
-import { runRetained } from './retained.ts'
-import { runSteady } from './steady.ts'
 
 export interface Order {
   spec: Spec

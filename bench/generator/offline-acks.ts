@@ -3,15 +3,24 @@
  * PUBCOMP, and so includes the fdatasync. "Received" counts acknowledgements. Each publisher cycles through its share
  * of the sessions, so that no queue fills up.
  */
-import type { Measured } from '../spec.ts'
-import { disconnectPacket, PublishRing } from './codec.ts'
-import { type Context, closeAll, forEachBounded, linkOptions, openAll, sleep, untilDone } from './context.ts'
+
+import { disconnectPacket, PublishRing } from '../../src/loadgen/codec.ts'
+import {
+  type Context,
+  closeAll,
+  forEachBounded,
+  linkOptions,
+  openAll,
+  sleep,
+  untilDone,
+} from '../../src/loadgen/context.ts'
+import { Link, type LinkOptions } from '../../src/loadgen/link.ts'
+import type { Measured } from '../../src/loadgen/spec.ts'
+import { anomalyCounts, nodeMetrics } from '../../src/loadgen/steady.ts'
+import { StridedTracker, type Tracker } from '../../src/loadgen/tracker.ts'
+import { Flow, Publisher, runSchedule, Subscriber } from '../../src/loadgen/traffic.ts'
 import { DiskCostMeter } from './disk-cost.ts'
 import { probeDisk } from './disk-probe.ts'
-import { Link, type LinkOptions } from './link.ts'
-import { anomalyCounts, nodeMetrics } from './steady.ts'
-import { StridedTracker, type Tracker } from './tracker.ts'
-import { Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
 export type Account = Pick<Measured, 'lost' | 'duplicated' | 'outOfOrder'>
 

@@ -6,14 +6,14 @@
 import { randomBytes } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Measured } from '../spec.ts'
-import { encodePublish, PUBACK } from './codec.ts'
-import { type Context, linkOptions, openAll, untilDone } from './context.ts'
+import { encodePublish, PUBACK } from '../../src/loadgen/codec.ts'
+import { type Context, linkOptions, openAll, untilDone } from '../../src/loadgen/context.ts'
+import { Link } from '../../src/loadgen/link.ts'
+import type { Measured } from '../../src/loadgen/spec.ts'
+import { anomalyCounts } from '../../src/loadgen/steady.ts'
+import { OrderedTracker } from '../../src/loadgen/tracker.ts'
 import { DiskCostMeter } from './disk-cost.ts'
-import { Link } from './link.ts'
 import { type Account, createAckedPublishers, createSessions, readBack } from './offline-acks.ts'
-import { anomalyCounts } from './steady.ts'
-import { OrderedTracker } from './tracker.ts'
 
 const stallMs = 15_000
 /** Number of sessions that reconnect at the end to verify that nothing is missing. */

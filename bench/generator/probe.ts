@@ -3,10 +3,11 @@
  * loop. It runs as a separate, mostly sleeping process for the whole run, so that it adds little to the latencies that
  * it measures.
  */
-import type { Target } from '../spec.ts'
-import { encodePublish } from './codec.ts'
-import { clockMicros } from './latency.ts'
-import { Link } from './link.ts'
+
+import { encodePublish } from '../../src/loadgen/codec.ts'
+import { clockMicros } from '../../src/loadgen/latency.ts'
+import { Link } from '../../src/loadgen/link.ts'
+import type { Target } from '../../src/loadgen/spec.ts'
 
 const topic = 'probe'
 /** Latencies since the parent's last request, grouped by second of arrival. */

@@ -2,8 +2,9 @@
  * The process that generates connections for the `isolation` benchmark. It replies once to its order, and once to
  * `end`.
  */
-import type { Target } from '../spec.ts'
-import { Link, setOnLost } from './link.ts'
+
+import { Link, setOnLost } from '../../src/loadgen/link.ts'
+import type { Target } from '../../src/loadgen/spec.ts'
 
 export interface StormOrder {
   target: Target

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ReplicaChange } from '../../src/kv/store/lifecycle/replica-change.ts'
-import { cpuMicros } from '../proc.ts'
+import { cpuMicros } from '../../src/loadgen/proc.ts'
 import { Fleet, type FleetOptions, type Member } from './fleet.ts'
 import type { Audit, LoadOptions } from './load.ts'
 

@@ -15,7 +15,7 @@ import {
   refusedCode,
   scan,
   writeAck,
-} from '../../bench/generator/codec.ts'
+} from '../../src/loadgen/codec.ts'
 
 /** Decodes the bytes with mqtt-packet. */
 function decode(bytes: Uint8Array, protocolVersion: number): Packet[] {

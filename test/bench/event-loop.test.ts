@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, test } from 'vitest'
 import { watchEventLoop } from '../../bench/event-loop.ts'
-import { completeSpec } from '../../bench/spec.ts'
+import { completeSpec } from '../../src/loadgen/spec.ts'
 
 const spec = completeSpec('flood', { seconds: 10, warmup: 1 })
 const line = (at: number) => ({ at, receivedPerSecond: 0, sentPerSecond: 0 })

@@ -2,11 +2,11 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { afterEach, expect, test, vi } from 'vitest'
-import { encodePublish, PublishRing, scan } from '../../bench/generator/codec.ts'
-import { Link, type LinkOptions, setOnLost } from '../../bench/generator/link.ts'
-import { Meter } from '../../bench/generator/meter.ts'
-import { OrderedTracker } from '../../bench/generator/tracker.ts'
-import { account, Flow, Publisher, Subscriber } from '../../bench/generator/traffic.ts'
+import { encodePublish, PublishRing, scan } from '../../src/loadgen/codec.ts'
+import { Link, type LinkOptions, setOnLost } from '../../src/loadgen/link.ts'
+import { Meter } from '../../src/loadgen/meter.ts'
+import { OrderedTracker } from '../../src/loadgen/tracker.ts'
+import { account, Flow, Publisher, Subscriber } from '../../src/loadgen/traffic.ts'
 
 const server = createServer()
 afterEach(() => {

@@ -4,12 +4,12 @@
 import { expect, test } from 'vitest'
 import { type Cell, comparisonText, median } from '../../bench/compare.ts'
 import { eventLoopP99Seconds } from '../../bench/event-loop.ts'
-import { LatencyRecorder } from '../../bench/generator/latency.ts'
-import { planTraffic } from '../../bench/generator/plan.ts'
 import { durableTable, goalTable, judge } from '../../bench/goals.ts'
-import { parseCpuMicros } from '../../bench/proc.ts'
 import { formatNumber, table } from '../../bench/report.ts'
-import { type BrokerName, completeSpec, placeOf, type Result } from '../../bench/spec.ts'
+import { LatencyRecorder } from '../../src/loadgen/latency.ts'
+import { planTraffic } from '../../src/loadgen/plan.ts'
+import { parseCpuMicros } from '../../src/loadgen/proc.ts'
+import { type BrokerName, completeSpec, placeOf, type Result } from '../../src/loadgen/spec.ts'
 
 test('clients are placed on nodes as the scenario specifies', () => {
   const places = (placing: Parameters<typeof placeOf>[0], role: 'publisher' | 'subscriber') =>

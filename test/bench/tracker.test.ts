@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from '../../bench/generator/tracker.ts'
+import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from '../../src/loadgen/tracker.ts'
 
 /** Returns the number settled by each arrival, then the counts of received, duplicated, reordered and lost messages. */
 function play(tracker: Tracker, sent: number, arrivals: readonly (number | [number, number])[]): string {

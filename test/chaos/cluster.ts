@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../bench/cluster/ranges.ts'
-import { rssMib } from '../../bench/proc.ts'
+import { rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { Network } from '../cluster/node/network.ts'

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
-import { childrenOf, rssMib } from '../../bench/proc.ts'
+import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { startBroker } from '../support/broker.ts'
 

@@ -5,7 +5,7 @@
  * Hot path: `scan` and `PublishRing.stamp` run once per message. At 5 million messages a second one
  * nanosecond is 0.5 % of the core, so nothing here allocates per message.
  */
-import type { Qos, Version } from '../spec.ts'
+import type { Qos, Version } from './spec.ts'
 
 export const CONNACK = 2
 export const PUBLISH = 3

@@ -1,5 +1,5 @@
 /** The topics and filters of each steady-traffic scenario. */
-import type { Spec } from '../spec.ts'
+import type { Spec } from './spec.ts'
 
 export interface Plan {
   /** The topics of each publisher, which it cycles through. */

@@ -3,7 +3,7 @@
  * equal values are counted and recorded together, which is exact and much cheaper.
  */
 import { build, type Histogram } from 'hdr-histogram-js'
-import type { Latency } from '../spec.ts'
+import type { Latency } from './spec.ts'
 
 const microsMax = 120_000_000
 

@@ -1,7 +1,8 @@
 /** The context and helpers that all scenarios share. */
-import { type Measured, type Progress, placeOf, type Spec, type Target } from '../spec.ts'
+
 import type { Link, LinkOptions } from './link.ts'
 import type { Meter } from './meter.ts'
+import { type Measured, type Progress, placeOf, type Spec, type Target } from './spec.ts'
 
 export interface Context {
   spec: Spec

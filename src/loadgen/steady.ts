@@ -1,8 +1,9 @@
 /** The scenarios with steady traffic: pairs, fan-out, fan-in, shared, wildcard, persistent-online, latency, flood. */
-import type { Measured } from '../spec.ts'
+
 import { PublishRing } from './codec.ts'
 import { type Context, forEachBounded, linkOptions, openAll, sleep, untilDone } from './context.ts'
 import { type Plan, planTraffic } from './plan.ts'
+import type { Measured } from './spec.ts'
 import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from './tracker.ts'
 import { account, Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 

@@ -2,10 +2,11 @@
  * The `persistent-offline` scenario: messages are queued for offline sessions, and then drained when they reconnect.
  * The phases are timed separately, and the main result is that of the drain.
  */
-import type { Measured } from '../spec.ts'
+
 import { disconnectPacket, PublishRing } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
 import { planTraffic } from './plan.ts'
+import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
 import { OrderedTracker } from './tracker.ts'
 import { account, Flow, Publisher, Subscriber } from './traffic.ts'

@@ -3,12 +3,13 @@
  * `connections` subscribers concurrently, and clears them. The main result is that of the read, with latency counted
  * from SUBSCRIBE.
  */
-import type { Measured } from '../spec.ts'
+
 import { disconnectPacket, encodePublish, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishRing } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 import type { Meter } from './meter.ts'
+import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
 import { SharedTracker } from './tracker.ts'
 import { Flow, Publisher } from './traffic.ts'

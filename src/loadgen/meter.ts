@@ -1,7 +1,8 @@
 /** Counts the messages of one run, measures its window, and reports progress every second. */
-import { cpuMicros } from '../proc.ts'
-import type { Measured, Progress } from '../spec.ts'
+
 import { LatencyRecorder } from './latency.ts'
+import { cpuMicros } from './proc.ts'
+import type { Measured, Progress } from './spec.ts'
 
 type WindowMetrics = Pick<
   Measured,

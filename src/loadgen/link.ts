@@ -7,7 +7,6 @@
  */
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
 import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls'
-import type { Version } from '../spec.ts'
 import {
   CONNACK,
   encodeConnect,
@@ -20,6 +19,7 @@ import {
   writeAck,
 } from './codec.ts'
 import { clockMicros } from './latency.ts'
+import type { Version } from './spec.ts'
 
 const chunkBytes = 256 * 1024
 /** Space in front of the chunk for a saved partial packet. Longer ones take the slow path. */

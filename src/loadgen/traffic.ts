@@ -7,11 +7,12 @@
  * (Tene, "How NOT to Measure Latency": no coordinated omission).
  * Hot path: `onPublish` and `pump`.
  */
-import type { Measured, Qos } from '../spec.ts'
+
 import { PUBACK, PUBCOMP, PUBREC, PUBREL, type PublishRing, STAMP_BYTES } from './codec.ts'
 import { clockMicros } from './latency.ts'
 import { Link, type LinkOptions } from './link.ts'
 import type { Meter } from './meter.ts'
+import type { Measured, Qos } from './spec.ts'
 import type { CopyCounter, Tracker } from './tracker.ts'
 
 /** What all publishers and subscribers of a run share. */

@@ -2,12 +2,13 @@
  * The scenarios `connect` (connection rate) and `idle` (memory per idle connection). Latency runs from connect() to
  * CONNACK.
  */
-import { rssMib } from '../proc.ts'
-import type { Measured } from '../spec.ts'
+
 import { disconnectPacket } from './codec.ts'
 import { type Context, closeAll, linkOptions, noMessages, sleep } from './context.ts'
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
+import { rssMib } from './proc.ts'
+import type { Measured } from './spec.ts'
 
 /**
  * Spreads connections over source addresses, because each has only 28,000 ports and a closed port stays in TIME_WAIT
