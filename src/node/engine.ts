@@ -43,9 +43,9 @@ const LOSS = '--accept-loss'
 const LOSSY_FILE = 'lossy'
 
 /**
- * Opens the storage engine, tolerating lost writes if other nodes can rebuild the affected replicas. Unless the
- * operator has accepted the loss, it fails if this node has the only replica of a range, or if the node never had a
- * peer: the lost writes may then include such a range.
+ * Opens the storage engine. If the disk has lost acknowledged writes, the node starts only when other nodes can rebuild
+ * its replicas, or when the operator has accepted the loss. A rebuild is impossible if this node has the only replica
+ * of a range, or has never had a peer.
  */
 export async function openServedEngine(options: Config['store'], context: NodeContext): Promise<OpenedEngine> {
   const path = storePath(context.dataPath)

@@ -15,7 +15,7 @@ export interface AgentMember {
 export type AgentEvent =
   | { type: 'joined'; member: AgentMember }
   | { type: 'changed'; member: AgentMember }
-  /** The node is no longer in the group, because it left the group, died, left the cluster or restarted. */
+  /** A node is no longer a member of this service discovery group: it withdrew, died, restarted or left the cluster. */
   | { type: 'left'; host: NodeId }
 
 /** A named group of nodes, used for service discovery. A node can be a member only once. */

@@ -291,8 +291,8 @@ function endSession(
   disarmExpiry(txn, inbox, session)
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
-    // The session is ending, but its wills may still be in flight. Keep the numbers that let receivers drop a duplicate
-    // will until each publication is confirmed.
+    // A will of the ending session may still be being published. Keep its publish number, by which the subscribers'
+    // queues recognize a retry as a duplicate, until the publication is confirmed.
     const firing = numbersOf(inbox, incarnation).firing
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

@@ -180,9 +180,9 @@ export class RetainedStream {
   }
 
   /**
-   * Records that a retained message was read back from the session's queue, and returns true if this connection had
-   * written it there. The queue keeps its order, so earlier writes that have not been read back were dropped by a full
-   * queue and are forgotten.
+   * A persistent session receives retained messages through its queue. This is called when one comes out of the queue,
+   * and returns true if this connection put it there. The queue keeps its order, so earlier ones that are still missing
+   * were dropped by a full queue, and are no longer awaited.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
