@@ -4,6 +4,7 @@ import { CHANNEL } from '../../src/rpc/channels.ts'
 import { secretAuthenticator } from '../../src/rpc/grpc/authenticator.ts'
 import { transcript } from '../../src/rpc/link/core/handshake.ts'
 import * as packet from '../../src/rpc/link/core/packet.ts'
+import { packetCodec } from '../../src/rpc/link/packet-codec.ts'
 import { type ClockReport, clockReportCodec } from '../../src/rpc/peers/clock-sync.ts'
 import { errorCodec } from '../../src/rpc/peers/error-codec.ts'
 import { BodyReader, headerBytes, type MessageHeader, TYPE, writeHeader } from '../../src/rpc/peers/message.ts'
@@ -49,20 +50,20 @@ const packets: EachType<packet.Packet> = {
 }
 frozen<packet.Packet>(
   'a packet of a link',
-  { encode: encodePacket, decode: (bytes) => packet.decodePacket(Buffer.from(bytes)) },
+  { encode: encodePacket, decode: (bytes) => packetCodec.decodePacket(Buffer.from(bytes)) },
   packets,
 )
 frozen<Buffer>(
   'an acknowledgement with the time',
   {
     encode: () => packet.encodeWall(wallMs),
-    decode: (bytes) => (packet.decodePacket(Buffer.from(bytes)) as packet.FramePacket).body,
+    decode: (bytes) => (packetCodec.decodePacket(Buffer.from(bytes)) as packet.FramePacket).body,
   },
   { wall: [Buffer.alloc(0), '590068e5cf8b010000'] },
 )
 frozen<packet.Terms>(
   'the terms of a link',
-  { encode: packet.encodeTerms, decode: (bytes) => packet.decodeTerms(Buffer.from(bytes)) },
+  { encode: packetCodec.encodeTerms, decode: (bytes) => packetCodec.decodeTerms(Buffer.from(bytes)) },
   {
     terms: [
       { session: 2 ** 40, seen: 300, credit: 2 ** 33, established: true, wallMs },
@@ -76,7 +77,7 @@ frozen<packet.Terms>(
 )
 frozen<packet.Packet>(
   'a packet of a link',
-  { encode: encodePacket, decode: (bytes) => packet.decodePacket(Buffer.from(bytes)) },
+  { encode: encodePacket, decode: (bytes) => packetCodec.decodePacket(Buffer.from(bytes)) },
   {
     'challenge with cluster time': [
       { type: 'challenge', node: 'h2', incarnation: 300, nonce, wallMs, time: { rank: 2, timeMs: 300 } },
@@ -108,13 +109,13 @@ function encodePacket(value: packet.Packet): Buffer {
       return bytes
     }
     case 'hello':
-      return packet.encodeHello(value)
+      return packetCodec.encodeHello(value)
     case 'challenge':
-      return packet.encodeChallenge(value)
+      return packetCodec.encodeChallenge(value)
     case 'refusal':
-      return packet.encodeRefusal(value.reason as packet.RefusalReason)
+      return packetCodec.encodeRefusal(value.reason as packet.RefusalReason)
     default:
-      return packet.encodeSealed(value.type, value.terms, value.proof)
+      return packetCodec.encodeSealed(value.type, value.terms, value.proof)
   }
 }
 

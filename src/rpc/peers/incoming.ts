@@ -1,6 +1,7 @@
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { type AcceptedSession, Acceptor, type AcceptorInput } from '../link/core/index.ts'
+import { packetCodec } from '../link/packet-codec.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
 import type { PeersContext } from './context.ts'
 import { FrameSender } from './frame-sender.ts'
@@ -31,7 +32,7 @@ export class IncomingLinks {
 
   constructor(context: PeersContext) {
     this.#context = context
-    this.#machine = new Acceptor(context)
+    this.#machine = new Acceptor({ ...context, codec: packetCodec })
     this.#wake = new DeadlineTimer(context.clock, () => this.#step({ type: 'tick' }))
   }
 

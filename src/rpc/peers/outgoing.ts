@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
 import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } from '../link/core/index.ts'
+import { packetCodec } from '../link/packet-codec.ts'
 import type { DialledWire } from '../link/transport.ts'
 import { ClientCalls } from './client-calls.ts'
 import type { PeersContext } from './context.ts'
@@ -37,7 +38,17 @@ export class OutgoingLink {
     const options = context.links[kind]
     const meters = context.meters[kind]
     const shared = { ...options, meters }
-    this.#machine = new Initiator({ ...shared, cluster, node, incarnation, peer, kind, random, authenticator })
+    this.#machine = new Initiator({
+      ...shared,
+      cluster,
+      node,
+      incarnation,
+      peer,
+      kind,
+      random,
+      authenticator,
+      codec: packetCodec,
+    })
     this.#assembler = new Assembler(options.messageBytesMax)
     this.#sender = new FrameSender({
       ...shared,

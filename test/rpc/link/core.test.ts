@@ -6,19 +6,11 @@ import { Flow } from '../../../src/rpc/link/core/flow.ts'
 import { FrameWriter } from '../../../src/rpc/link/core/frame-writer.ts'
 import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
 import { backoffMs } from '../../../src/rpc/link/core/options.ts'
-import {
-  decodePacket,
-  decodeTerms,
-  encodeChallenge,
-  encodeHello,
-  encodeSealed,
-  encodeTerms,
-  FRAME_HEADER_BYTES,
-  type FramePacket,
-  stampFrame,
-} from '../../../src/rpc/link/core/packet.ts'
+import { FRAME_HEADER_BYTES, type FramePacket, stampFrame } from '../../../src/rpc/link/core/packet.ts'
+import { packetCodec } from '../../../src/rpc/link/packet-codec.ts'
 import { SMALL } from './sim-links.ts'
 
+const { decodePacket, decodeTerms, encodeChallenge, encodeHello, encodeSealed, encodeTerms } = packetCodec
 const frameOf = (packet: Buffer) => decodePacket(packet) as FramePacket
 
 describe('packets', () => {
@@ -58,6 +50,37 @@ describe('packets', () => {
     expect(decodeTerms(encodeTerms(terms))).toEqual(terms)
     const sealed = { terms: encodeTerms(terms), proof: nonce }
     expect(decodePacket(encodeSealed('proof', sealed.terms, nonce))).toEqual({ type: 'proof', ...sealed })
+  })
+
+  const nonceField = `3a10${'00'.repeat(16)}`
+  const helloWith = (fields: string) => `32${(20 + fields.length / 2).toString(16)}3001${nonceField}${fields}`
+  const decodeHex = (hex: string) => decodePacket(Buffer.from(hex, 'hex'))
+
+  test.each([
+    ['field number 0', helloWith('0001')],
+    ['a group', helloWith('7b7c')],
+    ['a truncated varint', helloWith('2080808080')],
+    ['a truncated string', helloWith('120561')],
+    ['a string sent as a varint', helloWith('1000')],
+    ['an incarnation of 2^53', helloWith('208080808080808010')],
+    ['a version that would wrap to 1', helloWith('088180808010')],
+    ['an unknown link kind', helloWith('3004')],
+    ['a short nonce', helloWith('3a0100')],
+    ['two handshake messages', `${helloWith('')}5200`],
+    ['a frame number of 2^53', `09000000000000200011${'00'.repeat(8)}19${'00'.repeat(8)}20002a80808000`],
+    ['a truncated body', `09010000000000000011${'00'.repeat(8)}19${'00'.repeat(8)}20002a8280800007`],
+  ])('with %s are rejected', (_name, hex) => {
+    expect(decodeHex(hex)).toBeNull()
+  })
+
+  test('may have unknown fields, and a frame may have any valid protobuf layout', () => {
+    expect(decodeHex(helloWith('7801'))).toMatchObject({ type: 'hello', kind: 'raft' })
+    expect(decodeHex('2a01070902000000000000002001')).toMatchObject({ number: 2, ping: true, body: Buffer.of(7) })
+  })
+
+  test('have their names truncated to 255 bytes', () => {
+    const challenge = { node: 'n'.repeat(300), incarnation: 1, nonce: Buffer.alloc(16), wallMs: 0 }
+    expect(decodePacket(encodeChallenge(challenge))).toMatchObject({ node: 'n'.repeat(255) })
   })
 
   test('no bytes make the decoder throw', () => {

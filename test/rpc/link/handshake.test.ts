@@ -6,7 +6,8 @@ import type { Authenticator } from '../../../src/rpc/link/core/handshake.ts'
 import { transcript } from '../../../src/rpc/link/core/handshake.ts'
 import { Initiator } from '../../../src/rpc/link/core/initiator.ts'
 import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
-import { decodePacket, FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
+import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
+import { packetCodec } from '../../../src/rpc/link/packet-codec.ts'
 import { World } from '../../sim/world.ts'
 import { SMALL, secretOf } from './sim-links.ts'
 
@@ -15,6 +16,7 @@ const honest = secretOf(world, 'secret')
 
 function initiator(authenticator: Authenticator = honest, incarnation = 1): Initiator {
   return new Initiator({
+    codec: packetCodec,
     ...SMALL,
     cluster: 'c',
     node: 'a' as NodeId,
@@ -30,6 +32,7 @@ function initiator(authenticator: Authenticator = honest, incarnation = 1): Init
 function acceptor(authenticator: Authenticator = honest, incarnation = 1): Acceptor {
   const meters = new LinkMetrics()
   return new Acceptor({
+    codec: packetCodec,
     links: { raft: SMALL, deliveries: SMALL, bulk: SMALL },
     meters: { raft: meters, deliveries: meters, bulk: meters },
     cluster: 'c',
@@ -93,7 +96,9 @@ describe('a handshake', () => {
     const a = initiator()
     runHandshake(a, acceptor())
     a.step({ type: 'hint' }, 0)
-    expect(a.ready().writes.map((bytes) => decodePacket(bytes))).toMatchObject([{ type: 'frame', ping: true }])
+    expect(a.ready().writes.map((bytes) => packetCodec.decodePacket(bytes))).toMatchObject([
+      { type: 'frame', ping: true },
+    ])
   })
 
   test('succeeds despite many silent connections, by evicting the oldest', () => {
@@ -131,7 +136,7 @@ describe('a handshake', () => {
       const ready = b.ready()
       expect(ready.bodies).toEqual([])
       for (const write of ready.writes) {
-        const packet = decodePacket(Buffer.from(write.bytes))
+        const packet = packetCodec.decodePacket(Buffer.from(write.bytes))
         answers.push(packet?.type === 'refusal' ? packet.reason : packet!.type)
       }
     }

@@ -8,6 +8,7 @@ import { Initiator } from '../../../src/rpc/link/core/initiator.ts'
 import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
 import type { LinkOptions } from '../../../src/rpc/link/core/options.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
+import { packetCodec } from '../../../src/rpc/link/packet-codec.ts'
 import type { WireEvents } from '../../../src/rpc/link/transport.ts'
 import { SimWire } from '../../sim/wires.ts'
 import type { World } from '../../sim/world.ts'
@@ -72,6 +73,7 @@ export class SimNode {
     this.#secret = secretOf(fabric.world, secret)
     const { meters } = this
     this.acceptor = new Acceptor({
+      codec: packetCodec,
       links: { raft: SMALL, deliveries: SMALL, bulk: SMALL },
       meters: { raft: meters, deliveries: meters, bulk: meters },
       cluster: 'sim',
@@ -88,6 +90,7 @@ export class SimNode {
     let initiator = this.initiators.get(peer)
     if (initiator === undefined) {
       initiator = new Initiator({
+        codec: packetCodec,
         ...SMALL,
         cluster: 'sim',
         node: this.name,

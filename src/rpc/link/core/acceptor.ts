@@ -9,16 +9,11 @@ import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMetrics } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import {
-  decodePacket,
-  decodeTerms,
-  encodeChallenge,
-  encodeRefusal,
-  encodeSealed,
-  encodeTerms,
   type FramePacket,
   type HelloPacket,
   LINK_VERSION,
   type Packet,
+  type PacketCodec,
   type RefusalReason,
   type SealedTerms,
   type Terms,
@@ -32,6 +27,7 @@ export interface AcceptorOptions {
   node: NodeId
   incarnation: number
   authenticator: Authenticator
+  codec: PacketCodec
   /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
   admits: (node: NodeId) => boolean
   /** Maximum number of connections that have not authenticated yet. Above it, the oldest of them is closed. */
@@ -212,7 +208,7 @@ export class Acceptor {
     const session = this.#connections.get(connection)
     const handshake = this.#handshakes.get(connection)
     if (session === undefined && handshake === undefined) return
-    const packet = decodePacket(bytes)
+    const packet = this.#options.codec.decodePacket(bytes)
     if (session !== undefined) this.#frame(session, packet, nowMs)
     else if (packet?.type === 'hello' && handshake!.phase === 'silent') {
       this.#challenge(connection, handshake!, packet, bytes)
@@ -245,7 +241,13 @@ export class Acceptor {
       handshake.packet = hello
       handshake.hello = Buffer.from(bytes)
       const nonce = authenticator.nonce()
-      handshake.challenge = encodeChallenge({ node, incarnation, nonce, wallMs: this.#wallMs, time: this.#time })
+      handshake.challenge = this.#options.codec.encodeChallenge({
+        node,
+        incarnation,
+        nonce,
+        wallMs: this.#wallMs,
+        time: this.#time,
+      })
       this.#ready.writes.push({ connection, bytes: handshake.challenge })
     }
   }
@@ -258,7 +260,7 @@ export class Acceptor {
       this.#refuse(connection, 'not-authenticated')
       return
     }
-    const offer = decodeTerms(proof.terms)
+    const offer = this.#options.codec.decodeTerms(proof.terms)
     if (offer === null) {
       this.#violation(connection, hello.kind)
       return
@@ -278,9 +280,9 @@ export class Acceptor {
       return
     }
     const { seen, credit } = established ? session.flow : { seen: 0, credit: 0 }
-    const terms = encodeTerms({ session: offer.session, seen, credit, established, wallMs: 0 })
+    const terms = this.#options.codec.encodeTerms({ session: offer.session, seen, credit, established, wallMs: 0 })
     const answer = authenticator.prove(transcript('acceptor', handshake.hello, handshake.challenge, terms))
-    this.#ready.writes.push({ connection, bytes: encodeSealed('welcome', terms, answer) })
+    this.#ready.writes.push({ connection, bytes: this.#options.codec.encodeSealed('welcome', terms, answer) })
     if (established) this.#flush(session, nowMs)
     else this.#ready.hangUps.push(connection)
   }
@@ -369,7 +371,7 @@ export class Acceptor {
 
   #refuse(connection: number, reason: RefusalReason): null {
     this.#options.meters.bulk.refusals++
-    this.#ready.writes.push({ connection, bytes: encodeRefusal(reason) })
+    this.#ready.writes.push({ connection, bytes: this.#options.codec.encodeRefusal(reason) })
     this.#hangUp(connection)
     return null
   }

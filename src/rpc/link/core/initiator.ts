@@ -9,17 +9,7 @@ import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMetrics } from './metrics.ts'
 import { backoffMs, type LinkOptions } from './options.ts'
-import {
-  type ChallengePacket,
-  decodePacket,
-  decodeTerms,
-  encodeHello,
-  encodeSealed,
-  encodeTerms,
-  LINK_VERSION,
-  type Packet,
-  type SealedTerms,
-} from './packet.ts'
+import { type ChallengePacket, LINK_VERSION, type Packet, type PacketCodec, type SealedTerms } from './packet.ts'
 
 export interface InitiatorOptions extends LinkOptions {
   cluster: string
@@ -31,6 +21,7 @@ export interface InitiatorOptions extends LinkOptions {
   kind: LinkKind
   random: Random
   authenticator: Authenticator
+  codec: PacketCodec
   meters: LinkMetrics
 }
 
@@ -177,7 +168,8 @@ export class Initiator {
         if (input.connection === this.#connection && this.#phase === 'dialling') this.#sendHello(nowMs)
         break
       case 'packet':
-        if (input.connection === this.#connection) this.#packet(decodePacket(input.bytes), input.bytes, nowMs)
+        if (input.connection === this.#connection)
+          this.#packet(this.#options.codec.decodePacket(input.bytes), input.bytes, nowMs)
         break
       case 'closed':
         if (input.connection === this.#connection) this.#broken(nowMs, 'waiting')
@@ -243,7 +235,7 @@ export class Initiator {
     const { cluster, node, incarnation, peer, kind, authenticator } = this.#options
     this.#phase = 'hello'
     this.#helloSentMs = nowMs
-    this.#hello = encodeHello({
+    this.#hello = this.#options.codec.encodeHello({
       version: LINK_VERSION,
       cluster,
       node,
@@ -284,10 +276,16 @@ export class Initiator {
     this.#offeredIncarnation = challenge.incarnation
     this.#offer = known === null || challenge.incarnation === known ? this.#session : this.#newSession()
     const { id, flow, established } = this.#offer
-    const terms = encodeTerms({ session: id, seen: flow.seen, credit: flow.credit, established, ...own })
+    const terms = this.#options.codec.encodeTerms({
+      session: id,
+      seen: flow.seen,
+      credit: flow.credit,
+      established,
+      ...own,
+    })
     const proof = this.#options.authenticator.prove(transcript('initiator', this.#hello, this.#challenge, terms))
     this.#phase = 'proof'
-    this.#ready.writes.push(encodeSealed('proof', terms, proof))
+    this.#ready.writes.push(this.#options.codec.encodeSealed('proof', terms, proof))
   }
 
   #onWelcome(welcome: SealedTerms, nowMs: number): void {
@@ -301,7 +299,7 @@ export class Initiator {
       return
     }
     this.#ready.clock = this.#clock
-    const terms = decodeTerms(welcome.terms)
+    const terms = this.#options.codec.decodeTerms(welcome.terms)
     if (terms === null || terms.session !== this.#offer.id) {
       this.#violation(nowMs)
       return

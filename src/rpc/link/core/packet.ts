@@ -1,7 +1,6 @@
 import { Buffer } from 'node:buffer'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { LinkKind } from '../../contract.ts'
-import { FIXED64, FieldReader, FieldWriter, LENGTH, VARINT } from './protobuf.ts'
 
 /** One message of the gRPC stream: `flockmq.link.v1.Packet` in proto/flockmq/link.proto. */
 export type Packet = FramePacket | HelloPacket | ChallengePacket | SealedTerms | RefusalPacket
@@ -113,16 +112,28 @@ export interface RefusalPacket {
   reason: string
 }
 
+/** Converts the packets of a link to and from protobuf. The driver supplies it. */
+export interface PacketCodec {
+  encodeHello(hello: Omit<HelloPacket, 'type'>): Buffer
+  encodeChallenge(challenge: Omit<ChallengePacket, 'type'>): Buffer
+  encodeTerms(terms: Terms): Buffer
+  encodeSealed(type: SealedTerms['type'], terms: Uint8Array, proof: Uint8Array): Buffer
+  encodeRefusal(reason: RefusalReason): Buffer
+  /** Decodes a packet, or returns null if it is malformed. The body of a frame is a view into `bytes`. */
+  decodePacket(bytes: Buffer): Packet | null
+  /** Decodes the session parameters of a proof or welcome, or returns null if they are malformed. */
+  decodeTerms(bytes: Buffer): Terms | null
+}
+
 export const LINK_VERSION = 1
 /** Size in bytes of the header of an RPC link frame. */
 export const FRAME_HEADER_BYTES = 34
 export const NONCE_BYTES = 16
-const BODY_FIELD = 5
-const WALL_FIELD = 11
+/** The protobuf tags (field number and wire type) of a frame's fields. */
+const TAG = { number: 0x09, ack: 0x11, credit: 0x19, flags: 0x20, body: 0x2a, wallMs: 0x59 } as const
+const WALL_BYTES = 9
 const PING_BIT = 1
 const LATE_BIT = 2
-const NAME_BYTES_MAX = 255
-const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 
 /**
  * Writes the header in front of a frame's body. Every field has a fixed width, so that a resent frame can be given a
@@ -134,15 +145,15 @@ export function stampFrame(
   at: number,
   frame: Omit<FramePacket, 'type' | 'body' | 'wallMs'> & { bodyBytes: number },
 ): void {
-  target[at] = 0x09
+  target[at] = TAG.number
   writeFixed64(target, at + 1, frame.number)
-  target[at + 9] = 0x11
+  target[at + 9] = TAG.ack
   writeFixed64(target, at + 10, frame.ack)
-  target[at + 18] = 0x19
+  target[at + 18] = TAG.credit
   writeFixed64(target, at + 19, frame.credit)
-  target[at + 27] = 0x20
+  target[at + 27] = TAG.flags
   target[at + 28] = (frame.ping ? PING_BIT : 0) | (frame.late ? LATE_BIT : 0)
-  target[at + 29] = BODY_FIELD * 8 + LENGTH
+  target[at + 29] = TAG.body
   const length = frame.bodyBytes
   target[at + 30] = (length & 0x7f) | 0x80
   target[at + 31] = ((length >>> 7) & 0x7f) | 0x80
@@ -155,8 +166,8 @@ export function stampFrame(
  * acknowledgement.
  */
 export function encodeWall(wallMs: number): Buffer {
-  const field = Buffer.alloc(9)
-  field[0] = WALL_FIELD * 8 + FIXED64
+  const field = Buffer.alloc(WALL_BYTES)
+  field[0] = TAG.wallMs
   writeFixed64(field, 1, wallMs)
   return field
 }
@@ -166,160 +177,50 @@ function writeFixed64(target: Buffer, at: number, value: number): void {
   target.writeUInt32LE(Math.floor(value / 0x1_0000_0000), at + 4)
 }
 
-export function encodeHello(hello: Omit<HelloPacket, 'type'>): Buffer {
-  const message = new FieldWriter()
-    .varint(1, hello.version)
-    .text(2, hello.cluster)
-    .text(3, hello.node)
-    .varint(4, hello.incarnation)
-    .text(5, hello.target)
-    .varint(6, KINDS.indexOf(hello.kind) + 1)
-    .bytes(7, hello.nonce)
-  return new FieldWriter().message(6, message.finish()).finish()
-}
-
-export function encodeChallenge(challenge: Omit<ChallengePacket, 'type'>): Buffer {
-  const message = new FieldWriter()
-    .text(1, challenge.node)
-    .varint(2, challenge.incarnation)
-    .bytes(3, challenge.nonce)
-    .varint(4, challenge.wallMs)
-    .varint(5, challenge.time?.timeMs ?? 0)
-    .varint(6, challenge.time?.rank ?? 0)
-  return new FieldWriter().message(7, message.finish()).finish()
-}
-
-export function encodeTerms(terms: Terms): Buffer {
-  return new FieldWriter()
-    .varint(1, terms.session)
-    .varint(2, terms.seen)
-    .varint(3, terms.credit)
-    .varint(4, terms.established ? 1 : 0)
-    .varint(5, terms.wallMs)
-    .varint(6, terms.time?.timeMs ?? 0)
-    .varint(7, terms.time?.rank ?? 0)
-    .finish()
-}
-
-export function encodeSealed(type: SealedTerms['type'], terms: Uint8Array, proof: Uint8Array): Buffer {
-  const message = new FieldWriter().message(1, terms).bytes(2, proof)
-  return new FieldWriter().message(type === 'proof' ? 8 : 9, message.finish()).finish()
-}
-
-export function encodeRefusal(reason: RefusalReason): Buffer {
-  return new FieldWriter().message(10, new FieldWriter().text(1, reason).finish()).finish()
-}
-
-/** Decodes an RPC link packet, or returns null if it is malformed. Byte fields are views into `bytes`. */
-export function decodePacket(bytes: Buffer): Packet | null {
-  const reader = new FieldReader(bytes)
-  const frame: FramePacket = {
-    type: 'frame',
-    number: 0,
-    ack: 0,
-    credit: 0,
-    ping: false,
-    late: false,
-    wallMs: 0,
-    body: bytes.subarray(0, 0),
-  }
-  let other: Packet | null = null
-  while (reader.next()) {
-    const { field, wireType } = reader
-    if (wireType === FIXED64 && field === 1) frame.number = reader.number
-    else if (wireType === FIXED64 && field === 2) frame.ack = reader.number
-    else if (wireType === FIXED64 && field === 3) frame.credit = reader.number
-    else if (wireType === FIXED64 && field === WALL_FIELD) frame.wallMs = reader.number
-    else if (wireType === VARINT && field === 4) {
-      frame.ping = (reader.number & PING_BIT) !== 0
-      frame.late = (reader.number & LATE_BIT) !== 0
-    } else if (wireType === LENGTH && field === BODY_FIELD) frame.body = reader.bytes
-    else if (wireType === LENGTH && field >= 6 && field <= 10) {
-      other = decodeHandshake(field, reader.bytes)
-      if (other === null) return null
-    }
-  }
-  return reader.ok ? (other ?? frame) : null
-}
-
-export function decodeTerms(bytes: Buffer): Terms | null {
-  const fields = collect(bytes)
-  if (fields === null) return null
-  return {
-    session: fields.number(1),
-    seen: fields.number(2),
-    credit: fields.number(3),
-    established: fields.number(4) !== 0,
-    wallMs: fields.number(5),
-    time: sampleOf(fields.number(6), fields.number(7)),
-  }
-}
-
-function sampleOf(timeMs: number, rank: number): ClockSample | undefined {
-  return timeMs === 0 ? undefined : { rank, timeMs }
-}
-
-function decodeHandshake(field: number, bytes: Buffer): Packet | null {
-  const fields = collect(bytes)
-  if (fields === null) return null
-  switch (field) {
-    case 6:
-      return decodeHello(fields)
-    case 7: {
-      const [node, incarnation, wallMs] = [fields.text(1), fields.number(2), fields.number(4)]
-      const time = sampleOf(fields.number(5), fields.number(6))
-      const challenge = { node, incarnation, nonce: fields.bytes(3), wallMs, time }
-      return challenge.nonce.length === NONCE_BYTES ? { type: 'challenge', ...challenge } : null
-    }
-    case 8:
-      return { type: 'proof', terms: fields.bytes(1), proof: fields.bytes(2) }
-    case 9:
-      return { type: 'welcome', terms: fields.bytes(1), proof: fields.bytes(2) }
-    default:
-      return { type: 'refusal', reason: fields.text(1) }
-  }
-}
-
-function decodeHello(fields: Fields): HelloPacket | null {
-  const kind = KINDS[fields.number(6) - 1]
-  const nonce = fields.bytes(7)
-  if (kind === undefined || nonce.length !== NONCE_BYTES) return null
-  return {
-    type: 'hello',
-    version: fields.number(1),
-    cluster: fields.text(2),
-    node: fields.text(3),
-    incarnation: fields.number(4),
-    target: fields.text(5),
-    kind,
-    nonce,
-  }
-}
-
-interface Fields {
-  number(field: number): number
-  bytes(field: number): Buffer
-  /** Returns a string field of a decoded RPC link packet, truncated to the maximum length allowed for names. */
-  text(field: number): string
-}
-
 /**
- * Indexes the fields of a small protobuf message by field number. If a field is repeated, the last value wins, as in
- * proto3.
+ * Reads a frame with the layout that {@link stampFrame} and {@link encodeWall} write. Returns null for any other bytes,
+ * which may still be a valid packet. Hot path: see bench/micro/rpc.ts.
  */
-function collect(source: Buffer): Fields | null {
-  const numbers = new Map<number, number>()
-  const views = new Map<number, Buffer>()
-  const reader = new FieldReader(source)
-  while (reader.next()) {
-    if (reader.wireType === VARINT) numbers.set(reader.field, reader.number)
-    else if (reader.wireType === LENGTH) views.set(reader.field, reader.bytes)
-  }
-  if (!reader.ok) return null
-  const bytes = (field: number) => views.get(field) ?? source.subarray(0, 0)
+export function readFrame(bytes: Buffer): FramePacket | null {
+  if (bytes.length < FRAME_HEADER_BYTES) return null
+  if (bytes[0] !== TAG.number || bytes[9] !== TAG.ack || bytes[18] !== TAG.credit) return null
+  if (bytes[27] !== TAG.flags || bytes[28]! >= 0x80 || bytes[29] !== TAG.body) return null
+  // The body's length is a varint padded to four bytes, so exactly the first three have the continuation bit.
+  const padded = bytes.readUInt32LE(30)
+  if ((padded & 0x8080_8080) !== 0x0080_8080) return null
+  const length =
+    (padded & 0x7f) | ((padded >>> 1) & 0x3f80) | ((padded >>> 2) & 0x1f_c000) | ((padded >>> 3) & 0xfe0_0000)
+  const end = FRAME_HEADER_BYTES + length
+  const hasWall = bytes.length === end + WALL_BYTES && bytes[end] === TAG.wallMs
+  if (!hasWall && bytes.length !== end) return null
+  const number = readFixed64(bytes, 1)
+  const ack = readFixed64(bytes, 10)
+  const credit = readFixed64(bytes, 19)
+  const wallMs = hasWall ? readFixed64(bytes, end + 1) : 0
+  if (Math.max(number, ack, credit, wallMs) > Number.MAX_SAFE_INTEGER) return null
+  return frameOf(number, ack, credit, bytes[28]!, wallMs, bytes.subarray(FRAME_HEADER_BYTES, end))
+}
+
+export function frameOf(
+  number: number,
+  ack: number,
+  credit: number,
+  flags: number,
+  wallMs: number,
+  body: Buffer,
+): FramePacket {
   return {
-    number: (field) => numbers.get(field) ?? 0,
-    bytes,
-    text: (field) => bytes(field).subarray(0, NAME_BYTES_MAX).toString(),
+    type: 'frame',
+    number,
+    ack,
+    credit,
+    ping: (flags & PING_BIT) !== 0,
+    late: (flags & LATE_BIT) !== 0,
+    wallMs,
+    body,
   }
+}
+
+function readFixed64(source: Buffer, at: number): number {
+  return source.readUInt32LE(at + 4) * 0x1_0000_0000 + source.readUInt32LE(at)
 }

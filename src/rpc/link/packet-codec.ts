@@ -1,0 +1,172 @@
+/**
+ * Encodes and decodes the packets of a link with protobufjs, from proto/flockmq/link.proto. Frames with the fixed
+ * header, which carry all per-message traffic, bypass it: see `readFrame`.
+ */
+import { Buffer } from 'node:buffer'
+import { join } from 'node:path'
+import protobuf from 'protobufjs'
+import type { ClockSample } from '../../base/cluster-clock.ts'
+import type { LinkKind } from '../contract.ts'
+import { protoDirectory } from '../proto-directory.ts'
+import { frameOf, NONCE_BYTES, type Packet, type PacketCodec, readFrame } from './core/packet.ts'
+
+interface ClusterTimeFields {
+  clusterTimeMs: number
+  clusterTimeRank: number
+}
+
+interface SealedMessage {
+  terms: Buffer
+  proof: Buffer
+}
+
+/** The messages of link.proto, as protobufjs decodes them. */
+interface Messages {
+  Packet: {
+    number: number
+    ack: number
+    credit: number
+    flags: number
+    body: Buffer
+    wallMs: number
+    hello: {
+      version: number
+      cluster: string
+      node: string
+      incarnation: number
+      target: string
+      kind: number
+      nonce: Buffer
+    } | null
+    challenge: ({ node: string; incarnation: number; nonce: Buffer; wallMs: number } & ClusterTimeFields) | null
+    proof: SealedMessage | null
+    welcome: SealedMessage | null
+    refusal: { reason: string } | null
+  }
+  Terms: { session: number; seen: number; credit: number; established: boolean; wallMs: number } & ClusterTimeFields
+}
+
+/** The link kinds in the order of the enum `Kind`, whose values start at 1. */
+const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
+/** Names from a peer are truncated to this length, because they are logged before the peer is authenticated. */
+const NAME_BYTES_MAX = 255
+const WIRE_TYPE = { varint: 0, fixed64: 1, length: 2, fixed32: 5 }
+
+export const packetCodec: PacketCodec = {
+  encodeHello: (hello) => encode('Packet', { hello: { ...hello, kind: KINDS.indexOf(hello.kind) + 1 } }),
+  encodeChallenge: ({ time, ...challenge }) => encode('Packet', { challenge: { ...challenge, ...timeFields(time) } }),
+  encodeTerms: ({ time, ...terms }) => encode('Terms', { ...terms, ...timeFields(time) }),
+  encodeSealed: (type, terms, proof) => encode('Packet', { [type]: { terms, proof } }),
+  encodeRefusal: (reason) => encode('Packet', { refusal: { reason } }),
+  decodePacket: (bytes) => readFrame(bytes) ?? decodeAnyPacket(bytes),
+  decodeTerms(bytes) {
+    const terms = decode('Terms', bytes)
+    if (terms === null) return null
+    const { session, seen, credit, established, wallMs } = terms
+    return { session, seen, credit, established, wallMs, time: sampleOf(terms) }
+  },
+}
+
+function decodeAnyPacket(bytes: Buffer): Packet | null {
+  const packet = decode('Packet', bytes)
+  if (packet === null) return null
+  const { hello, challenge, proof, welcome, refusal } = packet
+  if ([hello, challenge, proof, welcome, refusal].filter((message) => message !== null).length > 1) return null
+  if (hello !== null) {
+    const kind = KINDS[hello.kind - 1]
+    if (kind === undefined || hello.nonce.length !== NONCE_BYTES) return null
+    const names = { cluster: truncate(hello.cluster), node: truncate(hello.node), target: truncate(hello.target) }
+    return { type: 'hello', ...hello, ...names, kind }
+  }
+  if (challenge !== null) {
+    const { node, incarnation, nonce, wallMs } = challenge
+    if (nonce.length !== NONCE_BYTES) return null
+    return { type: 'challenge', node: truncate(node), incarnation, nonce, wallMs, time: sampleOf(challenge) }
+  }
+  if (proof !== null) return { type: 'proof', ...proof }
+  if (welcome !== null) return { type: 'welcome', ...welcome }
+  if (refusal !== null) return { type: 'refusal', reason: truncate(refusal.reason) }
+  return frameOf(packet.number, packet.ack, packet.credit, packet.flags, packet.wallMs, packet.body)
+}
+
+function timeFields(time: ClockSample | undefined): ClusterTimeFields {
+  return { clusterTimeMs: time?.timeMs ?? 0, clusterTimeRank: time?.rank ?? 0 }
+}
+
+function sampleOf({ clusterTimeMs, clusterTimeRank }: ClusterTimeFields): ClockSample | undefined {
+  return clusterTimeMs === 0 ? undefined : { rank: clusterTimeRank, timeMs: clusterTimeMs }
+}
+
+function truncate(name: string): string {
+  return Buffer.from(name).subarray(0, NAME_BYTES_MAX).toString()
+}
+
+let schema: protobuf.Root | null = null
+
+/** Looks up a message of link.proto. The file is parsed on first use, so a node without peers never parses it. */
+function typeOf(name: keyof Messages): protobuf.Type {
+  if (schema === null) {
+    schema = protobuf.loadSync(join(protoDirectory(), 'flockmq', 'link.proto'))
+    schema.resolveAll()
+  }
+  return schema.lookupType(`flockmq.link.v1.${name}`)
+}
+
+function encode(name: keyof Messages, message: object): Buffer {
+  return Buffer.from(typeOf(name).encode(withoutDefaults(message)).finish())
+}
+
+/** Removes the fields with a default value, which proto3 omits but protobufjs would write. */
+function withoutDefaults(message: object): object {
+  const fields = Object.entries(message).flatMap(([name, value]: [string, unknown]) => {
+    if (value instanceof Uint8Array) return value.length === 0 ? [] : [[name, value]]
+    if (!value) return []
+    return [[name, typeof value === 'object' ? withoutDefaults(value) : value]]
+  })
+  return Object.fromEntries(fields)
+}
+
+/** Decodes a message, or returns null if it is malformed. */
+function decode<Name extends keyof Messages>(name: Name, bytes: Buffer): Messages[Name] | null {
+  const type = typeOf(name)
+  try {
+    if (!isWellFormed(type, bytes)) return null
+    return type.toObject(type.decode(bytes), { longs: Number, defaults: true }) as Messages[Name]
+  } catch {
+    // protobufjs throws on truncated input.
+    return null
+  }
+}
+
+/**
+ * Makes the checks that the decoder of protobufjs leaves out. It would read a field as its declared type whatever its
+ * wire type, round or wrap a number that is too large, cut a string short at the end of the input, and accept groups
+ * and the field number 0.
+ */
+function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
+  const reader = protobuf.Reader.create(bytes)
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32()
+    const wireType = tag & 7
+    const field = type.fieldsById[tag >>> 3]
+    if (tag >>> 3 === 0 || !Object.values(WIRE_TYPE).includes(wireType)) return false
+    if (field !== undefined && wireType !== wireTypeOf(field)) return false
+    if (field?.resolvedType instanceof protobuf.Type) {
+      if (!isWellFormed(field.resolvedType, reader.bytes())) return false
+      continue
+    }
+    const start = reader.pos
+    reader.skipType(wireType)
+    if (wireType !== WIRE_TYPE.varint && wireType !== WIRE_TYPE.fixed64) continue
+    const number = protobuf.Reader.create(bytes.subarray(start, reader.pos))
+    const value = wireType === WIRE_TYPE.varint ? number.uint64() : number.fixed64()
+    const max = field === undefined || field.long ? Number.MAX_SAFE_INTEGER : 0xffff_ffff
+    if (protobuf.util.LongBits.from(value).toNumber(true) > max) return false
+  }
+  return true
+}
+
+function wireTypeOf({ type, resolvedType }: protobuf.Field): number {
+  if (resolvedType instanceof protobuf.Enum) return WIRE_TYPE.varint
+  return (protobuf.types.basic as Record<string, number>)[type] ?? WIRE_TYPE.length
+}
