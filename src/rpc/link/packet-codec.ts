@@ -50,6 +50,7 @@ interface Messages {
 const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 /** Names from a peer are truncated to this length, because they are logged before the peer is authenticated. */
 const NAME_BYTES_MAX = 255
+const UINT32_MAX = 0xffff_ffff
 const WIRE_TYPE = { varint: 0, fixed64: 1, length: 2, fixed32: 5 }
 
 export const packetCodec: PacketCodec = {
@@ -146,24 +147,33 @@ function decode<Name extends keyof Messages>(name: Name, bytes: Buffer): Message
 function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
   const reader = protobuf.Reader.create(bytes)
   while (reader.pos < reader.len) {
-    const tag = reader.uint32()
+    const tag = readVarint(reader)
     const wireType = tag & 7
     const field = type.fieldsById[tag >>> 3]
-    if (tag >>> 3 === 0 || !Object.values(WIRE_TYPE).includes(wireType)) return false
-    if (field !== undefined && wireType !== wireTypeOf(field)) return false
-    if (field?.resolvedType instanceof protobuf.Type) {
-      if (!isWellFormed(field.resolvedType, reader.bytes())) return false
-      continue
-    }
-    const start = reader.pos
-    reader.skipType(wireType)
-    if (wireType !== WIRE_TYPE.varint && wireType !== WIRE_TYPE.fixed64) continue
-    const number = protobuf.Reader.create(bytes.subarray(start, reader.pos))
-    const value = wireType === WIRE_TYPE.varint ? number.uint64() : number.fixed64()
-    const max = field === undefined || field.long ? Number.MAX_SAFE_INTEGER : 0xffff_ffff
-    if (protobuf.util.LongBits.from(value).toNumber(true) > max) return false
+    if (tag < 8 || tag > UINT32_MAX || (field !== undefined && wireType !== wireTypeOf(field))) return false
+    const max = field === undefined || field.long ? Number.MAX_SAFE_INTEGER : UINT32_MAX
+    if (wireType === WIRE_TYPE.varint) {
+      if (readVarint(reader) > max) return false
+    } else if (wireType === WIRE_TYPE.fixed64) {
+      if (toNumber(reader.fixed64()) > max) return false
+    } else if (wireType === WIRE_TYPE.length) {
+      const length = readVarint(reader)
+      const value = bytes.subarray(reader.pos, reader.skip(length).pos)
+      if (field?.resolvedType instanceof protobuf.Type && !isWellFormed(field.resolvedType, value)) return false
+    } else if (wireType === WIRE_TYPE.fixed32) reader.skip(4)
+    else return false
   }
   return true
+}
+
+/** Reads a varint. It is skipped first, because `uint64()` does not always notice a truncated one. */
+function readVarint(reader: protobuf.Reader): number {
+  const bytes = reader.buf.subarray(reader.pos, reader.skip().pos)
+  return toNumber(protobuf.Reader.create(bytes).uint64())
+}
+
+function toNumber(value: protobuf.Long): number {
+  return protobuf.util.LongBits.from(value).toNumber(true)
 }
 
 function wireTypeOf({ type, resolvedType }: protobuf.Field): number {

@@ -58,6 +58,8 @@ describe('packets', () => {
 
   test.each([
     ['field number 0', helloWith('0001')],
+    ['a tag of more than 32 bits', helloWith('888080801001')],
+    ['a length of more than 32 bits', helloWith('12818080801061')],
     ['a group', helloWith('7b7c')],
     ['a truncated varint', helloWith('2080808080')],
     ['a truncated string', helloWith('120561')],
