@@ -1,6 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { completeSpec, type Qos, type ScenarioName, type Spec } from '../../src/loadgen/spec.ts'
 import { describeSpec, formatNumber, progressLine, resultText } from '../report.ts'
+import { type ScaleOptions, scale, scaleText } from './scale.ts'
 import { load, start, subscriptions } from './workloads.ts'
 
 interface Given {
@@ -98,6 +99,26 @@ export function clusterCommands(parent: Command): void {
   common(cluster.command('subscriptions').description('measure many subscribers of one filter across all nodes'))
     .option('--count <n>', 'subscribers', number, 100_000)
     .action(async (given: Given) => show(await subscriptions({ ...flockOf(given), count: given.count }, log)))
+  scaleCommand(cluster)
+}
+
+function scaleCommand(cluster: Command): void {
+  const about = 'grow a cluster under persistent QoS 1 pairs, and report the work per node at each size'
+  nodeOptions(cluster.command('scale').description(about))
+    .option('--sizes <list>', 'cluster sizes in increasing order, separated by commas', sizes, [3, 6, 9])
+    .option('--pairs <n>', 'publishers, each with its own persistent subscriber', integer(1, 10_000), 600)
+    .option('--rate <n>', 'total messages per second', integer(1, 1_000_000), 2_000)
+    .option('--tenants <n>', 'tenants that the pairs are spread over', integer(1, 10_000), 1)
+    .option('--prefix-bytes <n>', 'length of a prefix that all client ids share', integer(0, 1_000), 0)
+    .option('--settle-seconds <n>', 'time from adding nodes to the measurement', integer(0, 3_600), 90)
+    .option('--seconds <n>', 'duration of the measurement at each size', integer(1, 3_600), 20)
+    .option('--json', 'print the result as JSON')
+    .action(async (given: Given & ScaleOptions & { json?: boolean }) => {
+      const result = await scale({ ...given, ...flockOf(given) }, given.quiet ? () => {} : log)
+      process.stdout.write(`${given.json ? JSON.stringify(result, null, 2) : scaleText(result)}\n`)
+      const { lost, reordered, disconnects } = result.accounting
+      if (lost + reordered + disconnects > 0) process.exitCode = 1
+    })
 }
 
 async function run({ name, scenario, defaults, kill = false }: Scenario, given: Given): Promise<void> {
@@ -119,8 +140,11 @@ async function run({ name, scenario, defaults, kill = false }: Scenario, given: 
 }
 
 function common(command: Command): Command {
+  return nodeOptions(command.option('--nodes <n>', 'number of nodes', number, 3))
+}
+
+function nodeOptions(command: Command): Command {
   return command
-    .option('--nodes <n>', 'number of nodes', number, 3)
     .option('--set <key=value>', 'setting for all nodes (repeatable)', (value, all: string[]) => [...all, value], [])
     .option('--cpu-prof <directory>', 'write a CPU profile of each process to this directory')
     .option('--quiet', 'do not print progress')
@@ -133,6 +157,19 @@ function flockOf({ nodes, set, cpuProf }: Given) {
 function show(metrics: Record<string, number>): void {
   for (const [name, value] of Object.entries(metrics))
     process.stdout.write(`${name.padEnd(20)} ${formatNumber(value)}\n`)
+}
+
+function integer(min: number, max: number): (text: string) => number {
+  return (text) => {
+    if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
+    throw new InvalidArgumentError(`Must be an integer from ${min} to ${max}.`)
+  }
+}
+
+function sizes(text: string): number[] {
+  const all = text.split(',').map(integer(1, 32))
+  if (all.some((size, i) => i > 0 && size <= all[i - 1]!)) throw new InvalidArgumentError('Sizes must increase.')
+  return all
 }
 
 function number(text: string): number {

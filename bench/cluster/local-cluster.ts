@@ -27,12 +27,19 @@ export class LocalCluster {
   readyMs = 0
   /** Time from starting the first process until every range had all its voters. */
   replicatedMs = 0
+  readonly #options: LocalClusterOptions
+  /** The gossip port of the first node. */
+  #seed = 0
+
+  private constructor(options: LocalClusterOptions) {
+    this.#options = options
+  }
 
   /** Starts all nodes concurrently, with the first as the seed. */
   static async start(options: LocalClusterOptions): Promise<LocalCluster> {
-    const flock = new LocalCluster()
+    const flock = new LocalCluster(options)
     try {
-      await flock.#start(options)
+      await flock.#start()
       return flock
     } catch (error) {
       const output = flock.nodes.map(({ name, child }) => `${name}: ${child.output()}`).join('\n')
@@ -78,7 +85,7 @@ export class LocalCluster {
 
   /** Returns a metric summed over the nodes, counting only the series whose labels contain `labels`. */
   async metric(name: string, labels = '', nodes = this.running): Promise<number> {
-    const pages = await Promise.all(nodes.map((node) => this.#text(node, '/metrics')))
+    const pages = await this.metricPages(nodes)
     let sum = 0
     for (const page of pages) {
       for (const line of page.split('\n')) {
@@ -89,10 +96,16 @@ export class LocalCluster {
     return sum
   }
 
-  async #start({ nodes, set, nodeOptions }: LocalClusterOptions): Promise<void> {
-    const began = performance.now()
-    const seed = await freePort()
-    for (let i = 0; i < nodes; i++)
+  /** Returns each node's Prometheus page. */
+  async metricPages(nodes = this.running): Promise<string[]> {
+    return await Promise.all(nodes.map((node) => this.#text(node, '/metrics')))
+  }
+
+  /** Starts nodes until the cluster has `nodes` of them, and waits until all are ready. */
+  async grow(nodes: number): Promise<void> {
+    const { set, nodeOptions } = this.#options
+    const seed = this.#seed
+    for (let i = this.nodes.length; i < nodes; i++)
       this.nodes.push(await launch(i, i === 0 ? null : seed, { port: seed, set, nodeOptions }))
     await until('all nodes are ready', async () => {
       const ready = await Promise.all(
@@ -100,6 +113,13 @@ export class LocalCluster {
       )
       return ready.every((answer) => answer?.ok === true)
     })
+  }
+
+  async #start(): Promise<void> {
+    const { nodes } = this.#options
+    const began = performance.now()
+    this.#seed = await freePort()
+    await this.grow(nodes)
     this.readyMs = performance.now() - began
     await until('every range has its voters', async () => {
       const ranges = await this.ranges.list()
