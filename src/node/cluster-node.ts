@@ -17,6 +17,8 @@ import { AdminRpc } from '../rpc/admin-rpc.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { watchAlive } from '../rpc/live-members.ts'
 import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
+import { ServiceHub } from '../rpc/services/hub.ts'
+import { LegacyNodeError } from '../rpc/services/transport.ts'
 import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 import { type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
@@ -42,6 +44,8 @@ export class ClusterNode {
   readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
   readonly control: AdminRpc
+  /** Serves this node's gRPC services and creates clients for those of the cluster. */
+  readonly services: ServiceHub
   readonly underlay: UnderlayDriver
   readonly overlay: Overlay
   readonly #rpc: NodeRpc
@@ -67,6 +71,18 @@ export class ClusterNode {
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)
     this.memberList = new MemberDirectory(underlay, clock.system, config.cluster.name)
+    this.services = new ServiceHub({
+      members: () => this.memberList.list().members,
+      registry: this.registry,
+      transport: {
+        unary: () => Promise.reject(new LegacyNodeError()),
+        stream: () => {
+          throw new LegacyNodeError()
+        },
+      },
+      clock: clock.system,
+      random,
+    })
   }
 
   /**

@@ -3,24 +3,9 @@ import type { NodeId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { shownState } from '../cluster/underlay/index.ts'
 import type { AdminRequest, AdminRpc } from './admin-rpc.ts'
+import type { BroadcastOptions, BroadcastResult } from './services/contract.ts'
 
-/** A node that did not respond to a broadcast request. */
-export interface UnreachableNode {
-  node: string
-  error: string
-}
-
-export interface BroadcastResult<Response> {
-  answers: { node: Member; answer: Response }[]
-  silent: UnreachableNode[]
-}
-
-export interface BroadcastOptions {
-  /** Restricts the request to this node. Null means all nodes. */
-  only?: NodeId | null
-  /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
-  deadlineMs?: number
-}
+export type { BroadcastOptions, BroadcastResult, UnreachableNode } from './services/contract.ts'
 
 /** Sends an administrative request to all nodes, or to all with a given role, including this node. */
 export class ClusterBroadcast {

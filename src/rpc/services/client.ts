@@ -1,0 +1,209 @@
+import type { Clock, Random } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { Member } from '../../cluster/member-list.ts'
+import { shownState } from '../../cluster/underlay/index.ts'
+import type { ServiceRegistry } from '../registry/contract.ts'
+import type {
+  BroadcastOptions,
+  BroadcastResult,
+  LegacyAdapter,
+  ServiceCallOptions,
+  ServiceClient,
+  ServiceDefinition,
+  Stub,
+} from './contract.ts'
+import { type Invocation, invokeStream, invokeUnary, timeoutOf } from './invoke.ts'
+import { type Handler, handlerOf, type Method, methodsOf } from './method.ts'
+import { typesOf, withDefaults } from './schema.ts'
+import { type CallLimits, LegacyNodeError, NotExecutedError, type ServiceTransport } from './transport.ts'
+
+/** The overlay name of a service that every node serves. */
+export const EVERY_NODE = 'node'
+
+const BROADCAST_DEADLINE_MS = 1_500
+/** Maximum instances that one call tries. */
+const ATTEMPTS_MAX = 3
+
+export interface ClientParts {
+  /** All members of the cluster, including the local node. */
+  members: () => readonly Member[]
+  registry: ServiceRegistry
+  transport: ServiceTransport
+  localHandler: (method: Method) => Handler | null
+  clock: Clock
+  random: Random
+}
+
+interface Call extends CallLimits {
+  method: Method
+  request: object
+}
+
+/** Routes the calls of one service: to the local server, to another node, or to the adapter for an older node. */
+export class ClusterServiceClient<Server> implements ServiceClient<Server> {
+  readonly any: Stub<Server>
+  readonly #role: string | null
+  readonly #methods: readonly Method[]
+  readonly #legacy: LegacyAdapter<Server> | null
+  readonly #parts: ClientParts
+
+  constructor(service: ServiceDefinition<Server>, legacy: LegacyAdapter<Server> | null, parts: ClientParts) {
+    this.#role = service.role
+    this.#methods = methodsOf(service)
+    this.#legacy = legacy
+    this.#parts = parts
+    this.any = this.#stub((method) => this.#candidates(method))
+  }
+
+  get self(): NodeId {
+    return this.#parts.members().find(({ self }) => self)!.id
+  }
+
+  on(node: NodeId): Stub<Server> {
+    return this.#stub(() => [this.#member(node)])
+  }
+
+  async all<Response>(
+    call: (stub: Stub<Server>, node: Member) => Promise<Response>,
+    { only = null, deadlineMs = BROADCAST_DEADLINE_MS }: BroadcastOptions = {},
+  ): Promise<BroadcastResult<Response>> {
+    const result: BroadcastResult<Response> = { answers: [], silent: [] }
+    const targets = this.#members().filter(({ id }) => only === null || id === only)
+    await Promise.all(
+      targets.map(async (node) => {
+        try {
+          if (node.state === 'dead') throw new BrokerError('UNAVAILABLE', `it is ${shownState(node)}`)
+          const answer = await call(
+            this.#stub(() => [node], deadlineMs),
+            node,
+          )
+          result.answers.push({ node, answer })
+        } catch (error) {
+          if (!(error instanceof BrokerError)) throw error
+          result.silent.push({ node: node.name, error: error.message.replaceAll(node.id, node.name) })
+        }
+      }),
+    )
+    return result
+  }
+
+  alive(): NodeId[] {
+    return this.#members().flatMap(({ id, state }) => (state === 'dead' ? [] : [id]))
+  }
+
+  #members(): Member[] {
+    const role = this.#role
+    return this.#parts
+      .members()
+      .filter(({ state, roles }) => state !== 'left' && (role === null || roles.includes(role)))
+  }
+
+  #member(id: NodeId): Member {
+    const node = this.#parts.members().find((member) => member.id === id)
+    if (node === undefined) throw new NotExecutedError(`Node ${id} is not a member of the cluster`)
+    if (node.state === 'dead' || node.state === 'left') {
+      throw new NotExecutedError(`Node ${node.name} is unreachable: it is ${shownState(node)}`)
+    }
+    return node
+  }
+
+  /** Returns the nodes to try in order: only the local one if it serves the method, and suspect nodes last. */
+  #candidates(method: Method): Member[] {
+    const { registry, random, localHandler } = this.#parts
+    if (localHandler(method) !== null) return [this.#member(this.self)]
+    const name = this.#role ?? EVERY_NODE
+    const accepting = new Set(registry.instances(name).flatMap(({ node, draining }) => (draining ? [] : [node])))
+    const nodes = this.#members().filter(({ id, state }) => accepting.has(id) && state !== 'dead')
+    if (nodes.length === 0) {
+      throw new NotExecutedError(`Cannot call ${method.name}: no node with the role ${name} is up and not draining`)
+    }
+    const first = random.below(nodes.length)
+    return [...nodes.slice(first), ...nodes.slice(0, first)]
+      .sort((a, b) => Number(a.state !== 'alive') - Number(b.state !== 'alive'))
+      .slice(0, ATTEMPTS_MAX)
+  }
+
+  #stub(targets: (method: Method) => Member[], defaultDeadlineMs?: number): Stub<Server> {
+    const entries = this.#methods.map((method) => [
+      method.key,
+      (request: object, { deadlineMs = defaultDeadlineMs ?? method.deadlineMs, signal }: ServiceCallOptions = {}) => {
+        const call = { method, request, deadlineMs, signal }
+        return method.kind === 'unary' ? this.#unary(targets, call) : this.#stream(targets, call)
+      },
+    ])
+    return Object.fromEntries(entries) as Stub<Server>
+  }
+
+  async #unary(targets: (method: Method) => Member[], call: Call): Promise<object> {
+    const { method, request } = call
+    let failure: unknown
+    for (const { node, legacy, limits } of this.#attempts(targets(method), call, () => failure)) {
+      try {
+        if (node.self || legacy) return await invokeUnary(this.#invocation(node, { ...call, ...limits }))
+        return await this.#parts.transport.unary(node, method, request, limits)
+      } catch (error) {
+        failure = error
+      }
+    }
+    throw failure
+  }
+
+  /** A stream fails over only before its first response, because another instance would start from the beginning. */
+  async *#stream(targets: (method: Method) => Member[], call: Call): AsyncGenerator<object> {
+    const { method, request } = call
+    let failure: unknown
+    let started = false
+    for (const { node, legacy, limits } of this.#attempts(targets(method), call, () => failure)) {
+      try {
+        const responses =
+          node.self || legacy
+            ? invokeStream(this.#invocation(node, { ...call, ...limits }))
+            : this.#parts.transport.stream(node, method, request, limits)
+        for await (const response of responses) {
+          started = true
+          yield response
+        }
+        return
+      } catch (error) {
+        if (started) throw error
+        failure = error
+      }
+    }
+    throw failure
+  }
+
+  /** Yields the attempts of one call, for as long as the last failure allows another. They share one deadline. */
+  *#attempts(nodes: Member[], { method, deadlineMs, signal }: Call, lastFailure: () => unknown) {
+    const { clock } = this.#parts
+    const startMs = clock.monotonic()
+    const remaining = (): CallLimits => {
+      const remainingMs = Math.ceil(deadlineMs - (clock.monotonic() - startMs))
+      if (remainingMs <= 0) throw timeoutOf(method, deadlineMs)
+      return { deadlineMs: remainingMs, signal }
+    }
+    for (const node of nodes) {
+      yield { node, legacy: false, limits: remaining() }
+      if (lastFailure() instanceof LegacyNodeError) yield { node, legacy: true, limits: remaining() }
+      if (!mayFailOver(method, lastFailure())) return
+    }
+  }
+
+  /** Prepares a call that runs in this process: on the local server, or on the adapter for an older node. */
+  #invocation(node: Member, call: Call): Invocation {
+    const { method } = call
+    const { localHandler, clock } = this.#parts
+    const handler = node.self ? localHandler(method) : handlerOf(this.#legacy?.(node.id) ?? {}, method)
+    if (handler === null) {
+      throw node.self
+        ? new NotExecutedError(`Node ${node.name} does not serve ${method.service}`)
+        : new LegacyNodeError()
+    }
+    return { ...call, request: withDefaults(typesOf(method).request, call.request), handler, caller: null, clock }
+  }
+}
+
+function mayFailOver(method: Method, error: unknown): boolean {
+  if (error instanceof NotExecutedError) return true
+  return method.idempotent && error instanceof BrokerError && error.code === 'UNAVAILABLE'
+}

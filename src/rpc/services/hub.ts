@@ -1,0 +1,34 @@
+import { assert } from '../../base/assert.ts'
+import { type ClientParts, ClusterServiceClient } from './client.ts'
+import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from './contract.ts'
+import { type Handler, handlerOf, type Method, methodsOf } from './method.ts'
+
+export interface HubParts extends Omit<ClientParts, 'localHandler'> {
+  /** Makes a method available to callers outside this process. */
+  expose?: (method: Method, handler: Handler) => void
+}
+
+/** Holds the servers of one node, and creates clients that call them directly and other nodes through a transport. */
+export class ServiceHub implements ServiceHost {
+  readonly #parts: HubParts
+  /** The local methods by path. */
+  readonly #handlers = new Map<string, Handler>()
+
+  constructor(parts: HubParts) {
+    this.#parts = parts
+  }
+
+  serve<Server>(service: ServiceDefinition<Server>, server: NoInfer<Server>): void {
+    for (const method of methodsOf(service)) {
+      assert(!this.#handlers.has(method.path), `${method.service} is already served`)
+      const handler = handlerOf(server, method)!
+      this.#handlers.set(method.path, handler)
+      this.#parts.expose?.(method, handler)
+    }
+  }
+
+  client<Server>(service: ServiceDefinition<Server>, legacy?: LegacyAdapter<NoInfer<Server>>): ServiceClient<Server> {
+    const localHandler = ({ path }: Method) => this.#handlers.get(path) ?? null
+    return new ClusterServiceClient(service, legacy ?? null, { ...this.#parts, localHandler })
+  }
+}

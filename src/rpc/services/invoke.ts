@@ -1,0 +1,100 @@
+import type { ApiCaller } from '../../base/api-access.ts'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { CallContext } from './contract.ts'
+import type { Handler, Method } from './method.ts'
+import type { CallLimits } from './transport.ts'
+
+/** One run of a server method in this process. */
+export interface Invocation extends CallLimits {
+  method: Method
+  handler: Handler
+  request: object
+  caller: ApiCaller | null
+  clock: Clock
+}
+
+/** Runs a unary method. It fails at the deadline or on cancellation, even if the method is still running. */
+export async function invokeUnary(invocation: Invocation): Promise<object> {
+  const call = new RunningCall(invocation)
+  try {
+    return (await call.wait(() => invocation.handler(invocation.request, call.context))) as object
+  } finally {
+    call.end()
+  }
+}
+
+/** Runs a streaming method. The next response is produced only when the consumer requests it. */
+export async function* invokeStream(invocation: Invocation): AsyncGenerator<object> {
+  const call = new RunningCall(invocation)
+  let responses: AsyncIterator<object> | undefined
+  const next = () => {
+    responses ??= (invocation.handler(invocation.request, call.context) as AsyncIterable<object>)[
+      Symbol.asyncIterator
+    ]()
+    return responses.next()
+  }
+  try {
+    for (let result = await call.wait(next); !result.done; result = await call.wait(next)) yield result.value
+  } finally {
+    call.end()
+    // Not awaited, because a generator handles `return` only after its pending `next` has settled.
+    responses?.return?.().catch(() => {})
+  }
+}
+
+/** Enforces the deadline and the cancellation of one call. */
+class RunningCall {
+  readonly context: CallContext
+  readonly #aborter = new AbortController()
+  readonly #release: () => void
+  readonly #name: string
+  #interrupt: (error: unknown) => void = () => {}
+
+  constructor({ method, caller, deadlineMs, signal, clock }: Invocation) {
+    this.#name = method.name
+    this.context = { caller, deadlineMs, signal: this.#aborter.signal }
+    const cancel = () => this.#abort(cancellationOf(method, signal!))
+    const expire = () => this.#abort(timeoutOf(method, deadlineMs))
+    const cancelTimer = Number.isFinite(deadlineMs) ? clock.after(deadlineMs, expire) : null
+    if (signal?.aborted) cancel()
+    signal?.addEventListener('abort', cancel)
+    this.#release = () => {
+      cancelTimer?.()
+      signal?.removeEventListener('abort', cancel)
+    }
+  }
+
+  /** Waits for one step of the method. Any error becomes a BrokerError, so that a call cannot crash the process. */
+  async wait<Result>(step: () => Result | Promise<Result>): Promise<Result> {
+    try {
+      this.#aborter.signal.throwIfAborted()
+      return await new Promise<Result>((resolve, reject) => {
+        this.#interrupt = reject
+        Promise.resolve(step()).then(resolve, reject)
+      })
+    } catch (cause) {
+      if (cause instanceof BrokerError) throw cause
+      throw new BrokerError('UNAVAILABLE', `Cannot handle ${this.#name}: ${errorMessage(cause)}`, { cause })
+    }
+  }
+
+  end(): void {
+    this.#release()
+    this.#aborter.abort()
+  }
+
+  #abort(error: BrokerError): void {
+    this.#interrupt(error)
+    this.#aborter.abort(error)
+  }
+}
+
+export function timeoutOf(method: Method, deadlineMs: number): BrokerError {
+  return new BrokerError('TIMEOUT', `No response to ${method.name} within ${Math.round(deadlineMs)} ms`)
+}
+
+/** Returns the error of a call whose signal was aborted: the abort reason if it is a BrokerError, or CANCELLED. */
+export function cancellationOf(method: Method, { reason }: AbortSignal): BrokerError {
+  return reason instanceof BrokerError ? reason : new BrokerError('CANCELLED', `${method.name} was cancelled`)
+}

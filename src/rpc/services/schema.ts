@@ -1,0 +1,49 @@
+import { join } from 'node:path'
+import protobuf from 'protobufjs'
+import { protoDirectory } from '../proto-directory.ts'
+import type { Method } from './method.ts'
+
+const roots = new Map<string, protobuf.Root>()
+
+/** Returns a file of proto/ with its imports. It is parsed on first use, which keeps parsing out of start-up. */
+export function schemaOf(file: string): protobuf.Root {
+  let root = roots.get(file)
+  if (root === undefined) roots.set(file, (root = parseProto(protoDirectory(), file)))
+  return root
+}
+
+/** Parses a .proto file and its imports, whose paths are relative to `directory`. */
+export function parseProto(directory: string, file: string, options: protobuf.IParseOptions = {}): protobuf.Root {
+  const root = new protobuf.Root()
+  root.resolvePath = (_origin, target) => join(directory, target)
+  root.loadSync(file, options).resolveAll()
+  return root
+}
+
+/** Returns the request and response types of a method. */
+export function typesOf({ file, service, name }: Method): { request: protobuf.Type; response: protobuf.Type } {
+  const { resolvedRequestType, resolvedResponseType } = schemaOf(file).lookupService(service).methods[name]!
+  return { request: resolvedRequestType!, response: resolvedResponseType! }
+}
+
+/**
+ * Returns a copy of a message in which every field is present, as the generated types promise. A missing field is null
+ * if it is `optional` or part of a oneof, and otherwise has its protobuf default.
+ */
+export function withDefaults(type: protobuf.Type, message: object): object {
+  const given = message as Record<string, unknown>
+  return Object.fromEntries(type.fieldsArray.map((field) => [field.name, fieldValue(field, given[field.name])]))
+}
+
+function fieldValue(field: protobuf.Field, value: unknown): unknown {
+  const type = field.resolvedType
+  const complete = (each: unknown) => (type instanceof protobuf.Type ? withDefaults(type, each as object) : each)
+  if (field.map) return Object.fromEntries(Object.entries(value ?? {}).map(([key, each]) => [key, complete(each)]))
+  if (field.repeated) return ((value ?? []) as unknown[]).map(complete)
+  if (value !== undefined && value !== null) return complete(value)
+  if (field.partOf !== null) return null
+  if (type instanceof protobuf.Enum) return type.valuesById[0]
+  if (type !== null) return complete({})
+  if (field.bytes) return Buffer.alloc(0)
+  return field.long ? 0 : field.typeDefault
+}

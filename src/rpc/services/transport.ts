@@ -1,0 +1,29 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Member } from '../../cluster/member-list.ts'
+import type { Method } from './method.ts'
+
+export interface CallLimits {
+  /** Infinity means no deadline. */
+  deadlineMs: number
+  signal: AbortSignal | undefined
+}
+
+/** Carries calls to other nodes. Every failure is a BrokerError. */
+export interface ServiceTransport {
+  unary(node: Member, method: Method, request: object, limits: CallLimits): Promise<object>
+  stream(node: Member, method: Method, request: object, limits: CallLimits): AsyncIterable<object>
+}
+
+/** The call failed before its method ran, so any call may be repeated on another instance. */
+export class NotExecutedError extends BrokerError {
+  constructor(message: string) {
+    super('UNAVAILABLE', message)
+  }
+}
+
+/** The called node runs a release that predates the method. */
+export class LegacyNodeError extends NotExecutedError {
+  constructor() {
+    super("Cannot handle the request: the node's version does not support the operation")
+  }
+}
