@@ -71,3 +71,9 @@ export function isTemporary(error: unknown): boolean {
 export function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
+
+/** A rejection handler that turns NOT_FOUND into null and rethrows every other error. */
+export function nullIfNotFound(error: unknown): null {
+  if (error instanceof BrokerError && error.code === 'NOT_FOUND') return null
+  throw error
+}

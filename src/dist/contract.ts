@@ -51,12 +51,22 @@ export interface Dist {
    * the entry's `derived` field, so that the cache's memory limit covers it.
    */
   addCacheCost(entry: TopicEntry, bytes: number): void
-  /** Lists a tenant's routes page by page, for `explain` and the admin listings. */
+  /** Lists a tenant's routes page by page, from their ranges. A page ends once its keys have reached `bytesMax`. */
   routes(
     tenant: TenantId,
-    options: { after?: string; limit: number },
+    options: { after?: string; limit: number; bytesMax?: number },
   ): Promise<{ routes: Route[]; next: string | null }>
   stats(): DistStats
+}
+
+/** The changes to one tenant's routes that this node has applied since the watch was opened. */
+export interface RouteWatch {
+  /**
+   * Waits for changes and returns them in order, or null once the watch is closed. Rejects with OVERLOADED if too many
+   * changes were waiting, and with UNAVAILABLE if changes may have been missed. Only one call may be pending.
+   */
+  next(): Promise<RouteChange[] | null>
+  close(): void
 }
 
 export interface SharedGroup {

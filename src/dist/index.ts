@@ -1,14 +1,18 @@
 import type { Clock } from '../base/clock.ts'
+import type { TenantId } from '../base/ids.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
-import type { Dist, GroupQueues, RouteChange } from './contract.ts'
+import type { Dist, GroupQueues, RouteChange, RouteWatch } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
 import { MatchBarrier, type RouteLeases } from './match-barrier.ts'
 import type { RouteCommand } from './store/codec.ts'
 import { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 import { DistStoreClient, type RouteChanged, type RouteRanges } from './store-client.ts'
 
+export { createDistClient, DIST_SERVICE, type DistClient } from './client.ts'
 export type * from './contract.ts'
+export { legacyDist } from './legacy.ts'
+export { DistServer } from './server.ts'
 export { type PickOptions, pickMember } from './shared-selection.ts'
 export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { findRoute, verifyDist } from './store/verify.ts'
@@ -38,6 +42,8 @@ export interface DistService extends Dist {
    * topic may miss subscribers.
    */
   ready(): boolean
+  /** Starts collecting the changes to a tenant's routes. Throws UNAVAILABLE unless {@link ready} is true. */
+  watch(tenant: TenantId): RouteWatch
   /** Removes the routes of earlier incarnations of a node, and resolves with their count. */
   fence(node: string, incarnation: number): Promise<number>
   /**

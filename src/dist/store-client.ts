@@ -2,12 +2,12 @@ import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
-import type { Dist, DistStats, GroupQueues, Receiver, Route, RouteChange, TopicEntry } from './contract.ts'
+import type { Dist, DistStats, GroupQueues, Receiver, Route, RouteChange, RouteWatch, TopicEntry } from './contract.ts'
 import type { RouteTable } from './match/table.ts'
 import type { MatchBarrier } from './match-barrier.ts'
 import { type RouteCommand, routeCommand } from './store/codec.ts'
 import type { RouteOutcome, RouteQuery, RouteQueryResult } from './store/coprocessor.ts'
-import { tenantStart } from './store/schema.ts'
+import { routeKey, tenantStart } from './store/schema.ts'
 
 export type RouteRanges = RangeClient<RouteCommand, RouteOutcome, RouteQuery, RouteQueryResult>
 
@@ -100,19 +100,28 @@ export class DistStoreClient implements Dist {
 
   async routes(
     tenant: TenantId,
-    options: { after?: string; limit: number },
+    options: { after?: string; limit: number; bytesMax?: number },
   ): Promise<{ routes: Route[]; next: string | null }> {
     const limit = Math.max(1, Math.min(options.limit, ROUTES_MAX))
     const first = tenantStart(tenant)
     let from = options.after === undefined ? first : pageStart(tenant, first, options.after)
     const routes: Route[] = []
+    let bytesLeft = options.bytesMax ?? Number.POSITIVE_INFINITY
     for (;;) {
       const answer = await this.#ranges.query(from, { tenant, from, limit: limit - routes.length })
-      for (const route of answer.routes) routes.push(route)
+      for (const route of answer.routes) {
+        routes.push(route)
+        bytesLeft -= routeKey(route).length
+      }
       if (answer.next === null) return { routes, next: null }
       from = answer.next
-      if (routes.length >= limit) return { routes, next: Buffer.from(from).toString('base64url') }
+      if (routes.length >= limit || bytesLeft <= 0) return { routes, next: Buffer.from(from).toString('base64url') }
     }
+  }
+
+  watch(tenant: TenantId): RouteWatch {
+    if (this.#table.ready()) return this.#table.watches.open(tenant)
+    throw new BrokerError('UNAVAILABLE', 'Cannot watch routes: this node is still loading them; retry later')
   }
 
   /**

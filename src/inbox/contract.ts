@@ -133,6 +133,14 @@ export interface Inbox {
   isOnline(key: InboxKey, incarnation: number): Promise<boolean>
   /** Returns the size of a session's or shared group's queue, or null if the queue does not exist. */
   queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null>
+  /**
+   * Reads a page of a session's queue without changing it. `next` is the `after` value for the next page, or null if
+   * this page reached the end of the queue. The page exceeds `bytesMax` by at most one entry.
+   */
+  peek(
+    session: InboxKey & { incarnation: number },
+    page: { after: number; limit: number; bytesMax: number },
+  ): Promise<{ entries: FeedEntry[]; next: number | null }>
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
   /**

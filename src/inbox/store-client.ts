@@ -11,6 +11,7 @@ import type {
   AttachRequest,
   DetachRequest,
   Feed,
+  FeedEntry,
   FeedOptions,
   FeedSink,
   GroupJoined,
@@ -50,6 +51,7 @@ import { groupsOf, type InboxObserver } from './observer.ts'
 import { Qos0Router } from './qos0-router.ts'
 import { SessionOwnership } from './session-ownership.ts'
 import type { Command, Fenced, InboxQueryResult, Response } from './store/command.ts'
+import { decodeEntry } from './store/queue-entry-codec.ts'
 import {
   GROUP_MARK,
   groupInbox,
@@ -61,6 +63,9 @@ import {
   transientMember,
 } from './store/schema.ts'
 import { SubscriptionConfirmer } from './subscription-confirmer.ts'
+
+/** An upper bound of all sequence numbers in a queue. */
+const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1
 
 export interface InboxStoreClientOptions {
   ranges: InboxRanges
@@ -450,6 +455,19 @@ export class InboxStoreClient implements Inbox {
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
     const response = await this.#ranges.query(start, { type: 'queue', key: start }, options)
     return response as Extract<InboxQueryResult, { type: 'queue' }> | null
+  }
+
+  async peek(
+    session: InboxKey & { incarnation: number },
+    { after, limit, bytesMax }: { after: number; limit: number; bytesMax: number },
+  ): Promise<{ entries: FeedEntry[]; next: number | null }> {
+    const key = startOf(session)
+    const { incarnation } = session
+    const query = { type: 'entries', key, incarnation, from: after + 1, to: SEQUENCE_MAX, limit, bytesMax } as const
+    const response = await this.#ranges.query(key, query)
+    const { sequences, values, examined } = response as Extract<InboxQueryResult, { type: 'entries' }>
+    const entries = sequences.map((sequence, i) => decodeEntry(sequence, 0, false, values[i]!))
+    return { entries, next: examined === SEQUENCE_MAX ? null : examined }
   }
 
   /**

@@ -94,7 +94,9 @@ export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
   stored(): StoredTotals
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
-  parts: Pick<MqttParts, 'router' | 'table' | 'dist' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'>
+  parts: Pick<MqttParts, 'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'> & {
+    dist: DistService
+  }
   health(): Health
   stop(): Promise<void>
 }

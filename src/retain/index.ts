@@ -9,9 +9,11 @@ import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.t
 import type { UsageUpdate } from './store/usage-index.ts'
 import { RetainStoreClient } from './store-client.ts'
 
+export { createRetainClient, RETAIN_SERVICE, type RetainClient } from './client.ts'
 export type * from './contract.ts'
 export { RetainFull } from './errors.ts'
 export type { RetainRanges } from './ranges.ts'
+export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { verifyRetain } from './store/verify.ts'
 

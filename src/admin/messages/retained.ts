@@ -1,29 +1,9 @@
-import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { type Message, NO_BYTES } from '../../base/message.ts'
-import type { EventBus } from '../../events/index.ts'
-import type { Retainer } from '../../mqtt/index.ts'
-import type { Retain, RetainLimits, RetainResult } from '../../retain/index.ts'
-import { type MessageInput, type MessageOutput, quote, showMessage } from './dto.ts'
-import type { ApiPublisher } from './publisher.ts'
-
-/** Maximum bytes per page of retained messages. A larger message gets a page of its own. */
-const PAGE_BYTES = 1024 * 1024
-export const PAGE_MESSAGES_MAX = 500
-/**
- * The limits used when deleting a retained message. They are unlimited, because a delete needs no storage and no tenant
- * quota should block it.
- */
-const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
-
-export interface RetainedParts {
-  retain: Retain
-  retainer: Retainer
-  events: Pick<EventBus, 'report'>
-  publisher: ApiPublisher
-  clock: Clock
-}
+import { hasWildcard } from '../../base/topic.ts'
+import type { RetainClient, RetainResult } from '../../retain/index.ts'
+import { type MessageInput, type MessageOutput, quote } from './dto.ts'
+import { showStoredMessage, toProtoMessage } from './proto.ts'
 
 export interface RetainedQuery {
   filter: string
@@ -32,12 +12,15 @@ export interface RetainedQuery {
   limit: number
 }
 
-/** Reads and changes a tenant's retained messages for the API. Changes are not delivered to current subscribers. */
+/**
+ * Presents the Retain service in the JSON form of the HTTP API. The service rejects a topic with a wildcard, whereas
+ * the API treats it as a topic without a retained message.
+ */
 export class RetainedAdmin {
-  readonly #parts: RetainedParts
+  readonly #retain: RetainClient
 
-  constructor(parts: RetainedParts) {
-    this.#parts = parts
+  constructor(retain: RetainClient) {
+    this.#retain = retain
   }
 
   /**
@@ -48,65 +31,34 @@ export class RetainedAdmin {
     query: RetainedQuery,
     payload: boolean,
   ): Promise<{ messages: MessageOutput[]; next: string | null }> {
-    const { messages, next } = await this.#page(tenant, query)
-    const { clock } = this.#parts
-    return { messages: messages.map((message) => showMessage(message, clock, payload)), next }
+    const request = { tenant, ...query }
+    const { messages, next } = await (payload ? this.#retain.match(request) : this.#retain.list(request))
+    return { messages: messages.map((message) => showStoredMessage(message, payload)), next }
   }
 
   async get(tenant: TenantId, topic: string): Promise<MessageOutput> {
-    const message = await this.#parts.retain.get(tenant, topic)
+    const message = hasWildcard(topic) ? null : await this.#retain.get({ tenant, topic }).catch(nullIfNotFound)
     if (message === null) throw new BrokerError('NOT_FOUND', `No message is retained for ${quote(topic)}`)
-    return showMessage(message, this.#parts.clock, true)
+    return showStoredMessage(message, true)
   }
 
   /** Stores the message like a PUBLISH with RETAIN, but without delivering it to current subscribers. */
   async set(tenant: TenantId, given: MessageInput): Promise<{ result: RetainResult }> {
-    const message = this.#parts.publisher.accept(tenant, { ...given, retain: true })
-    return { result: await this.#parts.retainer.set(tenant, message) }
+    const { result } = await this.#retain.set({ tenant, message: toProtoMessage(given) })
+    if (result === 'SET_RESULT_STORED') return { result: 'stored' }
+    return { result: result === 'SET_RESULT_CLEARED' ? 'cleared' : 'unchanged' }
   }
 
   async clear(tenant: TenantId, topic: string): Promise<{ cleared: number }> {
-    const message = await this.#parts.retain.get(tenant, topic)
-    return { cleared: message === null ? 0 : await this.#clear(tenant, [message]) }
+    return { cleared: hasWildcard(topic) ? 0 : (await this.#retain.clear({ tenant, topic })).cleared }
   }
 
   /** Deletes one page of the retained messages that match the filter. */
-  async clearMatching(tenant: TenantId, query: RetainedQuery): Promise<{ cleared: number; next: string | null }> {
-    const { messages, next } = await this.#page(tenant, query)
-    return { cleared: await this.#clear(tenant, messages), next }
+  clearMatching(tenant: TenantId, query: RetainedQuery): Promise<{ cleared: number; next: string | null }> {
+    return this.#retain.clearMatching({ tenant, ...query })
   }
 
   async expire(tenant: TenantId, olderThanSeconds: number): Promise<{ cleared: number }> {
-    const count = await this.#parts.retain.expire(tenant, olderThanSeconds)
-    if (count > 0) this.#parts.events.report('retain.cleared', tenant, '', 0, { count })
-    return { cleared: count }
-  }
-
-  async #page(
-    tenant: TenantId,
-    { filter, after, limit }: RetainedQuery,
-  ): Promise<{ messages: Message[]; next: string | null }> {
-    const page = await this.#parts.retain.match(tenant, filter, {
-      after: after === '' ? null : Buffer.from(after, 'base64url'),
-      messagesMax: limit,
-      bytesMax: PAGE_BYTES,
-    })
-    return { messages: page.messages, next: page.next === null ? null : Buffer.from(page.next).toString('base64url') }
-  }
-
-  /**
-   * Deletes retained messages. Each delete carries the timestamp of its message, so that a newer message on the same
-   * topic survives.
-   */
-  async #clear(tenant: TenantId, messages: readonly Message[]): Promise<number> {
-    const { retain, events } = this.#parts
-    const results = await Promise.all(
-      messages.map(async (message) => {
-        const result = await retain.set(tenant, { ...message, payload: NO_BYTES }, NO_LIMITS)
-        if (result === 'cleared') events.report('retain.cleared', tenant, '', 0, { topic: message.topic })
-        return result
-      }),
-    )
-    return results.filter((result) => result === 'cleared').length
+    return { cleared: (await this.#retain.expire({ tenant, olderThanSeconds })).cleared }
   }
 }

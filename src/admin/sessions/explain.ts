@@ -1,11 +1,11 @@
-import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, NodeId, TenantId } from '../../base/ids.ts'
-import type { Dist, MatchedGroup, MatchedInbox, MatchedNode } from '../../dist/index.ts'
-import { groupInbox, type Inbox, inboxStart } from '../../inbox/index.ts'
+import { groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { AdminRpc } from '../../rpc/admin-rpc.ts'
 import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../rpc/generated/dist.ts'
+import type { Stub } from '../../rpc/index.ts'
 import type { NodeNames } from '../node-names.ts'
 import type { SessionRpcResponses } from './rpc-handlers.ts'
 
@@ -14,12 +14,8 @@ export interface ExplainOptions {
   /** Broadcasts a request to all nodes with the `mqtt` role, which are those that accept clients. */
   broadcast: ClusterBroadcast
   names: NodeNames
-  /**
-   * The routing service, or null if this node has no route table. Explain requests are then forwarded to a node that
-   * has one.
-   */
-  dist: Dist | null
-  inbox: Inbox
+  dist: Pick<Stub<DistRpc>, 'match'>
+  inbox: Pick<InboxClient, 'head' | 'groupQueue'>
   /** Returns the status reports that are gossiped by the leaders of the ranges that store persistent sessions. */
   gossiped(): readonly ReportedRange[]
 }
@@ -80,76 +76,41 @@ export interface Explanation {
 const RECEIVERS_MAX = 100
 const CLIENTS_MAX = 20
 const HEAD_MS = 1_000
-/**
- * Timeout for a `flockmq explain` request that is forwarded to another node. It is long enough for that node to time
- * out on an unresponsive third node and still respond.
- */
-const FORWARD_TIMEOUT_MS = 2_500
 const NO_QUEUE: Queue = { queuedMessages: null, queuedBytes: null, range: null, leader: null }
 
 /**
  * Lists the subscribers that would receive a message on a topic, by matching the topic against the subscriptions as a
- * publish on this node would.
+ * publish would. It uses this node's route table if it has one.
  */
 export class Explain {
   readonly #options: ExplainOptions
 
   constructor(options: ExplainOptions) {
     this.#options = options
-    options.control.handle('explain', ({ tenant, topic }) => {
-      if (options.dist !== null) return this.#explainLocally(options.dist, tenant as TenantId, String(topic))
-      throw new BrokerError(
-        'INVALID_ARGUMENT',
-        'Cannot list the subscribers of the topic: this node has no copy of the subscriptions; use a node with the role "mqtt"',
-      )
-    })
+    // A node that predates the Dist service forwards the whole request if it has no route table.
+    options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 
-  topic(tenant: TenantId, topic: string): Promise<Explanation> {
-    const { dist } = this.#options
-    return dist === null ? this.#forward(tenant, topic) : this.#explainLocally(dist, tenant, topic)
-  }
-
-  async #explainLocally(dist: Dist, tenant: TenantId, topic: string): Promise<Explanation> {
-    const { names, broadcast } = this.#options
-    const complete = dist.hasMatchLease(tenant)
-    const { nodes, inboxes, groups, plugins } = dist.match(tenant, topic)
-    const ranges = this.#options.gossiped()
+  async topic(tenant: TenantId, topic: string): Promise<Explanation> {
+    const { dist, names, gossiped } = this.#options
+    const match = await dist.match({ tenant, topic, limit: RECEIVERS_MAX })
+    const context = { tenant, ranges: gossiped() }
     const silent: UnreachableNode[] = []
-    let more = 0
-    const truncated = <Item>(items: readonly Item[]) => {
-      more += Math.max(0, items.length - RECEIVERS_MAX)
-      return items.slice(0, RECEIVERS_MAX)
-    }
     const receivers = await Promise.all([
-      ...nodes.map(({ node, filters }) => this.#clients(tenant, { node, filters: truncated(filters) }, silent)),
-      ...truncated(inboxes).map(({ inbox, subscriptions }) =>
-        this.#session({ tenant, ranges }, inbox, truncated(subscriptions)),
-      ),
-      ...truncated(groups).map((group) => this.#group({ tenant, ranges }, group)),
-      ...truncated(plugins).map(
-        ({ broker, receiver, filter }): Receiver => ({ kind: 'plugin', broker, receiver, filter }),
-      ),
+      ...match.nodes.map((node) => this.#clients(tenant, node, silent)),
+      ...match.sessions.map((session) => this.#session(context, session)),
+      ...match.groups.map((group) => this.#group(context, group)),
+      ...match.plugins.map(({ broker, receiver, filter }): Receiver => ({ kind: 'plugin', broker, receiver, filter })),
     ])
-    return { topic, node: names.of(broadcast.self), complete, receivers: receivers.flat(), more, silent }
+    const { nodeId, complete, more } = match
+    return { topic, node: names.of(nodeId), complete, receivers: receivers.flat(), more, silent }
   }
 
-  async #forward(tenant: TenantId, topic: string): Promise<Explanation> {
-    const { broadcast } = this.#options
-    for (const only of broadcast.alive()) {
-      const { answers } = await broadcast.request<Explanation>(
-        { ask: 'explain', tenant, topic },
-        { only, deadlineMs: FORWARD_TIMEOUT_MS },
-      )
-      if (answers.length > 0) return answers[0]!.answer
-    }
-    throw new BrokerError(
-      'UNAVAILABLE',
-      'Cannot list the subscribers of the topic: no node with the role "mqtt" responds',
-    )
-  }
-
-  async #clients(tenant: TenantId, { node, filters }: MatchedNode, silent: UnreachableNode[]): Promise<Receiver[]> {
+  async #clients(
+    tenant: TenantId,
+    { nodeId: node, filters }: MatchedNode,
+    silent: UnreachableNode[],
+  ): Promise<Receiver[]> {
     const { broadcast, names } = this.#options
     const request = { ask: 'subscribers', tenant, filters, limit: CLIENTS_MAX }
     const found = await broadcast.request<SessionRpcResponses['subscribers']>(request, { only: node as NodeId })
@@ -161,7 +122,8 @@ export class Explain {
     })
   }
 
-  async #session(context: Context, client: InboxId, subscriptions: MatchedInbox['subscriptions']): Promise<Receiver[]> {
+  async #session(context: Context, { clientId, subscriptions }: MatchedSession): Promise<Receiver[]> {
+    const client = clientId as InboxId
     const { tenant } = context
     const { inbox, names } = this.#options
     const head = await inbox.head({ tenant, inbox: client }, HEAD_MS).catch(() => null)
@@ -175,16 +137,14 @@ export class Explain {
   async #group(context: Context, { group, filter, ordered, members }: MatchedGroup): Promise<Receiver> {
     const { tenant } = context
     const { inbox, names } = this.#options
-    const parts = members.map((member): GroupPart => {
-      return member.kind === 'node'
-        ? { node: names.of(member.node), members: member.count }
-        : { node: null, members: null }
+    const parts = members.map(({ nodeId, count }): GroupPart => {
+      return nodeId === null ? { node: null, members: null } : { node: names.of(nodeId), members: count }
     })
     const receiver = { kind: 'group', filter, group, ordered, members: parts } as const
-    if (!members.some(({ kind }) => kind === 'inbox')) return { ...receiver, ...NO_QUEUE }
+    if (!members.some(({ nodeId }) => nodeId === null)) return { ...receiver, ...NO_QUEUE }
     const name = groupInbox({ tenant, group, filter, ordered })
-    const queued = await inbox.queued({ tenant, inbox: name }, HEAD_MS).catch(() => null)
-    const { messages: queuedMessages = null, bytes: queuedBytes = null } = queued ?? {}
+    const queued = await inbox.groupQueue({ tenant, group, filter, ordered }, HEAD_MS).catch(() => null)
+    const { queuedMessages = null, queuedBytes = null } = queued ?? {}
     return { ...receiver, ...this.#locateQueue(context, name), queuedMessages, queuedBytes }
   }
 

@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
-import type { Inbox, InboxHead, InboxKey } from '../../inbox/index.ts'
+import type { InboxClient, InboxKey } from '../../inbox/index.ts'
 import type { OpenPage, RedirectTarget } from '../../mqtt/index.ts'
 import type { BroadcastOptions, BroadcastResult, ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -11,7 +11,7 @@ import { addOpen, type CollectedSession, mergePages, type SessionInfo, type Sess
 export interface SessionAdminOptions {
   broadcast: ClusterBroadcast
   names: NodeNames
-  inbox: Inbox
+  inbox: Pick<InboxClient, 'head' | 'list' | 'remove' | 'expire'>
   clock: Clock
 }
 
@@ -45,10 +45,6 @@ export interface Expired {
   next: string | null
 }
 
-/** Maximum sessions that one request to expire idle sessions checks, so that it responds in time. */
-const EXPIRE_MAX = 2_000
-/** The number of idle sessions that are checked and deleted concurrently. */
-const EXPIRE_SLICE = 200
 /**
  * Timeout in ms of an admin request to the node that a client is connected to. It is long because that node may itself
  * wait for ranges and unresponsive nodes.
@@ -111,20 +107,8 @@ export class SessionAdmin {
   /**
    * Deletes persistent sessions that have been offline for `idleSeconds`. Call it again with `next` until that is null.
    */
-  async expire(tenant: TenantId, parameters: { idleSeconds: number; after: string }): Promise<Expired> {
-    const { inbox, clock } = this.#options
-    const sinceMs = clock.now() - parameters.idleSeconds * 1_000
-    let after: string | null = parameters.after
-    let expired = 0
-    for (let done = 0; after !== null && done < EXPIRE_MAX; done += EXPIRE_SLICE) {
-      const page = { ...(after === '' ? {} : { after: after as InboxId }), limit: EXPIRE_SLICE, detached: true }
-      const { heads, next }: { heads: InboxHead[]; next: string | null } = await inbox.list(tenant, page)
-      const idle = heads.filter(({ detachedAtMs }) => (detachedAtMs ?? sinceMs + 1) <= sinceMs)
-      const ended = await Promise.all(idle.map((head) => inbox.expire(head, head.incarnation, sinceMs)))
-      expired += ended.filter(Boolean).length
-      after = next
-    }
-    return { expired, next: after }
+  expire(tenant: TenantId, parameters: { idleSeconds: number; after: string }): Promise<Expired> {
+    return this.#options.inbox.expire(tenant, parameters)
   }
 
   /** Sends a request to all nodes with the `mqtt` role. */

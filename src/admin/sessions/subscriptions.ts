@@ -1,12 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Inbox, InboxHead } from '../../inbox/index.ts'
+import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
 import type { AdminSubscription, Subscribed } from '../../mqtt/index.ts'
 import type { UnreachableNode } from '../../rpc/broadcast.ts'
-import type { OfflineSubscriptions } from './offline-subscriptions.ts'
-import { pageOfFilters } from './rpc-handlers.ts'
 import { keyOf, type SessionAdmin, sessionNotFound } from './sessions.ts'
 
 export interface SubscriptionInfo {
@@ -26,8 +24,7 @@ export interface SubscriptionList {
 
 export interface SubscriptionsOptions {
   sessions: SessionAdmin
-  inbox: Inbox
-  stored: OfflineSubscriptions
+  inbox: Pick<InboxClient, 'head' | 'subscriptions' | 'subscribe' | 'unsubscribe'>
   clock: Clock
 }
 
@@ -69,14 +66,14 @@ export class SessionSubscriptions {
         const { answer, silent } = await sessions.callClientNode({ ask: 'session-filters', tenant, client, ...page })
         return { result: answer?.page ?? null, silent }
       },
-      async (head) => pageOfFilters(await inbox.subscriptions(head), page.after, page.limit),
+      (head) => inbox.subscriptions(head, page),
     )
     return { subscriptions: found.subscriptions.map(infoOf), next: found.next }
   }
 
   /** Subscribes as if the client had sent a SUBSCRIBE. Resolves with the granted subscription. */
   async add(tenant: TenantId, client: string, subscription: AdminSubscription): Promise<SubscriptionInfo> {
-    const { sessions, stored } = this.#options
+    const { sessions, inbox } = this.#options
     const reasonCode = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
@@ -88,7 +85,7 @@ export class SessionSubscriptions {
         })
         return { result: answer?.reasonCode ?? null, silent }
       },
-      (head) => stored.subscribe(head, subscription),
+      (head) => inbox.subscribe(head, subscription),
     )
     if (reasonCode >= 0x80) {
       const message = `Cannot subscribe client "${client}" to "${subscription.filter}": ${reasonName(reasonCode)}`
@@ -99,14 +96,14 @@ export class SessionSubscriptions {
   }
 
   async remove(tenant: TenantId, client: string, filter: string): Promise<{ filter: string }> {
-    const { sessions, stored } = this.#options
+    const { sessions, inbox } = this.#options
     const existed = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
         const { answer, silent } = await sessions.callClientNode({ ask: 'session-unsubscribe', tenant, client, filter })
         return { result: answer?.existed ?? null, silent }
       },
-      (head) => stored.unsubscribe(head, filter),
+      (head) => inbox.unsubscribe(head, filter),
     )
     if (existed) return { filter }
     throw new BrokerError('NOT_FOUND', `Client "${client}" has not subscribed to "${filter}"`)

@@ -1,6 +1,7 @@
 import { MESSAGE, type MessageInput } from '../../admin/messages/dto.ts'
-import { PAGE_MESSAGES_MAX, type RetainedAdmin, type RetainedQuery } from '../../admin/messages/retained.ts'
+import type { RetainedAdmin, RetainedQuery } from '../../admin/messages/retained.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { PAGE_MESSAGES_MAX } from '../../retain/index.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 import { isTrue, tenantOf } from './messages.ts'
 

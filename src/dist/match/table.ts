@@ -3,6 +3,7 @@ import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
 import type { DistStats, Receiver, Route, RouteChange, TopicEntry } from '../contract.ts'
+import { RouteWatches } from '../route-watch.ts'
 import { FIRST_KEY, keyAfter, LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
 import { MatchCache } from './cache.ts'
 import { buildEntry, type CachedTopic } from './entry.ts'
@@ -54,6 +55,7 @@ interface OpenRange {
  */
 export class RouteTable implements RangeObserver<RouteChange> {
   readonly groupQueues = new GroupQueueIndex()
+  readonly watches = new RouteWatches()
   readonly #options: RouteTableOptions
   #levels!: Interner
   #trie!: RouteTrie
@@ -142,6 +144,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   opened(descriptor: RangeDescriptor, reader: Reader): void {
+    this.watches.interrupt()
     this.#forget(descriptor.id)
     if (this.#hasClosedRangeRoutes) this.#mayHaveStaleRoutes = true
     this.#load({ descriptor, reader, stamp: ++this.#stamp, next: descriptor.start ?? new Uint8Array(0) })
@@ -187,10 +190,12 @@ export class RouteTable implements RangeObserver<RouteChange> {
       if (change.op === 'add') this.#add(change, this.#stamp)
       else this.#remove(change)
     }
+    this.watches.applied(applied.effects)
   }
 
   closed(descriptor: RangeDescriptor): void {
     if (!this.#forget(descriptor.id)) return
+    this.watches.interrupt()
     this.#sweep = 1
     this.#schedule()
   }

@@ -252,6 +252,11 @@ export function nodeKey(rangeStart: Uint8Array | undefined, node: string): Buffe
  */
 export const GROUP_MARK = '\u0001'
 
+/** Whether a stored session can have this client id. Other names would address a group's queue or part of a key. */
+export function isSessionName(name: string): boolean {
+  return name !== '' && !name.startsWith(GROUP_MARK) && !name.includes('\0') && Buffer.byteLength(name) <= 65_535
+}
+
 /**
  * Returns the name under which a shared subscription's queue is stored. It is unambiguous because group names cannot
  * contain `/`.

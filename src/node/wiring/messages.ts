@@ -1,4 +1,5 @@
 import { messageBodyBytes } from '../../admin/messages/dto.ts'
+import { acceptProtoMessage, toStoredMessage } from '../../admin/messages/proto.ts'
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import { handleRelayedPublishes, liveMqttNodes, PublishRelay, type RelayParts } from '../../admin/messages/relay.ts'
 import { RetainedAdmin } from '../../admin/messages/retained.ts'
@@ -9,6 +10,8 @@ import { LiveMessages } from '../../api/v1/subscribe-sse.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { EventBus } from '../../events/index.ts'
 import { type MqttParts, Retainer } from '../../mqtt/index.ts'
+import { createRetainClient, RETAIN_SERVICE, RetainServer } from '../../retain/index.ts'
+import type { ServiceHost } from '../../rpc/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 
 export interface MessagesParts {
@@ -20,7 +23,7 @@ export interface MessagesParts {
   packetBytesMax: number
   /** The roles of this node, from the `node.roles` setting. */
   roles: readonly string[]
-  cluster: RelayParts
+  cluster: RelayParts & { services: ServiceHost }
 }
 
 /** API routes that publish and stream messages and manage retained messages. They work on a node with any roles. */
@@ -37,8 +40,16 @@ export function messageRoutes({
   const { quotas } = table
   const publisher = new ApiPublisher({ router, settings, traffic, quotas, hlc, clock, packetBytesMax })
   const retainer = new Retainer({ retain, settings, traffic, quotas, events })
-  const retained = new RetainedAdmin({ retain, retainer, events, publisher, clock })
+  const retainServer = new RetainServer({
+    retain,
+    events,
+    store: (tenant, message) => retainer.set(tenant, acceptProtoMessage(publisher, tenant, message)),
+    present: (message, content) => toStoredMessage(message, clock, content),
+  })
   const hasClients = roles.includes('mqtt')
+  // A node with clients serves Retain too, because its writes then count towards the tenants' cluster-wide quotas.
+  if (hasClients || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, retainServer)
+  const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer))
   if (hasClients) handleRelayedPublishes(cluster.control, publisher)
   const live = new LiveMessages({
     table,

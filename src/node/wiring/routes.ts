@@ -39,7 +39,11 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
       clock,
       packetBytesMax,
       roles: config.node.roles,
-      cluster: { control: cluster.control, members: () => cluster.memberList.list().members },
+      cluster: {
+        control: cluster.control,
+        services: cluster.services,
+        members: () => cluster.memberList.list().members,
+      },
     }),
     ...tenantRoutes({
       ranges,

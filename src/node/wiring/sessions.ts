@@ -1,6 +1,5 @@
 import { NodeNames } from '../../admin/node-names.ts'
 import { Explain } from '../../admin/sessions/explain.ts'
-import { offlineSubscriptions } from '../../admin/sessions/offline-subscriptions.ts'
 import { handleSessionRequests } from '../../admin/sessions/rpc-handlers.ts'
 import { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
@@ -12,14 +11,14 @@ import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
 import type { Clock } from '../../base/clock.ts'
 import { systemRandom } from '../../base/clock.ts'
-import { hasMatchingRole } from '../../cluster/roles.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
-import { type MqttServer, StoredSubscriptions } from '../../mqtt/index.ts'
+import type { MqttServer } from '../../mqtt/index.ts'
 import { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Services } from '../services.ts'
+import { startDist, startInbox } from './data-services.ts'
 
 export interface SessionParts {
   cluster: ClusterNode
@@ -37,24 +36,22 @@ export interface SessionParts {
 
 /** Wires the admin services for sessions, subscriptions and traces, and returns their API routes. */
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
-  const { cluster, mqtt, services, gossiped, roles, settings, events, clock } = parts
+  const { cluster, mqtt, services, gossiped, settings, events, clock } = parts
   const { control, memberList } = cluster
-  const { dist, inbox, routes, table } = services.parts
+  const inbox = startInbox(parts)
   const open = mqtt?.sessions ?? null
   const members = () => memberList.list().members
   const names = new NodeNames(members)
   const broadcast = new ClusterBroadcast(control, members, 'mqtt')
   handleSessionRequests(control, open)
   const sessions = new SessionAdmin({ broadcast, names, inbox, clock })
-  const here = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
-  const stored = offlineSubscriptions(here, control, broadcast)
-  const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
+  const subscriptions = new SessionSubscriptions({ sessions, inbox, clock })
   const explain = new Explain({
     control,
     broadcast,
     names,
     inbox,
-    dist: hasMatchingRole(roles) ? dist : null,
+    dist: startDist(parts).any,
     gossiped: () => gossiped().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
   const all = new ClusterBroadcast(control, members, null)

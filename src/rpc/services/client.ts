@@ -43,6 +43,7 @@ interface Call extends CallLimits {
 /** Routes the calls of one service: to the local server, to another node, or to the adapter for an older node. */
 export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   readonly any: Stub<Server>
+  readonly remote: Stub<Server>
   readonly #role: string | null
   readonly #methods: readonly Method[]
   readonly #legacy: LegacyAdapter<Server> | null
@@ -53,7 +54,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     this.#methods = methodsOf(service)
     this.#legacy = legacy
     this.#parts = parts
-    this.any = this.#stub((method) => this.#candidates(method))
+    this.any = this.#stub((method) =>
+      parts.localHandler(method) === null ? this.#candidates(method) : [this.#member(this.self)],
+    )
+    this.remote = this.#stub((method) => this.#candidates(method))
   }
 
   get self(): NodeId {
@@ -108,13 +112,12 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     return node
   }
 
-  /** Returns the nodes to try in order: only the local one if it serves the method, and suspect nodes last. */
+  /** Returns the other nodes to try, in order, with suspect nodes last. */
   #candidates(method: Method): Member[] {
-    const { registry, random, localHandler } = this.#parts
-    if (localHandler(method) !== null) return [this.#member(this.self)]
+    const { registry, random } = this.#parts
     const name = this.#role ?? EVERY_NODE
     const accepting = new Set(registry.instances(name).flatMap(({ node, draining }) => (draining ? [] : [node])))
-    const nodes = this.#members().filter(({ id, state }) => accepting.has(id) && state !== 'dead')
+    const nodes = this.#members().filter(({ id, state, self }) => !self && accepting.has(id) && state !== 'dead')
     if (nodes.length === 0) {
       throw new NotExecutedError(`Cannot call ${method.name}: no node with the role ${name} is up and not draining`)
     }

@@ -84,6 +84,8 @@ export interface ServiceClient<Server> {
   readonly self: NodeId
   /** Calls the local instance if there is one, and otherwise an instance that is not draining, with failover. */
   readonly any: Stub<Server>
+  /** Like {@link any}, but never calls the local instance. A server uses it to forward a call. */
+  readonly remote: Stub<Server>
   /** Calls the instance on one node. */
   on(node: NodeId): Stub<Server>
   /** Runs `call` for all nodes that have the service's role, in parallel. Those that fail are listed in `silent`. */

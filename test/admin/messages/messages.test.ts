@@ -11,6 +11,7 @@ import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
 import { metricsOf } from '../../plugin/helpers.ts'
 import { LocalRanges } from '../../retain/harness.ts'
+import { InProcessServices } from '../../rpc/service-rig.ts'
 
 /** An in-memory broker with the message routes. Call them as `ask('POST /publish', { body })`. */
 class TestNode {
@@ -32,6 +33,7 @@ class TestNode {
       packetBytesMax: 1 << 20,
       roles: through === null ? ['mqtt'] : ['api'],
       cluster: {
+        services: new InProcessServices(() => [{ id: 'n0', state: 'alive' } as unknown as Member], clock).hub('n0'),
         members: () => [{ name: 'n1', state: 'alive', roles: ['mqtt'] } as unknown as Member],
         control: {
           handle: (_ask: string, answerer: AdminHandler) => void (this.asked = answerer),

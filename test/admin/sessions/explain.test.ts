@@ -1,31 +1,44 @@
 import { expect, test, vi } from 'vitest'
 import { Explain } from '../../../src/admin/sessions/explain.ts'
+import { systemClock } from '../../../src/base/clock.ts'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import { formatExplanation } from '../../../src/cli/commands/explain.ts'
-import type { Dist, TopicEntry } from '../../../src/dist/index.ts'
-import type { Inbox, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
+import {
+  createDistClient,
+  DIST_SERVICE,
+  DistServer,
+  type DistService,
+  legacyDist,
+  type TopicEntry,
+} from '../../../src/dist/index.ts'
+import type { GroupKey, InboxClient, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
+import { InProcessServices } from '../../rpc/service-rig.ts'
 import { localAdminCluster } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 const bytes = (text: string) => new TextEncoder().encode(text)
 
-/** Nodes of which only the first has a route table. Inboxes of clients whose id starts with `x` have no quorum. */
+/**
+ * Nodes of which only the first has a route table. It does not serve Dist to the second, like an older release. Inboxes
+ * of clients whose id starts with `x` have no quorum.
+ */
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
   const nodes = localAdminCluster('n1', 'n2')
   const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], ...entry })
-  const dist = { hasMatchLease: () => sure, match } as unknown as Dist
+  const dist = { hasMatchLease: () => sure, match } as unknown as DistService
   const inbox = {
     head: async ({ inbox: client }: InboxKey) => {
       if (client.startsWith('x')) throw new Error('no quorum')
       return { queuedMessages: 3, queuedBytes: 2048, node: client === 'here' ? 'id-n1' : null } as InboxHead
     },
-    queued: async ({ tenant }: InboxKey, msMax?: number) => {
-      if (tenant === acme) return { messages: 7, bytes: 70 }
+    groupQueue: async ({ tenant }: GroupKey, msMax?: number) => {
+      if (tenant === acme) return { queuedMessages: 7, queuedBytes: 70 }
       // A call to a range without a leader hangs unless it has a timeout.
       return msMax === undefined ? new Promise(() => {}) : Promise.reject(new Error('no leader'))
     },
-  } as unknown as Inbox
+  } as unknown as InboxClient
   const gossiped = () =>
     [
       { descriptor: { id: 'inbox-1', end: bytes('acme\0m') }, leader: 'id-n1' },
@@ -36,8 +49,16 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       subscribers: (filters as string[]).map(() => ({ total: clients.length, clients: clients.slice(0, 2) })),
     }))
   }
+  const members = () =>
+    ['n1', 'n2'].map((name) => ({ name, id: `id-${name}`, state: 'alive', roles: ['mqtt'] }) as unknown as Member)
   const explains = nodes.map(({ control, broadcast, names }, index) => {
-    return new Explain({ control, broadcast, names, inbox, gossiped, dist: index === 0 ? dist : null })
+    const hub = new InProcessServices(members, systemClock).hub(`id-n${index + 1}`)
+    if (index === 0) hub.serve(DIST_SERVICE, new DistServer({ dist, node: 'id-n1', forwardTo: null }))
+    const client = createDistClient(
+      hub,
+      legacyDist(control, (name) => `id-${name}`),
+    )
+    return new Explain({ control, broadcast, names, inbox, gossiped, dist: client.any })
   })
   return { nodes, explains }
 }
@@ -72,6 +93,7 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
   )
   const explanation = await explains[0]!.topic(acme, 'a/b')
   expect(explanation).toMatchObject({ topic: 'a/b', node: 'n1', complete: true, more: 0, silent: [] })
+  expect(await explains[1]!.topic(acme, 'a/b')).toEqual(explanation)
   expect(formatExplanation(explanation)).toBe(
     [
       'FILTER  RECEIVER                         WHERE           QUEUED    BYTES  RANGE    LEADER',

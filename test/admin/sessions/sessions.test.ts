@@ -3,8 +3,7 @@ import { SessionAdmin } from '../../../src/admin/sessions/sessions.ts'
 import { SessionSubscriptions } from '../../../src/admin/sessions/subscriptions.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
-import type { Inbox } from '../../../src/inbox/index.ts'
-import type { StoredSubscriptions } from '../../../src/mqtt/index.ts'
+import type { InboxClient } from '../../../src/inbox/index.ts'
 import { World } from '../../sim/world.ts'
 import { localAdminCluster } from './local-cluster.ts'
 
@@ -21,7 +20,7 @@ test('without an inbox leader, connected clients are still shown and others are 
   const head = () => Promise.reject(new BrokerError('NO_QUORUM', 'Cannot read in time: no leader'))
   const { broadcast, names } = nodes[0]!
   const { clock } = new World({ seed: 1 })
-  const sessions = new SessionAdmin({ broadcast, names, clock, inbox: { head } as unknown as Inbox })
+  const sessions = new SessionAdmin({ broadcast, names, clock, inbox: { head } as unknown as InboxClient })
   expect(await sessions.one(acme, 'here')).toMatchObject({ state: 'online', subscriptions: 2, queuedMessages: null })
   await expect(sessions.one(acme, 'away')).rejects.toMatchObject({ code: 'NO_QUORUM' })
 })
@@ -37,9 +36,9 @@ test("an operation on a client's node may be slow, and a timeout is reported as 
   nodes[2]!.up = false
   const { broadcast, names } = nodes[0]!
   const { clock } = new World({ seed: 1 })
-  const inbox = { head: async () => ({ connection: 1 }) } as unknown as Inbox
+  const inbox = { head: async () => ({ connection: 1 }) } as unknown as InboxClient
   const sessions = new SessionAdmin({ broadcast, names, clock, inbox })
-  const subscriptions = new SessionSubscriptions({ sessions, inbox, clock, stored: {} as StoredSubscriptions })
+  const subscriptions = new SessionSubscriptions({ sessions, inbox, clock })
   const options = { noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
   const wish = { filter: 'x', qos: 1, ...options } as const
   expect(await subscriptions.add(acme, 'a', wish)).toMatchObject({ filter: 'x', qos: 1 })

@@ -251,6 +251,10 @@ export class FakeInbox implements Inbox {
     }
   }
 
+  async peek() {
+    return { entries: [], next: null }
+  }
+
   async list() {
     return { heads: [], next: null }
   }

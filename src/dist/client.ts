@@ -1,0 +1,23 @@
+import { DIST_PROTO, type DistRpc } from '../rpc/generated/dist.ts'
+import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
+
+/** Longer than the time that a request to a range waits for a quorum, so that the caller learns why it failed. */
+const LIST_DEADLINE_MS = 15_000
+
+const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const
+
+export const DIST_SERVICE: ServiceDefinition<DistRpc> = {
+  proto: DIST_PROTO,
+  role: 'dist',
+  methods: { match: READ, listRoutes: { ...READ, deadlineMs: LIST_DEADLINE_MS }, watchRoutes: READ },
+}
+
+export type DistClient = ServiceClient<DistRpc>
+
+/**
+ * Creates a client of the Dist service. If this node does not serve it, the client calls the nodes with the `mqtt`
+ * role, because they hold the whole route table and a node with only the `dist` role would forward the call to them.
+ */
+export function createDistClient(host: ServiceHost, legacy: LegacyAdapter<DistRpc>): DistClient {
+  return host.client({ ...DIST_SERVICE, role: 'mqtt' }, legacy)
+}

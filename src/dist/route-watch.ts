@@ -1,0 +1,95 @@
+import { BrokerError } from '../base/errors.ts'
+import type { TenantId } from '../base/ids.ts'
+import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
+
+/** Maximum open watches on one node. */
+export const WATCHES_MAX = 64
+/** Maximum size of the changes that one watch holds for its reader. Above it, the watch fails. */
+export const WATCH_BYTES_MAX = 2 * 1024 * 1024
+/** Estimated memory of a buffered change in addition to its names. */
+const CHANGE_BYTES = 200
+
+/** Passes the route changes that this node applies to the open watches. */
+export class RouteWatches {
+  readonly #watches = new Set<BufferedWatch>()
+
+  open(tenant: TenantId): RouteWatch {
+    if (this.#watches.size >= WATCHES_MAX) {
+      throw new BrokerError('OVERLOADED', `Cannot watch routes: this node already has ${WATCHES_MAX} open watches`)
+    }
+    const watch: BufferedWatch = new BufferedWatch(tenant, () => this.#watches.delete(watch))
+    this.#watches.add(watch)
+    return watch
+  }
+
+  applied(changes: readonly RouteChange[]): void {
+    if (this.#watches.size === 0) return
+    for (const watch of this.#watches) for (const change of changes) watch.add(change)
+  }
+
+  /** Fails all watches. Called when a replica opens or closes, because it may then skip changes. */
+  interrupt(): void {
+    for (const watch of this.#watches) {
+      watch.fail(new BrokerError('UNAVAILABLE', 'The route watch ended: the node is stopping or reloading its routes'))
+    }
+  }
+}
+
+class BufferedWatch implements RouteWatch {
+  readonly #tenant: TenantId
+  readonly #unregister: () => void
+  #changes: RouteChange[] = []
+  #bytes = 0
+  #isOpen = true
+  #error: BrokerError | null = null
+  #wake: (() => void) | null = null
+
+  constructor(tenant: TenantId, unregister: () => void) {
+    this.#tenant = tenant
+    this.#unregister = unregister
+  }
+
+  add(change: RouteChange): void {
+    if (!this.#isOpen || change.tenant !== this.#tenant) return
+    this.#bytes += CHANGE_BYTES + change.filter.length + nameLength(change.receiver)
+    if (this.#bytes > WATCH_BYTES_MAX) {
+      const why = `the caller is more than ${WATCH_BYTES_MAX} bytes of changes behind`
+      return this.fail(new BrokerError('OVERLOADED', `The route watch ended: ${why}`))
+    }
+    this.#changes.push(change)
+    this.#wake?.()
+  }
+
+  async next(): Promise<RouteChange[] | null> {
+    if (this.#isOpen && this.#changes.length === 0) {
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve
+      })
+      this.#wake = null
+    }
+    if (this.#error !== null) throw this.#error
+    if (!this.#isOpen) return null
+    const changes = this.#changes
+    this.#changes = []
+    this.#bytes = 0
+    return changes
+  }
+
+  fail(error: BrokerError): void {
+    this.#error = error
+    this.close()
+  }
+
+  close(): void {
+    this.#isOpen = false
+    this.#changes = []
+    this.#unregister()
+    this.#wake?.()
+  }
+}
+
+function nameLength(receiver: Receiver): number {
+  if (receiver.kind === 'inbox') return receiver.inbox.length
+  if (receiver.kind === 'plugin') return receiver.broker.length + receiver.receiver.length
+  return receiver.kind === 'group' ? receiver.group.length : 0
+}

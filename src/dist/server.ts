@@ -1,0 +1,114 @@
+import type { TenantId } from '../base/ids.ts'
+import { isValidTopicName } from '../base/topic.ts'
+import type * as proto from '../rpc/generated/dist.ts'
+import type { CallContext, Stub } from '../rpc/index.ts'
+import { invalidField, pageLimit } from '../rpc/services/validate.ts'
+import type { Dist, GroupMember, Route, RouteWatch } from './contract.ts'
+
+const PAGE_MAX = 1_000
+/** Maximum total length of the filters and names in one Match response. A filter can have 65,535 bytes. */
+const MATCH_TEXT_MAX = 1024 * 1024
+/** The size at which a page of routes ends, even if it has fewer routes than requested. */
+const PAGE_BYTES = 1024 * 1024
+
+export interface DistServerParts {
+  dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & { watch(tenant: TenantId): RouteWatch }
+  /** The id of this node. */
+  node: string
+  /** If this node has no route table, the instances to which it forwards Match and WatchRoutes. Otherwise null. */
+  forwardTo: Stub<proto.DistRpc> | null
+}
+
+/** Implements `flockmq.dist.v1.Dist` on this node's route table and on the ranges that store the routes. */
+export class DistServer implements proto.DistRpc {
+  readonly #parts: DistServerParts
+
+  constructor(parts: DistServerParts) {
+    this.#parts = parts
+  }
+
+  async match(request: proto.MatchRequest, { signal }: CallContext): Promise<proto.MatchResponse> {
+    const { dist, node: nodeId, forwardTo } = this.#parts
+    if (!isValidTopicName(request.topic)) throw invalidField('topic', 'a topic without wildcards')
+    const limit = pageLimit(request.limit, PAGE_MAX)
+    if (forwardTo !== null) return await forwardTo.match(request, { signal })
+    const tenant = request.tenant as TenantId
+    const { nodes, inboxes, groups, plugins } = dist.match(tenant, request.topic)
+    let more = 0
+    let textLeft = MATCH_TEXT_MAX
+    const truncated = <Item>(items: readonly Item[], lengthOf: (item: Item) => number): Item[] => {
+      const kept = items.slice(0, limit).filter((item) => (textLeft -= lengthOf(item)) >= 0)
+      more += items.length - kept.length
+      return kept
+    }
+    const receivers = {
+      nodes: nodes.map(({ node, filters }) => ({ nodeId: node, filters: truncated(filters, ({ length }) => length) })),
+      sessions: truncated(inboxes, ({ inbox }) => inbox.length).map(({ inbox, subscriptions }) => ({
+        clientId: inbox,
+        subscriptions: truncated(subscriptions, ({ filter }) => filter.length).map(({ filter, qos }) => ({
+          filter,
+          qos,
+        })),
+      })),
+      groups: truncated(groups, ({ group, filter }) => group.length + filter.length).map(
+        ({ group, filter, ordered, members }) => ({ group, filter, ordered, members: members.map(memberOf) }),
+      ),
+      plugins: truncated(plugins, ({ receiver, filter }) => receiver.length + filter.length).map(
+        ({ broker, receiver, filter }) => ({ broker, receiver, filter }),
+      ),
+    }
+    return { nodeId, complete: dist.hasMatchLease(tenant), ...receivers, more }
+  }
+
+  async listRoutes({ tenant, after, limit }: proto.ListRoutesRequest): Promise<proto.ListRoutesResponse> {
+    const page = { limit: pageLimit(limit, PAGE_MAX), bytesMax: PAGE_BYTES, ...(after === '' ? {} : { after }) }
+    const { routes, next } = await this.#parts.dist.routes(tenant as TenantId, page)
+    return { routes: routes.map(routeOf), next }
+  }
+
+  /**
+   * The watch opens before the snapshot is read from the range leaders, so no change falls between the two. A change
+   * can be in both, which is harmless because replaying changes in order ends in the same state.
+   */
+  async *watchRoutes(request: proto.WatchRoutesRequest, call: CallContext): AsyncIterable<proto.WatchRoutesResponse> {
+    const { dist, forwardTo } = this.#parts
+    const { tenant } = request
+    if (forwardTo !== null) return yield* forwardTo.watchRoutes(request, { signal: call.signal })
+    const watch = dist.watch(tenant as TenantId)
+    call.signal.addEventListener('abort', () => watch.close())
+    try {
+      for (let after: string | null = ''; after !== null; ) {
+        const { routes, next }: proto.ListRoutesResponse = await this.listRoutes({ tenant, after, limit: PAGE_MAX })
+        yield { changes: routes.map((route) => ({ route, removed: false })), snapshotComplete: next === null }
+        after = next
+      }
+      for (let batch = await watch.next(); batch !== null; batch = await watch.next()) {
+        const changes = batch.map((change) => ({ route: routeOf(change), removed: change.op === 'remove' }))
+        yield { changes, snapshotComplete: false }
+      }
+    } finally {
+      watch.close()
+    }
+  }
+}
+
+function routeOf({ filter, incarnation, receiver }: Route): proto.Route {
+  const route = { filter, incarnation, node: null, session: null, group: null, plugin: null }
+  switch (receiver.kind) {
+    case 'node':
+      return { ...route, node: { nodeId: receiver.node } }
+    case 'inbox':
+      return { ...route, session: { clientId: receiver.inbox, ...receiver.options } }
+    case 'group':
+      return {
+        ...route,
+        group: { group: receiver.group, ordered: receiver.ordered, member: memberOf(receiver.member) },
+      }
+    case 'plugin':
+      return { ...route, plugin: { broker: receiver.broker, receiver: receiver.receiver } }
+  }
+}
+
+function memberOf(member: GroupMember): proto.GroupMember {
+  return member.kind === 'node' ? { nodeId: member.node, count: member.count } : { nodeId: null, count: 0 }
+}

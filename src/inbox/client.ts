@@ -1,0 +1,115 @@
+import { nullIfNotFound } from '../base/errors.ts'
+import type { InboxId, TenantId } from '../base/ids.ts'
+import type { QoS } from '../base/message.ts'
+import type { SubscriptionOptions } from '../dist/index.ts'
+import {
+  type ExpireSessionsResponse,
+  type GroupQueue,
+  INBOX_PROTO,
+  type InboxRpc,
+  type Session,
+  type Subscription,
+} from '../rpc/generated/inbox.ts'
+import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
+import type { GroupKey, InboxHead, InboxKey, InboxPage } from './contract.ts'
+import { isSessionName } from './store/schema.ts'
+
+/** Longer than the time that a request to a range waits for a quorum, so that the caller learns why it failed. */
+const DEADLINE_MS = 15_000
+/** ExpireSessions makes up to ten rounds of range requests. */
+const EXPIRE_DEADLINE_MS = 60_000
+
+const READ = { access: 'read', tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
+const CHANGE = { ...READ, access: 'operate', idempotent: false } as const
+
+export const INBOX_SERVICE: ServiceDefinition<InboxRpc> = {
+  proto: INBOX_PROTO,
+  role: 'inbox',
+  methods: {
+    getSession: READ,
+    listSessions: READ,
+    peekMessages: { ...READ, access: 'operate' },
+    expireSessions: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS },
+    deleteSession: CHANGE,
+    listSubscriptions: READ,
+    subscribe: CHANGE,
+    unsubscribe: CHANGE,
+    getGroupQueue: READ,
+  },
+}
+
+/** Calls any instance of the Inbox service. A name that no session can have is treated as a missing session. */
+export class InboxClient {
+  readonly #inbox: Stub<InboxRpc>
+
+  /** @param standIn runs the calls for a node that predates the service, by using that node's ranges directly */
+  constructor(host: ServiceHost, standIn: InboxRpc) {
+    this.#inbox = host.client(INBOX_SERVICE, () => standIn).any
+  }
+
+  /** Returns a session, or null if there is none. */
+  async head({ tenant, inbox: clientId }: InboxKey, deadlineMs?: number): Promise<InboxHead | null> {
+    if (!isSessionName(clientId)) return null
+    const session = await this.#inbox.getSession({ tenant, clientId }, { deadlineMs }).catch(nullIfNotFound)
+    return session === null ? null : headOf(tenant, session)
+  }
+
+  async list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }> {
+    const { after = '', limit, prefix = '', detached: offlineOnly = false } = page
+    const { sessions, next } = await this.#inbox.listSessions({ tenant, after, limit, prefix, offlineOnly })
+    return { heads: sessions.map((session) => headOf(tenant, session)), next: next as InboxId | null }
+  }
+
+  /** Deletes a session without publishing its will. Resolves to false if there was none. */
+  async remove({ tenant, inbox: clientId }: InboxKey): Promise<boolean> {
+    return isSessionName(clientId) && (await this.#inbox.deleteSession({ tenant, clientId })).removed
+  }
+
+  /** Deletes sessions that have been offline for `idleSeconds`. Call it again with `next` until that is null. */
+  expire(tenant: TenantId, parameters: { idleSeconds: number; after: string }): Promise<ExpireSessionsResponse> {
+    return this.#inbox.expireSessions({ tenant, ...parameters })
+  }
+
+  /** Returns a page of a session's subscriptions, ordered by filter. */
+  async subscriptions(
+    { tenant, inbox: clientId }: InboxKey,
+    page: { after: string; limit: number },
+  ): Promise<{ subscriptions: { filter: string; options: SubscriptionOptions }[]; next: string | null }> {
+    const { subscriptions, next } = await this.#inbox.listSubscriptions({ tenant, clientId, ...page })
+    return {
+      subscriptions: subscriptions.map(({ filter, qos, ...rest }) => ({
+        filter,
+        options: { qos: qos as QoS, ...rest },
+      })),
+      next,
+    }
+  }
+
+  /** Subscribes an offline session and resolves with the SUBACK reason code. Fails with CONFLICT if it is online. */
+  async subscribe({ tenant, inbox: clientId }: InboxKey, subscription: Subscription): Promise<number> {
+    return (await this.#inbox.subscribe({ tenant, clientId, subscription })).reasonCode
+  }
+
+  /** Unsubscribes an offline session and resolves with whether the subscription existed. */
+  async unsubscribe({ tenant, inbox: clientId }: InboxKey, filter: string): Promise<boolean> {
+    return (await this.#inbox.unsubscribe({ tenant, clientId, filter })).existed
+  }
+
+  /** Returns the size of a shared subscription's queue, or null if it has none. */
+  groupQueue(group: GroupKey, deadlineMs?: number): Promise<GroupQueue | null> {
+    return this.#inbox.getGroupQueue(group, { deadlineMs }).catch(nullIfNotFound)
+  }
+}
+
+function headOf(tenant: TenantId, session: Session): InboxHead {
+  const { clientId, connection, protocol, disconnectedAtMs, ...same } = session
+  return {
+    ...same,
+    tenant,
+    inbox: clientId as InboxId,
+    connection: connection?.id ?? null,
+    node: connection?.nodeId ?? null,
+    protocol: protocol as InboxHead['protocol'],
+    detachedAtMs: disconnectedAtMs,
+  }
+}

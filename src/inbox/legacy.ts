@@ -1,0 +1,28 @@
+/** Offline subscriptions over the JSON control channel, to and from nodes that predate the Inbox service. */
+import type { AdminRpc } from '../rpc/admin-rpc.ts'
+import type { InboxRpc } from '../rpc/generated/inbox.ts'
+import type { CallContext, LegacyAdapter } from '../rpc/index.ts'
+import type { InboxHead } from './contract.ts'
+import type { SubscriptionEditor } from './server.ts'
+
+const SUBSCRIBE_REQUEST = 'stored-subscribe'
+
+/** @param reader reads the session, because the older node needs its incarnation */
+export function legacyInbox(control: AdminRpc, reader: () => Pick<InboxRpc, 'getSession'>): LegacyAdapter<InboxRpc> {
+  return (node) => ({
+    subscribe: async ({ tenant, clientId, subscription }, call: CallContext) => {
+      const { incarnation } = await reader().getSession({ tenant, clientId }, call)
+      const head = { tenant, inbox: clientId, incarnation }
+      const request = { ask: SUBSCRIBE_REQUEST, head, wish: { ...subscription, retainHandling: 0 } }
+      const { reasonCode } = (await control.request(node, request, call.deadlineMs)) as { reasonCode: number }
+      return { reasonCode }
+    },
+  })
+}
+
+export function serveLegacyInbox(control: AdminRpc, editor: SubscriptionEditor): void {
+  control.handle(SUBSCRIBE_REQUEST, async ({ head, wish }) => {
+    const subscription = wish as Parameters<SubscriptionEditor['subscribe']>[1]
+    return { reasonCode: await editor.subscribe(head as InboxHead, subscription) }
+  })
+}

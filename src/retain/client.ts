@@ -1,0 +1,35 @@
+import { RETAIN_PROTO, type RetainRpc } from '../rpc/generated/retain.ts'
+import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
+
+/** Longer than the time that a request to a range waits for a quorum, so that the caller learns why it failed. */
+const DEADLINE_MS = 15_000
+/** Expire scans all of a tenant's retained messages. */
+const EXPIRE_DEADLINE_MS = 300_000
+
+const READ = { tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
+/** Changes need only the role `publish`, since publishing can make the same changes. */
+const CHANGE = { ...READ, access: 'publish', idempotent: false } as const
+
+export const RETAIN_SERVICE: ServiceDefinition<RetainRpc> = {
+  proto: RETAIN_PROTO,
+  role: 'retain',
+  methods: {
+    get: { ...READ, access: 'publish' },
+    match: { ...READ, access: 'publish' },
+    list: { ...READ, access: 'read' },
+    set: CHANGE,
+    clear: CHANGE,
+    clearMatching: CHANGE,
+    expire: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS },
+  },
+}
+
+export type RetainClient = Stub<RetainRpc>
+
+/**
+ * Creates a client that calls any instance of the Retain service.
+ * @param standIn runs the calls for a node that predates the service, by using that node's ranges directly
+ */
+export function createRetainClient(host: ServiceHost, standIn: RetainRpc): RetainClient {
+  return host.client(RETAIN_SERVICE, () => standIn).any
+}
