@@ -12,6 +12,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['plugin', 'auth', 'tenant', 'events'],
   ['dist', 'inbox', 'retain'],
   ['mqtt'],
+  ['mqtt-client'],
   ['telemetry'],
   ['admin'],
   ['api'],

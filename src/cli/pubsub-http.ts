@@ -4,10 +4,10 @@ import type { MessageInput, MessageOutput } from '../admin/messages/dto.ts'
 import type { PublishResult } from '../admin/messages/publisher.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import { apiRequestTo, openApiStream } from './api-client.ts'
-import type { ClientFlags } from './client/connect.ts'
 import { tenantPath } from './common-options.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
+import type { ClientFlags } from './mqtt-connection.ts'
 import { apiUrlOf, type Target } from './target.ts'
 
 const MQTT_ONLY_FLAGS = [

@@ -4,9 +4,9 @@ import { buffer } from 'node:stream/consumers'
 import { showProperties } from '../../admin/messages/dto.ts'
 import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
-import { describeReasonCode, type MqttClient } from '../client/client.ts'
-import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../client/connect.ts'
+import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
+import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 
 export interface PubFlags extends ClientFlags {

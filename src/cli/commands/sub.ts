@@ -3,9 +3,9 @@ import { escapeText } from '../../base/escape.ts'
 import type { QoS } from '../../base/message.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Publish, Subscription } from '../../mqtt/codec/index.ts'
-import { describeReasonCode, type MqttClient } from '../client/client.ts'
-import { type ClientFlags, connectClient, unlessLost } from '../client/connect.ts'
+import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
+import { type ClientFlags, connectClient, unlessLost } from '../mqtt-connection.ts'
 import { readOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 import { formatJson, formatPayload } from '../table.ts'
 import { payloadOf } from './retained.ts'
@@ -41,10 +41,12 @@ async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise
   const ended = new Promise<void>((resolve) => {
     enough = resolve
   })
-  const client = await connectClient(flags, (message) => {
+  const client = await connectClient(flags, (message, acknowledge) => {
+    // Messages beyond --count are not acknowledged, so a persistent session keeps them.
+    if (printed >= count) return
     process.stdout.write(format(message, flags))
+    acknowledge()
     if (++printed >= count) enough()
-    return printed < count
   })
   const cancel = onStop(flags, enough)
   try {

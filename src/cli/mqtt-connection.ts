@@ -1,28 +1,40 @@
 import { randomBytes } from 'node:crypto'
-import type { QoS } from '../../base/message.ts'
-import { isValidTopicName } from '../../base/topic.ts'
-import { readSecretFile } from '../../config/references.ts'
-import type { Connect, Will } from '../../mqtt/codec/index.ts'
-import type { ListenerInfo } from '../../node/contract.ts'
-import { apiRequestTo } from '../api-client.ts'
-import { findTarget } from '../default-ports.ts'
-import { CommandError, EXIT } from '../exit.ts'
-import { promptHidden } from '../prompt.ts'
-import type { NodeFlags } from '../target.ts'
-import { openSocket, parseAddress, type TlsFlags } from './address.ts'
-import { MqttClient, type OnPublish } from './client.ts'
+import { readFileSync } from 'node:fs'
+import { errorMessage } from '../base/errors.ts'
+import type { QoS } from '../base/message.ts'
+import { isValidTopicName } from '../base/topic.ts'
+import { readSecretFile } from '../config/references.ts'
+import type { Connect, Will } from '../mqtt/codec/index.ts'
+import { MqttClient, type OnPublish } from '../mqtt-client/client.ts'
+import { openSocket, parseAddress, type TransportOptions } from '../mqtt-client/transport.ts'
+import type { ListenerInfo } from '../node/contract.ts'
+import { apiRequestTo } from './api-client.ts'
+import { findTarget } from './default-ports.ts'
+import { CommandError, EXIT } from './exit.ts'
+import { promptHidden } from './prompt.ts'
+import type { NodeFlags } from './target.ts'
 
 const KEEP_ALIVE_SECONDS = 60
 
-/** The connection flags of `pub` and `sub`. */
-export interface ClientFlags extends NodeFlags, TlsFlags {
-  /** Broker URL. Default: the local node. */
-  url?: string
+/** The login and TLS flags of `pub`, `sub` and `bench`. */
+export interface AccessFlags {
+  /** CA file to trust instead of the system's certificates. */
+  ca?: string
+  cert?: string
+  key?: string
+  /** Skips verification of the broker's certificate. */
+  insecure?: boolean
   user?: string
   /** The MQTT password, or `true` to prompt the user for it. */
   password?: string | true
   passwordFile?: string
   tenant?: string
+}
+
+/** The connection flags of `pub` and `sub`. */
+export interface ClientFlags extends NodeFlags, AccessFlags {
+  /** Broker URL. Default: the local node. */
+  url?: string
   id?: string
   /** Session Expiry Interval in seconds. */
   session?: number
@@ -34,17 +46,58 @@ export interface ClientFlags extends NodeFlags, TlsFlags {
 
 /**
  * Connects an MQTT client to the broker that the command line flags select.
- * @param take receives incoming messages; by default they are acknowledged and discarded
+ * @param onMessage receives incoming messages; by default they are acknowledged and discarded
  */
-export async function connectClient(flags: ClientFlags, take: OnPublish = () => true): Promise<MqttClient> {
+export async function connectClient(
+  flags: ClientFlags,
+  onMessage: OnPublish = (_message, acknowledge) => acknowledge(),
+): Promise<MqttClient> {
   if (flags.session !== undefined && flags.id === undefined) {
     throw new CommandError(EXIT.usage, '--session requires --id, because a session is identified by its client id')
   }
-  const url = parseAddress(flags.url ?? (await localAddress(flags)))
+  const url = parseBrokerUrl(flags.url ?? (await localAddress(flags)))
   const packet = await toConnect(flags, url)
-  const client = new MqttClient(await openSocket(url, flags), take)
-  await client.connect(packet)
+  const client = new MqttClient(await openSocket(url, transportOf(flags, url)), packet, onMessage)
+  await client.connect()
   return client
+}
+
+export function parseBrokerUrl(text: string): URL {
+  try {
+    return parseAddress(text)
+  } catch (error) {
+    throw new CommandError(EXIT.usage, errorMessage(error))
+  }
+}
+
+/** Reads the certificate files, if the URL uses TLS or WebSocket. */
+export function transportOf({ ca, cert, key, insecure }: AccessFlags, url: URL): TransportOptions {
+  if (url.protocol === 'mqtt:' || url.protocol === 'mqtt+unix:') return { tls: {}, caSetting: '--ca' }
+  const tls = {
+    ...(ca === undefined ? {} : { ca: readFile(ca) }),
+    ...(cert === undefined ? {} : { cert: readFile(cert) }),
+    ...(key === undefined ? {} : { key: readFile(key) }),
+    rejectUnauthorized: insecure !== true,
+  }
+  return { tls, caSetting: '--ca' }
+}
+
+function readFile(file: string): Buffer {
+  try {
+    return readFileSync(file)
+  } catch (error) {
+    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${errorMessage(error)}`, { cause: error })
+  }
+}
+
+/** Returns the user name and password from the flags, or else from the URL. It may prompt for the password. */
+export async function credentialsOf(flags: AccessFlags, url: URL): Promise<Pick<Connect, 'username' | 'password'>> {
+  const user = flags.user ?? (url.username === '' ? null : decodeURIComponent(url.username))
+  const password = await passwordOf(flags, url)
+  return {
+    username: flags.tenant === undefined ? user : `${flags.tenant}/${user ?? ''}`,
+    password: password === null ? null : Buffer.from(password),
+  }
 }
 
 /** Resolves with the result of `work`, or rejects as soon as the connection is lost. */
@@ -57,7 +110,7 @@ export async function unlessLost<Result>(client: MqttClient, work: Promise<Resul
 }
 
 /** Returns the URL of a listener of the local node, preferring listeners without TLS. */
-async function localAddress(flags: ClientFlags): Promise<string> {
+export async function localAddress(flags: NodeFlags): Promise<string> {
   const target = await findTarget(flags)
   const request = { to: 'list the listeners', path: '/status' }
   const address = await apiRequestTo<{ listeners: ListenerInfo[] }>(target, request).then(
@@ -90,9 +143,7 @@ export function addressOf(listeners: readonly ListenerInfo[]): string | null {
 }
 
 async function toConnect(flags: ClientFlags, url: URL): Promise<Connect> {
-  const { session = 0, tenant, id = `flockmq-${randomBytes(6).toString('hex')}` } = flags
-  const user = flags.user ?? (url.username === '' ? null : decodeURIComponent(url.username))
-  const password = await passwordOf(flags, url)
+  const { session = 0, id = `flockmq-${randomBytes(6).toString('hex')}` } = flags
   return {
     type: 'connect',
     version: 5,
@@ -100,8 +151,7 @@ async function toConnect(flags: ClientFlags, url: URL): Promise<Connect> {
     clientId: id,
     cleanStart: session === 0,
     keepAliveSeconds: KEEP_ALIVE_SECONDS,
-    username: tenant === undefined ? user : `${tenant}/${user ?? ''}`,
-    password: password === null ? null : Buffer.from(password),
+    ...(await credentialsOf(flags, url)),
     will: willOf(flags),
     properties: session === 0 ? {} : { sessionExpiryInterval: session },
   }
@@ -115,7 +165,7 @@ function readPasswordFile(path: string): string {
   }
 }
 
-async function passwordOf({ password, passwordFile }: ClientFlags, url: URL): Promise<string | null> {
+async function passwordOf({ password, passwordFile }: AccessFlags, url: URL): Promise<string | null> {
   if (passwordFile !== undefined) return readPasswordFile(passwordFile)
   if (password === true) return await promptHidden('Password: ')
   return password ?? (url.password === '' ? null : decodeURIComponent(url.password))

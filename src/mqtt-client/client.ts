@@ -1,0 +1,362 @@
+import type { Duplex } from 'node:stream'
+import { BrokerError, errorMessage } from '../base/errors.ts'
+import { Fifo } from '../base/fifo.ts'
+import type { QoS } from '../base/message.ts'
+import { FRAME_MORE, FRAME_READY, FrameReader } from '../mqtt/codec/frame.ts'
+import type { Ack, Connack, Connect, Ping, Publish, Suback, Subscription, Unsuback } from '../mqtt/codec/packet.ts'
+import { REASON, reasonName } from '../mqtt/codec/reason.ts'
+import { type ClientPacket, Decoder, encode, type ServerPacket } from './packets.ts'
+
+/** The largest packet size that a tenant can be configured to allow. */
+const PACKET_BYTES_MAX = 16 * 1024 * 1024
+/** The largest packet that MQTT can frame: a fixed header of 5 bytes and the largest Remaining Length. */
+const PROTOCOL_PACKET_BYTES_MAX = 5 + 268_435_455
+const CONNACK_MS_MAX = 10_000
+/** How long to wait for the broker to close the connection after DISCONNECT. */
+const END_MS_MAX = 1_000
+const PACKET_IDS = 65_535
+/** Pseudo packet ids under which CONNECT and PINGREQ wait for their responses. Neither is a valid packet id. */
+const CONNECTING = 0
+const PINGING = -1
+
+/** The broker's response to a packet from this client. */
+type Response = Connack | Ack | Suback | Unsuback | Ping
+
+export type OutgoingMessage = Pick<Publish, 'topic' | 'payload' | 'qos' | 'retain' | 'properties'>
+
+/**
+ * Receives each message; a QoS 2 message is passed only once per connection. The broker keeps a QoS 1 or 2 message until
+ * `acknowledge` is called, which may happen later and in any order. For QoS 0, `acknowledge` does nothing.
+ */
+export type OnPublish = (message: Publish, acknowledge: () => void) => void
+
+/** The limits that the broker announced in CONNACK. An MQTT 3.x broker announces none, and gets the protocol's. */
+export interface PeerLimits {
+  receiveMaximum: number
+  maximumQos: QoS
+  maximumPacketBytes: number
+  retainAvailable: boolean
+  sharedSubscriptionAvailable: boolean
+  /** The keep-alive interval in effect: the broker's if it set one, otherwise the client's. */
+  keepAliveSeconds: number
+}
+
+/** A received QoS 1 or 2 message whose PUBACK or PUBREC has not been sent. */
+interface Unacknowledged {
+  type: 'puback' | 'pubrec'
+  packetId: number
+  released: boolean
+}
+
+interface PendingRequest {
+  resolve(response: Response): void
+  reject(error: Error): void
+}
+
+/**
+ * One MQTT 3.1, 3.1.1 or 5 connection. It does not reconnect or retransmit: the caller owns that policy. Failures are
+ * BrokerErrors with the code UNAVAILABLE; if the broker sent a reason code, it is in `hint`.
+ */
+export class MqttClient {
+  /** Resolves when the connection closes: with null after {@link end}, otherwise with the error. */
+  readonly ended: Promise<BrokerError | null>
+  readonly #socket: Duplex
+  readonly #onMessage: OnPublish
+  readonly #connect: Connect
+  readonly #reader: FrameReader
+  readonly #decoder: Decoder
+  readonly #pending = new Map<number, PendingRequest>()
+  /** Packet ids of received QoS 2 messages that await PUBREL. */
+  readonly #received = new Set<number>()
+  /** In order of arrival, because acknowledgements must be sent in that order [MQTT-4.6.0-2]. */
+  readonly #unacknowledged = new Fifo<Unacknowledged>()
+  #limits: PeerLimits
+  #packetId = 0
+  #failure: BrokerError | null = null
+  #disconnecting = false
+  #paused = false
+  #receivedSincePing = true
+  #timer: NodeJS.Timeout | undefined
+  readonly #readyWaiters: (() => void)[] = []
+
+  /** Takes an open socket. Call {@link connect} next. */
+  constructor(socket: Duplex, connect: Connect, onMessage: OnPublish) {
+    this.#socket = socket
+    this.#connect = connect
+    this.#onMessage = onMessage
+    this.#reader = new FrameReader(connect.properties.maximumPacketSize ?? PACKET_BYTES_MAX)
+    this.#decoder = new Decoder(connect.version)
+    this.#limits = limitsOf({}, connect)
+    this.ended = new Promise((resolve) => {
+      socket.once('close', () => resolve(this.#closed()))
+    })
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk))
+    socket.on('drain', () => this.#wake())
+    socket.on('error', (error) => this.#fail(`The connection failed: ${error.message}`))
+  }
+
+  /** Valid after {@link connect}. The client keeps to Receive Maximum in {@link ready}; the caller checks the rest. */
+  get limits(): PeerLimits {
+    return this.#limits
+  }
+
+  /** Sends CONNECT and waits for CONNACK. On failure, the socket is closed. */
+  async connect(): Promise<Connack> {
+    this.#timer = setTimeout(() => this.#fail('Timed out waiting for CONNACK: is this an MQTT port?'), CONNACK_MS_MAX)
+    const connack = (await this.#request(CONNECTING, this.#connect).catch((error) => {
+      this.#socket.destroy()
+      throw error
+    })) as Connack
+    clearTimeout(this.#timer)
+    const { reasonCode, properties } = connack
+    if (reasonCode !== REASON.SUCCESS) {
+      this.#socket.destroy()
+      const { reasonString, serverReference } = properties
+      const elsewhere = serverReference === undefined ? '' : `; server reference: ${serverReference}`
+      throw failure(
+        `The broker refused the connection: ${describeReasonCode(reasonCode, reasonString)}${elsewhere}`,
+        reasonCode,
+      )
+    }
+    this.#limits = limitsOf(properties, this.#connect)
+    this.#keepAlive(this.#limits.keepAliveSeconds)
+    return connack
+  }
+
+  /** Whether the broker's Receive Maximum and the socket buffer allow another {@link publish}. */
+  get canPublish(): boolean {
+    return this.#pending.size < this.#limits.receiveMaximum && !this.#socket.writableNeedDrain
+  }
+
+  /** Resolves once {@link canPublish} is true or the connection is closed. */
+  async ready(): Promise<void> {
+    while (!this.#socket.destroyed && !this.canPublish) {
+      await new Promise<void>((resolve) => this.#readyWaiters.push(resolve))
+    }
+  }
+
+  /** Returns the size of the PUBLISH packet for a message, to compare with `limits.maximumPacketBytes`. */
+  packetBytes(message: OutgoingMessage): number {
+    return encode({ ...message, type: 'publish', dup: false, packetId: 1 }, this.#connect.version).length
+  }
+
+  /** Resolves with the reason code of the acknowledgement, or immediately for QoS 0. */
+  async publish(message: OutgoingMessage): Promise<number> {
+    const packet: Publish = { ...message, type: 'publish', dup: false, packetId: 0 }
+    if (packet.qos === 0) {
+      this.#write(packet)
+      return REASON.SUCCESS
+    }
+    packet.packetId = this.#nextPacketId()
+    const { packetId } = packet
+    const response = await this.#request(packetId, packet)
+    const reasonCode = 'reasonCode' in response ? response.reasonCode : REASON.PROTOCOL_ERROR
+    if (response.type === 'pubrec' && reasonCode < 0x80) {
+      await this.#request(packetId, { type: 'pubrel', packetId, reasonCode: REASON.SUCCESS, properties: {} })
+    }
+    return reasonCode
+  }
+
+  /** Resolves with one SUBACK reason code per subscription. */
+  async subscribe(subscriptions: Subscription[]): Promise<number[]> {
+    const packetId = this.#nextPacketId()
+    const response = await this.#request(packetId, { type: 'subscribe', packetId, subscriptions, properties: {} })
+    return (response as Suback).reasonCodes
+  }
+
+  /** Resolves with one UNSUBACK reason code per filter, or with none in MQTT 3.x. */
+  async unsubscribe(filters: string[]): Promise<number[]> {
+    const packetId = this.#nextPacketId()
+    const response = await this.#request(packetId, { type: 'unsubscribe', packetId, filters, properties: {} })
+    return (response as Unsuback).reasonCodes
+  }
+
+  /**
+   * Stops reading from the socket, as backpressure for messages that Receive Maximum does not limit. Packets that were
+   * already read are still delivered. Responses to this client's requests wait too, and the keep-alive check is off.
+   */
+  pause(): void {
+    this.#paused = true
+    this.#socket.pause()
+  }
+
+  resume(): void {
+    this.#paused = false
+    this.#receivedSincePing = true
+    this.#socket.resume()
+  }
+
+  /**
+   * Sends PINGREQ as a barrier: resolves when the broker has processed all earlier packets, and rejects if it
+   * disconnects instead.
+   */
+  async settled(): Promise<void> {
+    await this.#request(PINGING, { type: 'pingreq' })
+  }
+
+  /** Disconnects normally, so that the will is not published. */
+  async end(): Promise<void> {
+    if (!this.#socket.destroyed) {
+      this.#disconnecting = true
+      this.#write({ type: 'disconnect', reasonCode: REASON.SUCCESS, properties: {} })
+      this.#socket.end()
+      clearTimeout(this.#timer)
+      this.#timer = setTimeout(() => this.#socket.destroy(), END_MS_MAX)
+    }
+    await this.ended
+  }
+
+  /** Sends a packet and waits for the response with the same packet id. Responses may arrive in any order. */
+  #request(packetId: number, packet: ClientPacket): Promise<Response> {
+    return new Promise((resolve, reject) => {
+      if (this.#socket.destroyed) return reject(this.#failure ?? failure('The connection is closed'))
+      this.#write(packet)
+      this.#pending.set(packetId, { resolve, reject })
+    })
+  }
+
+  #onResponse(packetId: number, response: Response): void {
+    const waiting = this.#pending.get(packetId)
+    this.#pending.delete(packetId)
+    waiting?.resolve(response)
+    this.#wake()
+  }
+
+  #wake(): void {
+    if (this.#readyWaiters.length === 0) return
+    for (const resolve of this.#readyWaiters.splice(0)) resolve()
+  }
+
+  #nextPacketId(): number {
+    if (this.#pending.size >= PACKET_IDS) throw new BrokerError('OVERLOADED', 'All MQTT packet ids are in use')
+    do this.#packetId = (this.#packetId % PACKET_IDS) + 1
+    while (this.#pending.has(this.#packetId))
+    return this.#packetId
+  }
+
+  /** The packets of one event loop turn are written together. */
+  #write(packet: ClientPacket): void {
+    const socket = this.#socket
+    if (!socket.writable) return
+    const bytes = encode(packet, this.#connect.version)
+    if (socket.writableCorked === 0) {
+      socket.cork()
+      process.nextTick(() => socket.uncork())
+    }
+    socket.write(bytes)
+  }
+
+  #onData(chunk: Buffer): void {
+    const reader = this.#reader
+    this.#receivedSincePing = true
+    reader.push(chunk)
+    for (let status = reader.next(); status !== FRAME_MORE; status = reader.next()) {
+      if (status !== FRAME_READY) return this.#fail("The server's response is not MQTT")
+      let packet: ServerPacket
+      try {
+        packet = this.#decoder.decode(reader)
+      } catch (error) {
+        return this.#fail(`The broker sent a malformed packet: ${errorMessage(error)}`)
+      }
+      this.#onPacket(packet)
+    }
+  }
+
+  #onPacket(packet: ServerPacket): void {
+    switch (packet.type) {
+      case 'connack':
+        return this.#onResponse(CONNECTING, packet)
+      case 'puback':
+      case 'pubrec':
+      case 'pubcomp':
+      case 'suback':
+      case 'unsuback':
+        return this.#onResponse(packet.packetId, packet)
+      case 'pingresp':
+        return this.#onResponse(PINGING, packet)
+      case 'publish':
+        return this.#onPublish(packet)
+      case 'pubrel':
+        this.#received.delete(packet.packetId)
+        return this.#write({ ...packet, type: 'pubcomp', reasonCode: REASON.SUCCESS, properties: {} })
+      case 'disconnect':
+        return this.#fail(
+          `Disconnected by the broker: ${describeReasonCode(packet.reasonCode, packet.properties.reasonString)}`,
+          packet.reasonCode,
+        )
+      default: // Unexpected packets are ignored.
+    }
+  }
+
+  #onPublish(message: Publish): void {
+    const { qos, packetId } = message
+    if (qos === 0) return this.#onMessage(message, noAcknowledgement)
+    if (this.#unacknowledged.length >= PACKET_IDS)
+      return this.#fail('The broker sent more messages than it has packet ids')
+    const entry: Unacknowledged = { type: qos === 1 ? 'puback' : 'pubrec', packetId, released: false }
+    this.#unacknowledged.push(entry)
+    if (this.#received.has(packetId)) return this.#acknowledge(entry)
+    if (qos === 2) this.#received.add(packetId)
+    this.#onMessage(message, () => this.#acknowledge(entry))
+  }
+
+  #acknowledge(entry: Unacknowledged): void {
+    entry.released = true
+    while (this.#unacknowledged.peek()?.released) {
+      const { type, packetId } = this.#unacknowledged.shift()!
+      this.#write({ type, packetId, reasonCode: REASON.SUCCESS, properties: {} })
+    }
+  }
+
+  #keepAlive(seconds: number): void {
+    if (seconds === 0) return
+    this.#receivedSincePing = true
+    const halfSeconds = seconds / 2
+    this.#timer = setInterval(() => {
+      if (!this.#receivedSincePing && !this.#paused)
+        return this.#fail(`Keep-alive timeout: no PINGRESP from the broker within ${halfSeconds} s`)
+      this.#receivedSincePing = false
+      this.#write({ type: 'pingreq' })
+    }, halfSeconds * 1000)
+  }
+
+  #fail(message: string, reasonCode?: number): void {
+    if (!this.#disconnecting) this.#failure ??= failure(message, reasonCode)
+    this.#socket.destroy()
+  }
+
+  #closed(): BrokerError | null {
+    clearTimeout(this.#timer)
+    if (!this.#disconnecting) this.#failure ??= failure('The broker closed the connection without a DISCONNECT')
+    const error = this.#failure ?? failure('The connection is closed')
+    for (const waiting of this.#pending.values()) waiting.reject(error)
+    this.#pending.clear()
+    this.#wake()
+    return this.#failure
+  }
+}
+
+/**
+ * Formats a reason code with its name from the specification, followed by the broker's Reason String if there is one.
+ */
+export function describeReasonCode(reasonCode: number, reasonString?: string): string {
+  const name = `${reasonName(reasonCode)} (0x${reasonCode.toString(16).padStart(2, '0')})`
+  return reasonString === undefined ? name : `${name}: ${reasonString}`
+}
+
+function limitsOf(properties: Connack['properties'], connect: Connect): PeerLimits {
+  return {
+    receiveMaximum: properties.receiveMaximum ?? PACKET_IDS,
+    maximumQos: Math.min(properties.maximumQoS ?? 2, 2) as QoS,
+    maximumPacketBytes: properties.maximumPacketSize ?? PROTOCOL_PACKET_BYTES_MAX,
+    retainAvailable: properties.retainAvailable ?? true,
+    sharedSubscriptionAvailable: properties.sharedSubscriptionAvailable ?? true,
+    keepAliveSeconds: properties.serverKeepAlive ?? connect.keepAliveSeconds,
+  }
+}
+
+function noAcknowledgement(): void {}
+
+function failure(message: string, reasonCode?: number): BrokerError {
+  return new BrokerError('UNAVAILABLE', message, { hint: reasonCode })
+}

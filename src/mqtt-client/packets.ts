@@ -1,0 +1,184 @@
+/**
+ * Encodes and decodes a client's packets with mqtt-packet, to and from the packet types that the rest of FlockMQ uses.
+ *
+ * mqtt-packet cannot represent two things that MQTT 5 allows: a password without a user name, and the order of received
+ * user properties. Only those go through the broker's codec.
+ */
+import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket } from 'mqtt-packet'
+import { BrokerError, errorMessage } from '../base/errors.ts'
+import { isValidTopicName } from '../base/topic.ts'
+import { decodePacket } from '../mqtt/codec/decode.ts'
+import { encodePacket } from '../mqtt/codec/encode.ts'
+import type { FrameReader } from '../mqtt/codec/frame.ts'
+import type {
+  Ack,
+  Connack,
+  Connect,
+  Disconnect,
+  MessageProperties,
+  Ping,
+  Publish,
+  Suback,
+  Subscribe,
+  Unsuback,
+  Unsubscribe,
+  UserProperties,
+} from '../mqtt/codec/packet.ts'
+import type { ProtocolVersion } from '../mqtt/codec/packet-type.ts'
+import { REASON, reasonOfReturnCode } from '../mqtt/codec/reason.ts'
+
+export type ClientPacket = Connect | Publish | Ack | Subscribe | Unsubscribe | Ping | Disconnect
+export type ServerPacket = Connack | Publish | Ack | Suback | Unsuback | Ping | Disconnect
+
+// With the cache, the first packet would allocate 65,536 buffers, which delays every `flockmq pub`.
+mqttPacket.writeToStream.cacheNumbers = false
+
+/** Throws INVALID_ARGUMENT if MQTT cannot represent the packet, for example a topic of more than 65,535 bytes. */
+export function encode(packet: ClientPacket, version: ProtocolVersion): Buffer {
+  try {
+    if (packet.type === 'connect' && version === 5 && packet.username === null && packet.password !== null) {
+      return encodePacket(packet, version)
+    }
+    return mqttPacket.generate(toLibrary(packet), { protocolVersion: version })
+  } catch (error) {
+    const why = error instanceof RangeError ? 'a field is longer than 65,535 bytes' : errorMessage(error)
+    throw new BrokerError('INVALID_ARGUMENT', `Cannot send ${packet.type.toUpperCase()}: ${why}`, { cause: error })
+  }
+}
+
+function toLibrary(packet: ClientPacket): LibraryPacket {
+  switch (packet.type) {
+    case 'connect': {
+      const { version, username, password, will } = packet
+      const connect = {
+        cmd: 'connect',
+        protocolId: version === 3 ? 'MQIsdp' : 'MQTT',
+        protocolVersion: version,
+        bridgeMode: packet.bridge && version !== 5,
+        clientId: packet.clientId,
+        clean: packet.cleanStart,
+        keepalive: packet.keepAliveSeconds,
+        properties: toLibraryProperties(packet.properties),
+        ...(username === null ? {} : { username }),
+        ...(password === null ? {} : { password }),
+        ...(will === null ? {} : { will: { ...will, properties: toLibraryProperties(will.properties) } }),
+      } as const
+      return connect
+    }
+    case 'publish': {
+      const { topic, payload, qos, retain, dup, packetId: messageId, properties } = packet
+      const common = { topic, payload, qos, retain, dup, messageId }
+      return { cmd: 'publish', ...common, properties: toLibraryProperties(properties) }
+    }
+    case 'subscribe': {
+      const subscriptions = packet.subscriptions.map(({ filter, qos, noLocal, retainAsPublished, retainHandling }) => ({
+        topic: filter,
+        qos,
+        nl: noLocal,
+        rap: retainAsPublished,
+        rh: retainHandling,
+      }))
+      const properties = toLibraryProperties(packet.properties)
+      return { cmd: 'subscribe', messageId: packet.packetId, subscriptions, properties }
+    }
+    case 'unsubscribe':
+      return { cmd: 'unsubscribe', messageId: packet.packetId, unsubscriptions: packet.filters }
+    case 'disconnect':
+      return { cmd: 'disconnect', reasonCode: packet.reasonCode, properties: toLibraryProperties(packet.properties) }
+    case 'pingreq':
+    case 'pingresp':
+      return { cmd: packet.type }
+    default:
+      return { cmd: packet.type, messageId: packet.packetId, reasonCode: packet.reasonCode }
+  }
+}
+
+function toLibraryProperties(properties: Pick<MessageProperties, 'userProperties' | 'payloadFormatIndicator'>): object {
+  const { userProperties, payloadFormatIndicator, ...rest } = properties
+  return {
+    ...rest,
+    ...(payloadFormatIndicator === undefined ? {} : { payloadFormatIndicator: payloadFormatIndicator === 1 }),
+    // One object per pair keeps their order.
+    ...(userProperties?.length ? { userProperties: userProperties.map(([name, value]) => ({ [name]: value })) } : {}),
+  }
+}
+
+/** Decodes the packets of one connection. The caller does the framing, because mqtt-packet has no size limit. */
+export class Decoder {
+  readonly #version: ProtocolVersion
+  readonly #parser: mqttPacket.Parser
+  #parsed: LibraryPacket | null = null
+
+  constructor(version: ProtocolVersion) {
+    this.#version = version
+    // The parser has no `error` listener, so `parse` throws its errors.
+    this.#parser = mqttPacket.parser({ protocolVersion: version }).on('packet', (packet) => {
+      this.#parsed = packet
+    })
+  }
+
+  /** Decodes the reader's current frame. Throws if it is malformed, or if a server may not send it. */
+  decode(frame: FrameReader): ServerPacket {
+    this.#parsed = null
+    this.#parser.parse(frame.buffer.subarray(frame.start, frame.end))
+    return this.#fromLibrary(this.#parsed, frame)
+  }
+
+  #fromLibrary(packet: LibraryPacket | null, frame: FrameReader): ServerPacket {
+    switch (packet?.cmd) {
+      case 'connack': {
+        const code = packet.reasonCode ?? packet.returnCode ?? REASON.MALFORMED_PACKET
+        // A 3.x broker rejects an MQTT 5 CONNECT with a 3.x return code, so the version does not identify the table.
+        const reasonCode = code >= 0x80 ? code : (reasonOfReturnCode(code) ?? REASON.UNSPECIFIED_ERROR)
+        return { type: 'connack', sessionPresent: packet.sessionPresent, reasonCode, properties: propertiesOf(packet) }
+      }
+      case 'publish':
+        return this.#toPublish(packet, frame)
+      case 'puback':
+      case 'pubrec':
+      case 'pubrel':
+      case 'pubcomp': {
+        const { cmd: type, messageId: packetId = 0, reasonCode = REASON.SUCCESS } = packet
+        return { type, packetId, reasonCode, properties: propertiesOf(packet) }
+      }
+      case 'suback':
+      case 'unsuback': {
+        const reasonCodes = (packet.granted ?? []) as number[]
+        return { type: packet.cmd, packetId: packet.messageId ?? 0, reasonCodes, properties: propertiesOf(packet) }
+      }
+      case 'disconnect':
+        return { type: 'disconnect', reasonCode: packet.reasonCode ?? REASON.SUCCESS, properties: propertiesOf(packet) }
+      case 'pingresp':
+        return { type: 'pingresp' }
+      default:
+        throw new Error(`unexpected ${packet?.cmd.toUpperCase() ?? 'end of packet'}`)
+    }
+  }
+
+  #toPublish(packet: IPublishPacket, frame: FrameReader): Publish {
+    const { topic, qos, retain, dup, messageId: packetId = 0 } = packet
+    // The client announces no Topic Alias Maximum, so every message must have a topic.
+    if (!isValidTopicName(topic)) throw new Error('PUBLISH has an invalid topic name')
+    const { userProperties, payloadFormatIndicator, subscriptionIdentifier, ...rest } = packet.properties ?? {}
+    const properties = {
+      ...rest,
+      ...(payloadFormatIndicator === undefined ? {} : { payloadFormatIndicator: Number(payloadFormatIndicator) }),
+      ...(subscriptionIdentifier === undefined ? {} : { subscriptionIdentifiers: [subscriptionIdentifier].flat() }),
+      ...(userProperties === undefined ? {} : { userProperties: this.#orderedUserProperties(frame) }),
+    }
+    return { type: 'publish', topic, payload: packet.payload as Buffer, qos, retain, dup, packetId, properties }
+  }
+
+  /** mqtt-packet groups user properties by name, but a forwarder must keep their order [MQTT-3.3.2-18]. */
+  #orderedUserProperties({ buffer, first, body, end }: FrameReader): UserProperties {
+    const packet = decodePacket(buffer, first, body, end, this.#version, 'from-server')
+    if (packet.type === 'error') throw new Error(packet.message)
+    return (packet as Publish).properties.userProperties ?? []
+  }
+}
+
+/** Returns the properties of a response, without the user properties, which no caller reads. */
+function propertiesOf({ properties = {} }: { properties?: { userProperties?: unknown } }): object {
+  const { userProperties: _, ...rest } = properties
+  return rest
+}

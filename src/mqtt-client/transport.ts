@@ -1,0 +1,98 @@
+import { once } from 'node:events'
+import { connect as connectSocket, isIP } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { type ConnectionOptions, connect as connectTls } from 'node:tls'
+import { BrokerError } from '../base/errors.ts'
+
+const CONNECT_MS_MAX = 10_000
+
+/** Default port of each URL scheme. */
+const PORTS: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 8083, 'wss:': 8084 }
+
+export interface TransportOptions {
+  /** Used by `mqtts://` and `wss://`. SNI defaults to the URL's host name, and for `mqtts://`, ALPN defaults to `mqtt`. */
+  tls: Pick<
+    ConnectionOptions,
+    'ca' | 'cert' | 'key' | 'secureContext' | 'rejectUnauthorized' | 'servername' | 'ALPNProtocols'
+  >
+  /** The flag or configuration key that sets the trusted CA. Errors about an untrusted certificate name it. */
+  caSetting: string
+}
+
+/** Parses a broker URL such as `mqtt://127.0.0.1:1883` or `mqtt+unix:///run/flockmq.sock`. */
+export function parseAddress(text: string): URL {
+  const url = URL.canParse(text) ? new URL(text) : null
+  if (url !== null && (url.protocol in PORTS || url.protocol === 'mqtt+unix:')) return url
+  const known = [...Object.keys(PORTS), 'mqtt+unix:'].map((scheme) => `${scheme}//`).join(', ')
+  const shown = text.replace(/^(\w+:\/\/)?.*@/s, '$1')
+  throw new BrokerError('INVALID_ARGUMENT', `Invalid broker URL "${shown}": it must start with one of ${known}`)
+}
+
+/** Formats a URL without its user name, password and query, which may hold secrets. */
+export function formatAddress(url: URL): string {
+  return `${url.protocol}//${url.host}${url.pathname}`
+}
+
+export function hostAndPort(url: URL): { host: string; port: number } {
+  return { host: url.hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(url.port) || (PORTS[url.protocol] ?? 0) }
+}
+
+/** Connects to the broker. Throws UNAVAILABLE with a one-line reason on failure. */
+export async function openSocket(url: URL, { tls, caSetting }: TransportOptions): Promise<Duplex> {
+  const { socket, opened } = await startConnecting(url, tls)
+  const signal = AbortSignal.timeout(CONNECT_MS_MAX)
+  try {
+    await once(socket, opened, { signal })
+    return socket
+  } catch (error) {
+    // A WebSocket that is destroyed during its handshake emits another error.
+    socket.on('error', () => {}).destroy()
+    const why = signal.aborted
+      ? `timed out after ${CONNECT_MS_MAX / 1000} s`
+      : reasonOf(error as NodeJS.ErrnoException, caSetting)
+    throw new BrokerError('UNAVAILABLE', `Cannot connect to ${formatAddress(url)}: ${why}`, { cause: error })
+  }
+}
+
+/** Starts connecting. `opened` is the name of the event that the socket emits once it is writable. */
+async function startConnecting(url: URL, tls: TransportOptions['tls']): Promise<{ socket: Duplex; opened: string }> {
+  const { host, port } = hostAndPort(url)
+  if (url.protocol === 'mqtt+unix:')
+    return { socket: connectSocket(decodeURIComponent(url.pathname)), opened: 'connect' }
+  if (url.protocol === 'mqtt:') return { socket: connectSocket({ host, port, noDelay: true }), opened: 'connect' }
+  if (url.protocol === 'mqtts:') {
+    return {
+      socket: connectTls({
+        host,
+        port,
+        servername: isIP(host) === 0 ? host : '',
+        ALPNProtocols: ['mqtt'],
+        ...tls,
+      }).setNoDelay(),
+      opened: 'secureConnect',
+    }
+  }
+  const { createWebSocketStream, WebSocket } = await import('ws')
+  const address = `${url.protocol}//${url.hostname}:${port}${url.pathname === '/' ? '/mqtt' : url.pathname}${url.search}`
+  const socket = new WebSocket(address, 'mqtt', { ...tls, perMessageDeflate: false })
+  const stream = createWebSocketStream(socket)
+  socket.once('open', () => stream.emit('open'))
+  return { socket: stream, opened: 'open' }
+}
+
+const REASONS: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'connection refused; is the broker running?',
+  ENOTFOUND: 'host name not found',
+  ENOENT: 'socket file not found',
+  ECONNRESET: 'connection reset; check that this is an MQTT port, and whether it requires TLS',
+}
+
+function reasonOf({ code = '', message }: NodeJS.ErrnoException, caSetting: string): string {
+  if (code === 'DEPTH_ZERO_SELF_SIGNED_CERT')
+    return `the broker's certificate is self-signed; pass it with ${caSetting}`
+  if (code === 'SELF_SIGNED_CERT_IN_CHAIN' || code === 'UNABLE_TO_VERIFY_LEAF_SIGNATURE') {
+    return `the broker's certificate is signed by an untrusted CA; pass the CA with ${caSetting}`
+  }
+  // An OpenSSL message ends with a line feed. If several addresses of a host fail, the message is empty.
+  return REASONS[code] ?? (message.trim() || code)
+}
