@@ -9,7 +9,7 @@ import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
-import type { Rules } from '../kv/balance/index.ts'
+import { LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import { BalanceController } from '../kv/controller/balance-controller.ts'
 import { MetaBootstrap, type MetaRanges } from '../kv/controller/bootstrap.ts'
@@ -62,7 +62,7 @@ export interface RangeNodeOptions {
 }
 
 /** The features that this version supports. A feature gate opens once every node has its feature. */
-const FEATURES: readonly string[] = [SHORT_LOGS, ...INBOX_FEATURES]
+const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES]
 /** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
 
@@ -376,7 +376,7 @@ export class RangeNode implements MetricSource {
       meta: () => this.meta.state,
       zoneOf: (host) => identityOf(host).zone ?? '',
       rolesOf,
-      sizeOf: ({ descriptor }) => this.#sizes.of(descriptor),
+      sizeOf: ({ descriptor }) => this.#sizes.upperBoundOf(descriptor),
       storeReport: () => ({
         freeBytes: engine.stats().freeBytes,
         diskBytes: engine.stats().diskBytes ?? 0,

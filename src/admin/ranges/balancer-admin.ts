@@ -7,6 +7,8 @@ import {
   type ClusterState,
   canonicalRuleText,
   isEnabled,
+  LOAD_BALANCING,
+  LOAD_RULES,
   type Rules,
   type RuleText,
   textsFrom,
@@ -15,6 +17,7 @@ import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import {
   BALANCER_SECTION,
   configuredTexts,
+  defaultRules,
   type Replication,
   rulesFromTexts,
   textsOf,
@@ -110,7 +113,7 @@ export class BalancerAdmin {
   /** Returns the rules of the range balancers, each with the value that is in effect. */
   rules(): RuleInfo[] {
     const { replication, state, rules } = this.#options
-    const built = new Map(textsFrom(rulesFromTexts(null, []), SERVICES))
+    const built = new Map(textsFrom(defaultRules(state()), SERVICES))
     const configured = new Map(configuredTexts(replication))
     const set = new Map(textsOf(state()))
     const effective = textsFrom(rules(), SERVICES)
@@ -133,6 +136,12 @@ export class BalancerAdmin {
     }
     const value = canonicalRuleText(name, text)
     const { replication, state } = this.#options
+    if (LOAD_RULES.includes(name) && !state().isOpen(LOAD_BALANCING)) {
+      throw new BrokerError(
+        'CONFLICT',
+        `Cannot set rule "${name}" until the feature gate ${LOAD_BALANCING} is open: see \`flockmq gates\``,
+      )
+    }
     const others = textsOf(state()).filter(([other]) => other !== name)
     const texts: RuleText[] = [...others, [name, value]]
     rulesFromTexts(replication, texts)

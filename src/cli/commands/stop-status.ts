@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Health } from '../../base/health.ts'
+import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import type { ListenerInfo } from '../../node/contract.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
@@ -37,6 +38,8 @@ export interface NodeStatus {
   health: Health
   /** How many node failures the cluster tolerates. A node of an older release does not report it. */
   tolerance?: FailureTolerance
+  /** Whether the range balancers have finished. A node of an older release does not report it. */
+  balancing?: BalancingProgress
 }
 
 interface Status {
@@ -79,9 +82,9 @@ function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): 
   return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
 }
 
-/** Formats a node's health problems, cluster, failure tolerance and listeners. */
+/** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */
 export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
-  const { cluster, tolerance, listeners = [] } = details
+  const { cluster, tolerance, balancing, listeners = [] } = details
   const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
   if (cluster !== undefined) {
     const { name, id, members, alive, stopped = 0 } = cluster
@@ -89,8 +92,16 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
     lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
   }
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
+  if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
+}
+
+function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress): string {
+  if (finished) return 'finished'
+  if (pendingRanges === 0) return 'not finished: some ranges have not been reported'
+  const more = pendingRanges > pending.length ? ` and ${pendingRanges - pending.length} more` : ''
+  return `not finished: ${pending.join(', ')}${more}`
 }
 
 function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: FailureTolerance): string {

@@ -1,9 +1,10 @@
 import { ClusterView } from './cluster-view.ts'
 import type { BalancerName, ClusterState, Proposal, RangeView } from './contract.ts'
 import { drainStep, leaderStep } from './leader-balancer.ts'
+import { rightNeighbours } from './neighbours.ts'
 import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
 import { isEnabled, type Rules } from './rules.ts'
-import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep } from './split-merge-balancer.ts'
+import { colocateStep, loadSplitStep, mergeStep, preSplitStep, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
 
 /**
@@ -107,6 +108,7 @@ const ALL: readonly Balancer[] = [
   balancer('zones', zoneStep),
   balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
   balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),
+  balancer('merge', colocateStep),
   merge,
 ]
 

@@ -1,14 +1,16 @@
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
-import { chooseVoters, type PlacementView, type VoterTarget } from './placement.ts'
+import { type MergeView, mergePairs, votersTowards } from './merge-pairs.ts'
+import { chooseVoters, type VoterTarget } from './placement.ts'
 import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
+import { ServiceLoads } from './service-loads.ts'
 
 /**
  * The analysis behind one planning round: which stores stay, each range's target voters, and how many replicas each
  * store will have once all moves complete. It is deterministic, so every store can plan for the whole cluster and
  * execute only its own part, and two leaders never both pick the same empty store.
  */
-export class ClusterView implements PlacementView {
+export class ClusterView implements MergeView {
   readonly rules: Rules
   readonly nowMs: number
   /** All known stores, sorted by id. */
@@ -16,7 +18,16 @@ export class ClusterView implements PlacementView {
   readonly ranges: readonly RangeView[]
   readonly voters = new ReplicaCounts()
   readonly leaders = new ReplicaCounts()
+  /** The writes per second that each store applies as a voter, counting only the ranges that are placed by load. */
+  readonly voterLoads = new ReplicaCounts()
+  /** The writes per second that each store leads, counting only the ranges that are placed by load. */
+  readonly leaderLoads = new ReplicaCounts()
+  readonly loads: ServiceLoads
   readonly copies: CopyLimiter
+  /** The left range of each planned merge, by the id of the right range. */
+  readonly #mergeTargets: ReadonlyMap<string, RangeView>
+  /** The ids of the ranges on either side of a planned merge. */
+  readonly #merging = new Set<string>()
   readonly #stores = new Map<string, StoreView>()
   readonly #goals = new Map<string, VoterTarget>()
   readonly #services = new Map<string, ServiceRules>()
@@ -33,11 +44,14 @@ export class ClusterView implements PlacementView {
     this.nowMs = nowMs
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
+    this.loads = new ServiceLoads(this.ranges, rules)
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {
       const { service } = range.descriptor
       this.#ranges.set(service, (this.#ranges.get(service) ?? 0) + 1)
-      if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
+      if (range.leaderStore === null) continue
+      this.leaders.add(range.leaderStore, service, 1)
+      this.leaderLoads.add(range.leaderStore, service, this.weight(range))
     }
     this.copies = new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
     for (const range of this.ranges) {
@@ -45,6 +59,8 @@ export class ClusterView implements PlacementView {
         if (this.alive(id) && !this.caughtUp(range, id)) this.copies.add(id)
       }
     }
+    this.#mergeTargets = mergePairs(this)
+    for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
     this.#setGoals()
   }
 
@@ -183,8 +199,57 @@ export class ClusterView implements PlacementView {
   /**
    * True if the range needs no membership change and its cool-down has passed, so that non-urgent changes may start.
    */
-  isStable(range: RangeView): boolean {
-    return this.ready(range) && range.changedForMs >= this.rules.coolDownMs && this.hasTargetReplicas(range)
+  isStable(range: RangeView, coolDownMs = this.rules.coolDownMs): boolean {
+    return this.ready(range) && range.changedForMs >= coolDownMs && this.hasTargetReplicas(range)
+  }
+
+  /** True if the range has the right number of voters, all on stores that may keep them, and no pending learner. */
+  isSettled(range: RangeView): boolean {
+    const voters = storesOf(range, 'voter')
+    return (
+      voters.every((id) => this.keeps(id, range)) &&
+      voters.length === this.voterCount(range) &&
+      !storesOf(range, 'learner').some((id) => this.isTransitionalLearner(range, id))
+    )
+  }
+
+  /** Returns the writes per second by which the range is placed, or 0 if it is placed by count. */
+  weight(range: RangeView): number {
+    return this.loads.weight(range)
+  }
+
+  /**
+   * True if the range is split by the number of nodes when its service is busy. That needs more nodes than voters:
+   * otherwise every node applies every write anyway, and more Raft groups would only make the batches smaller.
+   */
+  splitsByNodes(range: RangeView): boolean {
+    const { service } = range.descriptor
+    if (!this.loads.covers(service) || this.rules.services[service]?.splitLoad !== undefined) return false
+    return this.#live(service) > this.service(range).voters
+  }
+
+  /** Returns the left neighbour that the range is about to be merged into, if any. */
+  mergeTarget(range: RangeView): RangeView | undefined {
+    return this.#mergeTargets.get(range.descriptor.id)
+  }
+
+  /** Returns how long after a change the range may be moved for balance, or null if it must stay where it is. */
+  moveCoolDownMs(range: RangeView): number | null {
+    if (this.#merging.has(range.descriptor.id)) return null
+    if (this.weight(range) === 0) return this.rules.coolDownMs
+    return this.loads.isBusy(range.descriptor.service) ? this.rules.loadCoolDownMs : null
+  }
+
+  /** Counts a planned move of one of the range's voters. */
+  moveVoter(range: RangeView, from: string, to: string): void {
+    this.voters.move(from, to, range.descriptor.service)
+    this.voterLoads.move(from, to, range.descriptor.service, this.weight(range))
+  }
+
+  /** Counts a planned transfer of the range's leadership. */
+  moveLeader(range: RangeView, to: string): void {
+    this.leaders.move(range.leaderStore!, to, range.descriptor.service)
+    this.leaderLoads.move(range.leaderStore!, to, range.descriptor.service, this.weight(range))
   }
 
   /** True if the range has exactly its target voters and no learner awaiting promotion or removal. */
@@ -218,6 +283,17 @@ export class ClusterView implements PlacementView {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
     if (byService >= this.#slackOf(replicaCounts, service)) return true
     return byService === 1 && replicaCounts.of(from) - replicaCounts.of(to) >= this.#slackOf(replicaCounts, '')
+  }
+
+  /**
+   * True if moving the range's load from the store `from` to the store `to` improves the balance enough. Every such
+   * move lowers the sum of squares of the stores' loads. The margin keeps measurement noise from moving it back.
+   */
+  unevenLoad(loads: ReplicaCounts, range: RangeView, from: string, to: string): boolean {
+    const { service } = range.descriptor
+    const weight = this.weight(range)
+    const margin = Math.max(weight / 3, (loads.of(to, service) * this.rules.slackPercent) / 100)
+    return loads.of(from, service) - weight > loads.of(to, service) + margin
   }
 
   #slackOf(replicaCounts: ReplicaCounts, service: string): number {
@@ -261,14 +337,10 @@ export class ClusterView implements PlacementView {
   #setGoals(): void {
     const moving: RangeView[] = []
     for (const range of this.ranges) {
-      const voters = storesOf(range, 'voter')
+      const left = this.mergeTarget(range)
+      const voters = left === undefined ? storesOf(range, 'voter') : votersTowards(this, left, range)
       this.#setGoal(range, { voters, waits: null })
-      if (range.leaderStore === null) continue
-      const settled =
-        voters.every((id) => this.keeps(id, range)) &&
-        voters.length === this.voterCount(range) &&
-        !storesOf(range, 'learner').some((id) => this.isTransitionalLearner(range, id))
-      if (!settled) moving.push(range)
+      if (range.leaderStore !== null && left === undefined && !this.isSettled(range)) moving.push(range)
     }
     for (const range of [...moving, ...moving]) {
       this.#count(range, -1)
@@ -282,6 +354,10 @@ export class ClusterView implements PlacementView {
   }
 
   #count(range: RangeView, by: 1 | -1): void {
-    for (const id of this.goal(range).voters) this.voters.add(id, range.descriptor.service, by)
+    const { service } = range.descriptor
+    for (const id of this.goal(range).voters) {
+      this.voters.add(id, service, by)
+      this.voterLoads.add(id, service, by * this.weight(range))
+    }
   }
 }

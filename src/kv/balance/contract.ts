@@ -52,6 +52,8 @@ export interface RangeView {
   /** The range's write rate in commands per second, averaged over a few seconds. */
   writeLoad: number
   queryLoad: number
+  /** The highest `writeLoad` within the last `mergeCoolDownMs`. Default: `writeLoad`. */
+  peakWriteLoad?: number
   /** The split key that would divide the range's load in half; null if there is none or it is not known yet. */
   splitHint: Uint8Array | null
   /** The split key that would divide the range's data roughly in half; null if unknown. */
@@ -68,6 +70,8 @@ export interface RangeView {
   busy: boolean
   /** Time since the range's boundaries or replica set last changed, in ms. */
   changedForMs: number
+  /** Time since the range's boundaries last changed, in ms. Default: `changedForMs`. */
+  resizedForMs?: number
   /** Time since this leader was elected, in ms. */
   ledForMs: number
 }

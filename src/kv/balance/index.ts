@@ -2,5 +2,15 @@ export { balance } from './balance.ts'
 export * from './contract.ts'
 export { type DecommissionPlan, decommissionPlan } from './decommission.ts'
 export { explain, isWanted } from './explain.ts'
+export { type BalancingProgress, balancingProgress } from './progress.ts'
 export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-parser.ts'
-export { checkRules, isEnabled, RULES, type Rules, SERVICE_RULES, type ServiceRules } from './rules.ts'
+export {
+  checkRules,
+  isEnabled,
+  LOAD_BALANCING,
+  LOAD_RULES,
+  RULES,
+  type Rules,
+  SERVICE_RULES,
+  type ServiceRules,
+} from './rules.ts'

@@ -11,7 +11,7 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
   if (leader === null || store === undefined || !view.ready(range) || !view.mustShedLeaders(store)) return null
   const successor = leaderSuccessorOf(view, range)
   if (successor === null) return null
-  view.leaders.move(leader, successor, range.descriptor.service)
+  view.moveLeader(range, successor)
   const why = store.decommissioning ? 'is being decommissioned' : store.draining ? 'is draining' : 'has a full disk'
   return {
     action: { type: 'transfer', to: successor },
@@ -19,24 +19,40 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
   }
 }
 
-/** Evens out the number of Raft leaders per store (node), first within each service and then across all services. */
+/**
+ * Evens out the writes that each store (node) leads. For ranges that are placed by count, it evens out the number of
+ * Raft leaders instead, first within each service and then across all services.
+ */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
-  if (leader === null || !view.isStable(range) || range.ledForMs < view.rules.coolDownMs) return null
+  const coolDownMs = view.moveCoolDownMs(range)
+  if (leader === null || coolDownMs === null) return null
+  if (!view.isStable(range, coolDownMs) || range.ledForMs < coolDownMs) return null
   const { service } = range.descriptor
   const successor = leaderSuccessorOf(view, range)
-  if (successor === null || !view.uneven(view.leaders, service, leader, successor)) return null
+  if (successor === null) return null
+  if (view.weight(range) > 0) return leaderLoadStep(view, range, leader, successor)
+  if (!view.uneven(view.leaders, service, leader, successor)) return null
   const own = `${leader} leads ${view.leaders.of(leader, service)} ranges of "${service}" and ${view.leaders.of(leader)} in total`
   const reason = `${own}, ${successor} leads ${view.leaders.of(successor, service)} and ${view.leaders.of(successor)}: transferring one`
-  view.leaders.move(leader, successor, service)
+  view.moveLeader(range, successor)
   return { action: { type: 'transfer', to: successor }, reason }
 }
 
-/** Returns the caught-up follower whose store leads the fewest ranges, or null if there is none. */
+function leaderLoadStep(view: ClusterView, range: RangeView, from: string, to: string): Step | null {
+  if (!view.unevenLoad(view.leaderLoads, range, from, to)) return null
+  const { service } = range.descriptor
+  const loads = `${from} leads ${view.leaderLoads.of(from, service)} writes per second of "${service}", ${to} leads ${view.leaderLoads.of(to, service)}`
+  view.moveLeader(range, to)
+  return { action: { type: 'transfer', to }, reason: `${loads}: transferring ${view.weight(range)}` }
+}
+
+/** Returns the caught-up follower whose store leads the least load or the fewest ranges, or null if there is none. */
 export function leaderSuccessorOf(view: ClusterView, range: RangeView): string | null {
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter').filter(
     (id) => id !== range.leaderStore && view.usable(id) && view.caughtUp(range, id),
   )
-  return least(voters, (id) => [view.leaders.of(id, service), view.leaders.of(id)]) ?? null
+  const load = (id: string) => (view.weight(range) > 0 ? view.leaderLoads.of(id, service) : 0)
+  return least(voters, (id) => [load(id), view.leaders.of(id, service), view.leaders.of(id)]) ?? null
 }

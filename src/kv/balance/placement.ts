@@ -6,6 +6,8 @@ import { holds, type ReplicaCounts, storesOf } from './replica-counts.ts'
 export interface PlacementView {
   readonly stores: readonly StoreView[]
   readonly voters: ReplicaCounts
+  readonly voterLoads: ReplicaCounts
+  weight(range: RangeView): number
   zone(id: string): string
   alive(id: string): boolean
   stays(id: string): boolean
@@ -130,6 +132,7 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
       Number(!view.caughtUp(range, id)),
       Number(!view.usable(id)),
       crowding(view, [...chosen, id]),
+      competingLoad(view, range, id),
       view.voters.of(id, service),
       view.voters.of(id),
     ])
@@ -153,21 +156,29 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
     const { voter, voters } = least(swaps, (swap) => [
       crowding(view, swap.voters),
       Number(view.alive(swap.voter)),
+      -competingLoad(view, range, swap.voter),
       -view.voters.of(swap.voter, service),
       -view.voters.of(swap.voter),
       Number(swap.voter === range.leaderStore),
     ])!
     const gain = before - crowding(view, voters)
-    if (gain > 0 || (gain === 0 && (!view.alive(voter) || isFuller(view, service, voter, learner)))) return voters
+    if (gain > 0 || (gain === 0 && (!view.alive(voter) || isFuller(view, range, voter, learner)))) return voters
   }
   return chosen
 }
 
+/** Returns the writes of the service's other ranges that a store applies, or 0 if the range is placed by count. */
+function competingLoad(view: PlacementView, range: RangeView, store: string): number {
+  return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0
+}
+
 /**
- * True if `store` hosts more voters of this service than `other`, with ties broken by their voters of all services. The
- * range being placed is not counted.
+ * True if `store` applies more of this service's writes than `other`. For a range that is placed by count, their voters
+ * of this service are compared instead, and then those of all services. The range being placed is not counted.
  */
-function isFuller(view: PlacementView, service: string, store: string, other: string): boolean {
+function isFuller(view: PlacementView, range: RangeView, store: string, other: string): boolean {
+  if (view.weight(range) > 0) return competingLoad(view, range, store) > competingLoad(view, range, other)
+  const { service } = range.descriptor
   const replicaCounts = view.voters
   const difference = replicaCounts.of(store, service) - replicaCounts.of(other, service)
   return difference > 0 || (difference === 0 && replicaCounts.of(store) > replicaCounts.of(other))

@@ -20,7 +20,7 @@ export function responsibleBalancer(view: ClusterView, range: RangeView): Balanc
   const voters = storesOf(range, 'voter')
   if (view.voterCount(range) !== voters.length) return 'replica-count'
   if (voters.some((id) => view.misplaced(id, range.descriptor.service))) return 'replica-count'
-  if (!view.hasTargetReplicas(range)) return 'catch-up'
+  if (!view.hasTargetReplicas(range)) return view.mergeTarget(range) === undefined ? 'catch-up' : 'merge'
   return view.missing(range).length > 0 ? 'replica-count' : null
 }
 

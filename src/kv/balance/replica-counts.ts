@@ -1,6 +1,6 @@
 import type { RangeView } from './contract.ts'
 
-/** Counts the voters or leaders on each store, per service and in total. */
+/** Sums the voters or leaders on each store, or their load, per service and in total. */
 export class ReplicaCounts {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
@@ -18,9 +18,9 @@ export class ReplicaCounts {
     this.#all.set(store, (this.#all.get(store) ?? 0) + by)
   }
 
-  move(from: string, to: string, service: string): void {
-    this.add(from, service, -1)
-    this.add(to, service, 1)
+  move(from: string, to: string, service: string, amount = 1): void {
+    this.add(from, service, -amount)
+    this.add(to, service, amount)
   }
 }
 

@@ -23,7 +23,12 @@ export function rulesFrom(texts: Iterable<RuleText>): Rules {
   const rules: Rules = { ...RULES, enabled: { ...RULES.enabled }, services: {} }
   const services: Record<string, Partial<ServiceRules>> = {}
   for (const [service, own] of Object.entries(RULES.services)) services[service] = { ...own }
-  for (const [name, text] of texts) setRule(rules, services, name, text)
+  const names = new Set<string>()
+  for (const [name, text] of texts) {
+    setRule(rules, services, name, text)
+    names.add(name)
+  }
+  if (names.has('coolDownMs') && !names.has('loadCoolDownMs')) rules.loadCoolDownMs = rules.coolDownMs
   const result = { ...rules, services }
   checkRules(result)
   return result

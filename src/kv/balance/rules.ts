@@ -1,13 +1,29 @@
 import { BrokerError } from '../../base/errors.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
+/**
+ * Feature gate: ranges are sized and placed by load, and merged by default. Older nodes place replicas by count only,
+ * and would undo these changes.
+ */
+export const LOAD_BALANCING = 'load-balancing'
+
+/** The rules that older nodes cannot parse. They can be set only once {@link LOAD_BALANCING} is open. */
+export const LOAD_RULES: readonly string[] = ['spreadLoad', 'loadCoolDownMs']
+
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
   /**
-   * Which range balancers are enabled. All are on by default, except `merge`, which joins adjacent ranges. The
-   * `catch-up` balancer completes changes that others began, so it cannot be disabled.
+   * Which range balancers are enabled. All are on by default, but `merge` only if `loadAware` is set. The `catch-up`
+   * balancer completes changes that others began, so it cannot be disabled.
    */
   enabled: Partial<Record<BalancerName, boolean>>
+  /** Whether the feature gate {@link LOAD_BALANCING} is open. Operators cannot set this. */
+  loadAware: boolean
+  /**
+   * Writes per second at which the `inbox` or `retain` service is spread over its nodes by load. 0 disables splitting
+   * by the number of nodes and placement by load.
+   */
+  spreadLoad: number
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
   services: Readonly<Record<string, Partial<ServiceRules>>>
   /** Time in ms that a store must be dead before its replicas are replaced on other stores. */
@@ -17,7 +33,12 @@ export interface Rules {
    * changes to it.
    */
   coolDownMs: number
-  /** Time in ms for which two idle adjacent ranges must both stay unchanged before they may be merged into one. */
+  /**
+   * Replaces `coolDownMs` for the changes that spread a service's load. It is long enough to measure a range's load
+   * again. If only `coolDownMs` is set, that value applies here too.
+   */
+  loadCoolDownMs: number
+  /** Time in ms for which two adjacent ranges must stay cold and keep their boundaries before they may be merged. */
   mergeCoolDownMs: number
   /** Maximum number of replicas being copied at the same time: in the whole cluster, and to any one store. */
   copiesMax: number
@@ -32,8 +53,8 @@ export interface Rules {
    */
   freeBytesMin: number
   /**
-   * Differences between stores in replica or leader counts are tolerated below this percentage of the mean count. A
-   * difference of 1 is always tolerated.
+   * Differences between stores in replica counts, leader counts or load are tolerated below this percentage of the
+   * mean. A difference of one replica or leader is always tolerated.
    */
   slackPercent: number
 }
@@ -48,7 +69,10 @@ export interface ServiceRules {
   learnersOn: readonly string[]
   /** Size threshold in bytes. A larger range is split in the middle. */
   splitBytes: number
-  /** Load threshold in commands and queries per second. A range above it is split at a key that its service chooses. */
+  /**
+   * Load threshold in commands and queries per second. A range above it is split at the key that halves its load. If an
+   * operator sets it, the service's ranges are not split by the number of nodes.
+   */
   splitLoad: number
   /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */
   rangesMax: number
@@ -76,11 +100,14 @@ export const SERVICE_RULES: ServiceRules = {
 
 export const RULES: Rules = {
   enabled: {},
+  loadAware: true,
+  spreadLoad: 1_000,
   // The cluster's metadata is a single small range, so giving it more voters than other ranges costs almost nothing.
   services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },
   replaceDeadAfterMs: 15 * 60_000,
   coolDownMs: 30_000,
-  mergeCoolDownMs: 3_600_000,
+  loadCoolDownMs: 5_000,
+  mergeCoolDownMs: 10 * 60_000,
   copiesMax: 8,
   copiesPerStoreMax: 2,
   proposalsMax: 16,
@@ -89,11 +116,8 @@ export const RULES: Rules = {
   slackPercent: 10,
 }
 
-/** The range balancers that are disabled by default. */
-const OFF: readonly BalancerName[] = ['merge']
-
 export function isEnabled(rules: Rules, name: BalancerName): boolean {
-  return name === 'catch-up' || (rules.enabled[name] ?? !OFF.includes(name))
+  return name === 'catch-up' || (rules.enabled[name] ?? (name !== 'merge' || rules.loadAware))
 }
 
 export function serviceRules(rules: Rules, service: string): ServiceRules {

@@ -1,7 +1,8 @@
 import { compareBytes } from '../engine/bytes.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
-import type { Step } from './replica-balancer.ts'
+import { isMergeable } from './merge-pairs.ts'
+import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
 
 /** Splits a range at one of the keys that the operator listed in the balancer rule `preSplit`. */
 export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
@@ -26,38 +27,41 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
   // Splitting a range because of its load gains nothing if only one node can lead the resulting ranges.
-  if (load <= splitLoad || !canShare(view, range) || !maySplit(view, range, key)) return null
+  if (load <= splitLoad || !canShare(view, range) || !maySplit(view, range, key)) return shareSplitStep(view, range)
   const reason = `splitting because its load of ${Math.round(load)} requests per second exceeds ${splitLoad}`
   return { action: { type: 'split', key }, reason }
 }
 
-/** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */
-export function mergeStep(view: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
-  if (right === undefined || !isCold(view, range) || !isCold(view, right)) return null
-  const { mergeBytes, splitLoad, preSplit } = view.service(range)
-  const { start } = right.descriptor
-  if (start === undefined || preSplit.some((key) => compareBytes(key, start) === 0)) return null
-  const bytes = range.sizeBytes + right.sizeBytes
-  const load = range.writeLoad + range.queryLoad + right.writeLoad + right.queryLoad
-  if (bytes >= mergeBytes || load >= splitLoad / 4 || membersOf(range) !== membersOf(right)) return null
-  const reason = `merging with its right neighbour: together ${megabytes(bytes)} and ${Math.round(load)} requests per second`
-  return { action: { type: 'merge', right: right.descriptor.id }, reason }
+/** Splits a range whose share of a busy service's writes is too large to be spread evenly over the nodes. */
+function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
+  const { service } = range.descriptor
+  const nodes = view.targets(service).length
+  if (!view.splitsByNodes(range) || !view.loads.isBusy(service) || nodes <= view.service(range).voters) return null
+  const key = range.splitHint
+  if (range.writeLoad <= view.loads.rangeLoadMax(service, nodes)) return null
+  if (!maySplit(view, range, key, view.rules.loadCoolDownMs)) return null
+  const share = `${Math.round(range.writeLoad)} of the ${view.loads.total(service)} writes per second of "${service}"`
+  return { action: { type: 'split', key }, reason: `splitting to spread over ${nodes} nodes: it has ${share}` }
 }
 
-/** Maps each range id to the range that starts where it ends. */
-export function rightNeighbours(ranges: readonly RangeView[]): Map<string, RangeView> {
-  const begins = new Map<string, RangeView>()
-  const name = (service: string, key: Uint8Array) => `${service}\0${key.join()}`
-  for (const range of ranges) {
-    const { service, start } = range.descriptor
-    if (start !== undefined) begins.set(name(service, start), range)
-  }
-  const result = new Map<string, RangeView>()
-  for (const { descriptor } of ranges) {
-    const right = descriptor.end === undefined ? undefined : begins.get(name(descriptor.service, descriptor.end))
-    if (right !== undefined) result.set(descriptor.id, right)
-  }
-  return result
+/** Moves a replica of a range to a store of the left neighbour that it is about to be merged into. */
+export function colocateStep(view: ClusterView, range: RangeView): Step | null {
+  const step = responsibleBalancer(view, range) === 'merge' ? membershipStep(view, range) : null
+  if (step === null) return null
+  return { ...step, reason: `preparing to merge into ${view.mergeTarget(range)!.descriptor.id}: ${step.reason}` }
+}
+
+/** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */
+export function mergeStep(view: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
+  if (right === undefined || !view.isStable(range) || !view.isStable(right)) return null
+  if (!isMergeable(view, range, right) || membersOf(range) !== membersOf(right)) return null
+  // A merge needs every replica, so it would only time out while one is down.
+  if (![range, right].every((side) => side.descriptor.replicas.every(({ store }) => view.caughtUp(side, store))))
+    return null
+  const bytes = range.sizeBytes + right.sizeBytes
+  const load = range.writeLoad + range.queryLoad + right.writeLoad + right.queryLoad
+  const reason = `merging with its right neighbour: together ${megabytes(bytes)} and ${Math.round(load)} requests per second`
+  return { action: { type: 'merge', right: right.descriptor.id }, reason }
 }
 
 /** True if more than one node could lead the ranges that result from a split. */
@@ -65,8 +69,8 @@ function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
   return view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(descriptor.service)).length > 1
 }
 
-function maySplit(view: ClusterView, range: RangeView, key: Uint8Array | null): key is Uint8Array {
-  return key !== null && view.isStable(range) && isInside(range, key) && reserveRange(view, range)
+function maySplit(view: ClusterView, range: RangeView, key: Uint8Array | null, coolDownMs?: number): key is Uint8Array {
+  return key !== null && view.isStable(range, coolDownMs) && isInside(range, key) && reserveRange(view, range)
 }
 
 /** True if the key is strictly inside the range, so that neither side of a split is empty. */
@@ -78,10 +82,6 @@ function isInside(range: RangeView, key: Uint8Array): boolean {
 
 function reserveRange(view: ClusterView, range: RangeView): boolean {
   return view.takeRange(range.descriptor.service)
-}
-
-function isCold(view: ClusterView, range: RangeView): boolean {
-  return view.isStable(range) && range.changedForMs >= view.rules.mergeCoolDownMs
 }
 
 function membersOf(range: RangeView): string {

@@ -6,7 +6,7 @@ import { holds, storesOf } from './replica-counts.ts'
 
 /** Spreads a range's voters evenly over zones, by moving one out of a zone that has too many. */
 export function zoneStep(view: ClusterView, range: RangeView): Step | null {
-  if (!view.isStable(range)) return null
+  if (!view.isStable(range) || view.mergeTarget(range) !== undefined) return null
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter')
   const before = crowding(view, voters)
@@ -25,11 +25,33 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Evens out the number of voters per store, first per service and then in total. It never worsens the spread over
- * zones.
+ * Evens out the writes that each store applies. For ranges that are placed by count, it evens out the number of voters
+ * instead, first per service and then in total. It never worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
-  if (!view.isStable(range)) return null
+  const coolDownMs = view.moveCoolDownMs(range)
+  if (coolDownMs === null || !view.isStable(range, coolDownMs)) return null
+  return view.weight(range) > 0 ? spreadByLoad(view, range) : spreadByCount(view, range)
+}
+
+function spreadByLoad(view: ClusterView, range: RangeView): Step | null {
+  const { service } = range.descriptor
+  const voters = storesOf(range, 'voter')
+  const before = crowding(view, voters)
+  const load = (id: string) => view.voterLoads.of(id, service)
+  const better = (from: string, to: string) =>
+    view.unevenLoad(view.voterLoads, range, from, to) && crowding(view, swapped(voters, from, to)) <= before
+  const best = least(swapsOf(view, range, better), ({ from, to }) => [
+    load(to) - load(from),
+    Number(from === range.leaderStore),
+  ])
+  if (best === undefined) return null
+  const { from, to } = best
+  const loads = `${from} applies ${load(from)} writes per second of "${service}", ${to} applies ${load(to)}`
+  return swapStep(view, range, from, to, `${loads}: moving ${view.weight(range)}`)
+}
+
+function spreadByCount(view: ClusterView, range: RangeView): Step | null {
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter')
   const before = crowding(view, voters)
@@ -75,7 +97,7 @@ function swapStep(view: ClusterView, range: RangeView, from: string, to: string,
   const { service } = range.descriptor
   if (!holds(range, to)) {
     if (!view.copies.take(to)) return null
-    view.voters.move(from, to, service)
+    view.moveVoter(range, from, to)
     return { reason, action: { type: 'change', changes: [{ store: to, to: 'learner' }] } }
   }
   if (!view.caughtUp(range, to)) return null
@@ -88,7 +110,7 @@ function swapStep(view: ClusterView, range: RangeView, from: string, to: string,
     )
     if (successor !== undefined) return { reason, action: { type: 'transfer', to: successor } }
   }
-  view.voters.move(from, to, service)
+  view.moveVoter(range, from, to)
   const changes: ReplicaChange[] = [
     { store: to, to: 'voter' },
     { store: from, to: view.wanted(range, from) ? 'learner' : 'none' },

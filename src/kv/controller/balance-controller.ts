@@ -5,7 +5,9 @@ import type { Logger } from '../../base/logging.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import {
   type Action,
+  type BalancingProgress,
   balance,
+  balancingProgress,
   type ClusterState,
   type Proposal,
   type RangeView,
@@ -17,6 +19,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { RangeStats } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
+import { LoadMeter } from './load-meter.ts'
 import type { RangeLeaderReport, StoreStateReport } from './store-report-codec.ts'
 import type { StoreReports } from './store-reports.ts'
 import { UnknownStores } from './unknown-stores.ts'
@@ -52,24 +55,13 @@ const ACTION_MS_MAX = 30_000
 /** How often a node that is transferring its leaderships away checks its progress. */
 const DRAIN_POLL_MS = 20
 
-interface Load {
-  commands: number
-  queries: number
-  atMs: number
-  writeLoad: number
-  queryLoad: number
-}
-
-/** The time constant of the moving average of a range's load. */
-const LOAD_MS = 5_000
-
 /**
  * The driver of the balancers. Once per second it gossips the state of the ranges that this store leads, runs the
  * balancers, and executes their proposals for those ranges.
  */
 export class BalanceController {
   readonly #options: BalanceControllerOptions
-  readonly #loads = new Map<string, Load>()
+  readonly #loads = new LoadMeter()
   /** The start time of each range's balancing action in flight. */
   readonly #acting = new Map<string, number>()
   readonly #unknownStores = new UnknownStores()
@@ -138,6 +130,12 @@ export class BalanceController {
     this.#acting.set(range, this.#options.clock.monotonic())
   }
 
+  /** Reports whether the balancers have finished, for the whole cluster. */
+  progress(): BalancingProgress {
+    const { clock, rules } = this.#options
+    return balancingProgress(this.clusterState(null), clock.now(), rules())
+  }
+
   /**
    * Builds the cluster state that the balancers plan from.
    * @param self this store, or null for a dry run of the whole plan
@@ -155,8 +153,10 @@ export class BalanceController {
     const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
     const known = new Set<string>(hosts.map(({ record }) => record.id))
     const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
+    const { mergeCoolDownMs } = this.#options.rules()
     const ranges: RangeView[] = storeReports.ranges().map((reported) => ({
       ...reported,
+      ...this.#loads.observe(reported, clock.monotonic(), mergeCoolDownMs),
       leaderStore: live.has(reported.leader) ? reported.leader : null,
       busy: reported.busy || this.#acting.has(reported.descriptor.id),
     }))
@@ -241,16 +241,15 @@ export class BalanceController {
   }
 
   #publishReports(): void {
-    const { storeReports, storeReport } = this.#options
+    const { storeReports, storeReport, clock } = this.#options
     storeReports.publishStore({ ...storeReport(), draining: this.#draining })
     const led = this.#led()
-    const ids = new Set(led.map(({ descriptor }) => descriptor.id))
-    for (const id of this.#loads.keys()) if (!ids.has(id)) this.#loads.delete(id)
+    this.#loads.prune(new Set(led.map(({ descriptor }) => descriptor.id)), clock.monotonic())
     storeReports.publishRanges(led.map((range) => this.#reportOf(range)))
   }
 
   #reportOf(range: RangeStats): RangeLeaderReport {
-    const { writeLoad, queryLoad } = this.#loadOf(range)
+    const { writeLoad, queryLoad } = this.#loads.measure(range, this.#options.clock.monotonic())
     const { bytes, middle } = this.#options.sizeOf(range)
     const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
     return {
@@ -264,21 +263,6 @@ export class BalanceController {
       busy: range.joint,
       lag: Object.fromEntries(lag),
     }
-  }
-
-  #loadOf({ descriptor, taken }: RangeStats): Load {
-    const atMs = this.#options.clock.monotonic()
-    const before = this.#loads.get(descriptor.id)
-    const load: Load = { ...taken, atMs, writeLoad: 0, queryLoad: 0 }
-    if (before !== undefined && atMs > before.atMs) {
-      const seconds = (atMs - before.atMs) / 1_000
-      const weight = Math.min(1, (atMs - before.atMs) / LOAD_MS)
-      const mean = (last: number, now: number) => last + (now - last) * weight
-      load.writeLoad = mean(before.writeLoad, (taken.commands - before.commands) / seconds)
-      load.queryLoad = mean(before.queryLoad, (taken.queries - before.queries) / seconds)
-    } else if (before !== undefined) return before
-    this.#loads.set(descriptor.id, load)
-    return load
   }
 
   #act(): void {
@@ -310,7 +294,7 @@ export class BalanceController {
       if (this.#acting.get(range) === sinceMs) this.#acting.delete(range)
       this.#scheduleEarlyRound()
     }
-    perform(store, proposal).then(done, (error: unknown) => {
+    perform(store, withCurrentHint(proposal, current)).then(done, (error: unknown) => {
       const why = error instanceof Error ? error.message : error
       log.info({ range, balancer, reason: why }, `Rebalancing of range "${range}" failed: retrying`)
       done()
@@ -348,6 +332,12 @@ function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null
 
 function isEpoch({ descriptor }: RangeStats, { epoch }: Proposal): boolean {
   return descriptor.epoch.version === epoch.version && descriptor.epoch.confVersion === epoch.confVersion
+}
+
+/** Replaces the key of a split by load with the range's current hint. A changed hint alone is not gossiped. */
+function withCurrentHint(proposal: Proposal, { splitHint }: RangeStats): Proposal {
+  if (proposal.balancer !== 'load-split' || splitHint === null) return proposal
+  return { ...proposal, action: { type: 'split', key: splitHint } }
 }
 
 function perform(store: Store, { range, service, action }: Proposal): Promise<void> {

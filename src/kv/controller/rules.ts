@@ -1,5 +1,5 @@
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
-import { checkRules, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
+import { checkRules, LOAD_BALANCING, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
 
 /**
@@ -14,6 +14,9 @@ export interface Replication {
   retain: number
 }
 
+/** The defaults of older releases, which apply until the feature gate {@link LOAD_BALANCING} opens. */
+const OLDER_DEFAULTS: readonly RuleText[] = [['mergeCoolDownMs', '3600000']]
+
 const decoder = new TextDecoder()
 
 /**
@@ -21,7 +24,17 @@ const decoder = new TextDecoder()
  * CONFIG_INVALID if they conflict.
  */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
-  return rulesFromTexts(replication, textsOf(state))
+  return gatedRules(replication, textsOf(state), state)
+}
+
+/** Returns the rules that apply if neither the configuration nor an operator sets any. */
+export function defaultRules(state: MetaState): Rules {
+  return gatedRules(null, [], state)
+}
+
+function gatedRules(replication: Replication | null, texts: readonly RuleText[], state: MetaState): Rules {
+  const loadAware = state.isOpen(LOAD_BALANCING)
+  return { ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]), loadAware }
 }
 
 /**

@@ -23,9 +23,11 @@ interface Scan {
 
 /**
  * A range is scanned to measure its size only if its column family has at least this many bytes. Otherwise the size of
- * the whole family serves as the estimate for each of its ranges.
+ * the whole family serves as the estimate for each of its ranges. Two such estimates together stay below the default
+ * `mergeBytes`.
  */
-const SCAN_BYTES_MIN = 64 * 2 ** 20
+const SCAN_BYTES_MIN = 32 * 2 ** 20
+const UNMEASURED: RangeSize = { bytes: 0, middle: null }
 /** How long a range's measured size is cached. */
 const KEEP_MS = 10 * 60_000
 /**
@@ -80,7 +82,16 @@ export class SizeEstimator {
     }
     const valid = known !== undefined && known.version === epoch.version
     if (!valid || this.#clock.monotonic() - known.atMs > KEEP_MS) this.#scheduleScan(descriptor)
-    return valid ? known : { bytes: 0, middle: null }
+    return valid ? known : UNMEASURED
+  }
+
+  /**
+   * Like {@link of}, but a range that has not been scanned yet gets the size of its column family. The balancers would
+   * otherwise merge a large range as if it were empty.
+   */
+  upperBoundOf(descriptor: RangeDescriptor): RangeSize {
+    const size = this.of(descriptor)
+    return size === UNMEASURED ? { bytes: this.#bytesOf(descriptor.service), middle: null } : size
   }
 
   #bytesOf(service: ServiceName): number {

@@ -31,6 +31,8 @@ interface ChangeTimes {
 interface PublishedReport {
   report: RangeLeaderReport
   publishedMs: number
+  /** When this store first reported the range with its current term and boundaries. */
+  sinceMs: number
 }
 
 const RANGE = 'range/'
@@ -40,6 +42,12 @@ const STORE = 'store'
  * gossiped to every node.
  */
 const REPORT_INTERVAL_MS = 10_000
+/**
+ * For this long after a split, a merge or an election, a range's load is still being measured and the balancers wait
+ * for it, so its reports use the shorter interval.
+ */
+const MEASURING_MS = 10_000
+const MEASURING_INTERVAL_MS = 1_000
 /** A replica that lags by at most this many entries counts as caught up. */
 export const LAG_SMALL = 1_000
 
@@ -86,8 +94,11 @@ export class StoreReports {
       const { id } = report.descriptor
       led.add(id)
       const published = this.#own.get(id)
-      if (published !== undefined && !needsPublishing(published.report, report, nowMs - published.publishedMs)) continue
-      this.#own.set(id, { report, publishedMs: nowMs })
+      if (published !== undefined && !needsPublishing(published, report, nowMs)) continue
+      const continues =
+        published?.report.term === report.term &&
+        published.report.descriptor.epoch.version === report.descriptor.epoch.version
+      this.#own.set(id, { report, publishedMs: nowMs, sinceMs: continues ? published.sinceMs : nowMs })
       this.#keys.set(RANGE + id, encodeRangeReport(report))
     }
     for (const id of [...this.#own.keys()]) {
@@ -184,15 +195,16 @@ export class StoreReports {
  * True if a range's new report should be gossiped now. A change that affects replica placement is published
  * immediately. Changes in size and load are rate limited.
  */
-function needsPublishing(before: RangeLeaderReport, now: RangeLeaderReport, ageMs: number): boolean {
+function needsPublishing(published: PublishedReport, now: RangeLeaderReport, nowMs: number): boolean {
+  const { report: before, publishedMs, sinceMs } = published
   const epoch = ({ descriptor: { epoch } }: RangeLeaderReport) => `${epoch.version}/${epoch.confVersion}`
   if (epoch(before) !== epoch(now) || before.term !== now.term || before.busy !== now.busy) return true
   if (caughtUp(before) !== caughtUp(now)) return true
-  if (ageMs < REPORT_INTERVAL_MS) return false
+  if (nowMs - publishedMs < (nowMs - sinceMs < MEASURING_MS ? MEASURING_INTERVAL_MS : REPORT_INTERVAL_MS)) return false
   return (
-    differs(before.sizeBytes, now.sizeBytes, 2 ** 20) ||
-    differs(before.writeLoad, now.writeLoad, 50) ||
-    differs(before.queryLoad, now.queryLoad, 50) ||
+    differs(before.sizeBytes, now.sizeBytes, 2 ** 20, 0.25) ||
+    differs(before.writeLoad, now.writeLoad, 10, 0.05) ||
+    differs(before.queryLoad, now.queryLoad, 50, 0.25) ||
     (before.middleKey === null) !== (now.middleKey === null) ||
     (before.splitHint === null) !== (now.splitHint === null)
   )
@@ -205,7 +217,7 @@ function caughtUp({ lag }: RangeLeaderReport): string {
     .join()
 }
 
-/** True if `now` differs from `before` by more than 25 % of `before`, and by more than the absolute minimum `least`. */
-function differs(before: number, now: number, least: number): boolean {
-  return Math.abs(before - now) > Math.max(least, before / 4)
+/** True if `now` differs from `before` by more than that `fraction` of it, and by more than the absolute minimum `least`. */
+function differs(before: number, now: number, least: number, fraction: number): boolean {
+  return Math.abs(before - now) > Math.max(least, before * fraction)
 }

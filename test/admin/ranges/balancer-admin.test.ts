@@ -70,6 +70,16 @@ test('every rule is listed with its source, and its text parses back to the effe
   }
 })
 
+test('the feature gate changes the defaults, and allows the rules that older nodes cannot parse', async () => {
+  const { balancerAdmin, state } = world()
+  const shown = (name: string) => balancerAdmin.rules().find((rule) => rule.name === name)!.value
+  expect(shown('mergeCoolDownMs')).toBe('3600000')
+  await expect(balancerAdmin.set('spreadLoad', '500')).rejects.toThrow('the feature gate load-balancing')
+  state.apply({ type: 'gate', gate: 'load-balancing' })
+  await balancerAdmin.set('spreadLoad', '500')
+  expect(['spreadLoad', 'enabled.merge', 'mergeCoolDownMs'].map(shown)).toEqual(['500', 'true', '600000'])
+})
+
 test('a rule just set through another node can be unset', async () => {
   const { balancerAdmin, state } = world({ late: true })
   state.apply({

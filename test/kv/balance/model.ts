@@ -6,6 +6,7 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] }
 export type ModelStore = Mutable<StoreView>
 export interface ModelRange extends Omit<Mutable<RangeView>, 'lag'> {
   lag: Record<string, number>
+  resizedForMs: number
 }
 
 /** The lag of a new replica, in entries. */
@@ -41,6 +42,7 @@ export class Cluster {
       lag: Object.fromEntries(replicas.map(({ store }) => [store, 0])),
       busy: false,
       changedForMs: 3_600_000,
+      resizedForMs: 3_600_000,
       ledForMs: 3_600_000,
     }
     this.ranges.set(id, range)
@@ -57,6 +59,7 @@ export class Cluster {
     for (const store of this.stores.values()) if (!store.alive) store.deadForMs += ms
     for (const range of this.ranges.values()) {
       range.changedForMs += ms
+      range.resizedForMs += ms
       range.ledForMs += ms
       range.busy = false
       for (const { store } of range.descriptor.replicas) {
@@ -146,7 +149,7 @@ export class Cluster {
       half.writeLoad /= 2
       half.queryLoad /= 2
       half.splitHint = half.middleKey = null
-      half.changedForMs = 0
+      half.changedForMs = half.resizedForMs = 0
       half.busy = true
     }
   }
@@ -155,12 +158,18 @@ export class Cluster {
     const { start, end, id, epoch } = right.descriptor
     if (range.descriptor.end === undefined || start === undefined) throw new Error('no neighbours')
     if (compareBytes(range.descriptor.end, start) !== 0) throw new Error('no neighbours')
+    const stores = ({ descriptor }: ModelRange) =>
+      descriptor.replicas
+        .map(({ store }) => store)
+        .sort()
+        .join()
+    if (stores(range) !== stores(right)) throw new Error(`${id} is not on the stores of ${range.descriptor.id}`)
     const version = Math.max(range.descriptor.epoch.version, epoch.version) + 1
     range.descriptor = { ...range.descriptor, epoch: { ...range.descriptor.epoch, version }, end }
     range.sizeBytes += right.sizeBytes
     range.writeLoad += right.writeLoad
     range.queryLoad += right.queryLoad
-    range.changedForMs = 0
+    range.changedForMs = range.resizedForMs = 0
     range.busy = true
     this.ranges.delete(id)
   }

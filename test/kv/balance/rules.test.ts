@@ -59,6 +59,12 @@ describe('rules as text', () => {
     expect(rulesFrom([])).toEqual(RULES)
   })
 
+  test('coolDownMs also applies to changes by load, unless loadCoolDownMs is set', () => {
+    const coolDown: RuleText = ['coolDownMs', '60000']
+    expect(rulesFrom([coolDown]).loadCoolDownMs).toBe(60_000)
+    expect(rulesFrom([['loadCoolDownMs', '7000'], coolDown]).loadCoolDownMs).toBe(7_000)
+  })
+
   const cases: RuleText[] = [
     ['enabled.merge', 'yes'],
     ['enabled.nothing', 'true'],
@@ -79,6 +85,7 @@ describe('rules as text', () => {
     ['coolDownMs', '1e3'],
     ['coolDownMs.x', '1'],
     ['constructor', '1'],
+    ['loadAware', '1'],
     ['', ''],
   ]
   test.each(cases)('%s=%s is refused by name', (name, text) => {

@@ -1,5 +1,6 @@
 import {
   balance,
+  balancingProgress,
   checkRules,
   decommissionPlan,
   explain,
@@ -57,6 +58,11 @@ export class ScriptedCluster {
         return [...this.#cluster.ranges.values()].sort(byId).map(show)
       case 'explain':
         return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
+      case 'gate':
+        this.#rules = { ...this.#rules, loadAware: options.open === true }
+        return []
+      case 'progress':
+        return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules))]
       case 'decommission-plan':
         return this.#decommission(id)
       default:
@@ -103,11 +109,12 @@ export class ScriptedCluster {
     if (options.leader !== undefined) range.leaderStore = options.leader === 'none' ? null : String(options.leader)
     if (options.sizeMiB !== undefined) range.sizeBytes = Number(options.sizeMiB) * 2 ** 20
     if (options.writes !== undefined) range.writeLoad = Number(options.writes)
+    if (options.peak !== undefined) range.peakWriteLoad = Number(options.peak)
     if (options.queries !== undefined) range.queryLoad = Number(options.queries)
     if (options.hint !== undefined) range.splitHint = bytes(options.hint)
     if (options.middle !== undefined) range.middleKey = bytes(options.middle)
     if (options.busy) range.busy = true
-    if (options.changed !== undefined) range.changedForMs = Number(options.changed) * 1_000
+    if (options.changed !== undefined) range.changedForMs = range.resizedForMs = Number(options.changed) * 1_000
     if (options.led !== undefined) range.ledForMs = Number(options.led) * 1_000
     for (const [key, value] of Object.entries(options)) {
       if (key.startsWith('lag.')) range.lag[key.slice(4)] = Number(value)

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { balance, type ClusterState, type Proposal, RULES, type Rules } from '../../../src/kv/balance/index.ts'
+import { areAdjacent, sameStores } from '../../../src/kv/range/merge.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { Cluster, type ModelRange, votersOf } from './model.ts'
 
@@ -161,10 +162,16 @@ class BalancedWorld {
     const { version, confVersion } = range.descriptor.epoch
     if (version !== proposal.epoch.version || confVersion !== proposal.epoch.confVersion) return
     const { action } = proposal
+    if (action.type === 'merge' && !this.#mayMerge(range, action.right)) return
     if (action.type === 'change' && this.#isUnsafe(range, action.changes)) return
     if (action.type === 'transfer' && !this.cluster.stores.get(action.to)!.alive) return
     if (action.type === 'transfer' && (range.lag[action.to] ?? 1) > 0) return
     this.cluster.apply(proposal)
+  }
+
+  #mayMerge({ descriptor }: ModelRange, rightId: string): boolean {
+    const right = this.cluster.ranges.get(rightId)?.descriptor
+    return right !== undefined && areAdjacent(descriptor, right) && sameStores(descriptor, right)
   }
 
   /** Rejects a change using the leader's own knowledge of which replicas are alive and caught up. */

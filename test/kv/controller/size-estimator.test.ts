@@ -54,6 +54,14 @@ test('each range is measured separately, and again after a split', async () => {
   expect(sizes.of(cut).bytes).toBe(500 * 40_006)
 })
 
+test('the upper bound of a range is the size of its family until the range has been scanned', async () => {
+  const { world, sizes, descriptor, engine } = await setup(40_000)
+  const part = descriptor(key(1_000), key(2_000))
+  expect(sizes.upperBoundOf(part).bytes).toBe(engine.bytes('inbox'))
+  await world.runUntil(() => sizes.of(part).bytes > 0, 60_000)
+  expect(sizes.upperBoundOf(part).bytes).toBe(1_000 * 40_006)
+})
+
 test('the middle key is a valid split key', async () => {
   const thousands = (_service: string, at: Uint8Array) => Buffer.from(`${Buffer.from(at).toString('utf8', 0, 3)}000`)
   const { world, sizes, descriptor } = await setup(40_000, thousands)

@@ -17,6 +17,13 @@ test('the split key has half of the commands before it', () => {
   expect(text(after(6_400, letters).middle({ start: bytes('f') })!)).toMatch(/^[hi]$/)
 })
 
+test('a large batch is sampled throughout', () => {
+  const traffic = new LoadStats()
+  const keys = Array.from({ length: 1_000 }, (_, i) => bytes(String(i).padStart(3, '0')))
+  for (let i = 0; i < 8; i++) traffic.noteCommands(keys.length, keys)
+  expect(text(traffic.middle({})!)).toMatch(/^(49|50)/)
+})
+
 test('there is no split key for few commands or a single key', () => {
   expect(after(100, ['a', 'b']).middle({})).toBeNull()
   expect(after(6_400, ['a']).middle({})).toBeNull()

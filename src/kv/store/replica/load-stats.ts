@@ -4,9 +4,9 @@ import { cutAt } from '../../range/boundary.ts'
 
 /**
  * The number of command keys in the sample. One key is sampled per `COMMANDS_PER_KEY` commands, so the sample covers
- * the last few thousand commands.
+ * the last 8,192 commands. Its median divides the load with a standard error of 3 %.
  */
-const KEYS_KEPT = 64
+const KEYS_KEPT = 256
 const COMMANDS_PER_KEY = 32
 /** Minimum number of sampled command keys needed to suggest a key at which to split a busy range. */
 const KEYS_MIN = 16
@@ -21,6 +21,8 @@ export class LoadStats {
   readonly #keys: Uint8Array[] = []
   #at = 0
   #until = COMMANDS_PER_KEY
+  /** The last result of {@link middle}, which is valid until another key is sampled. */
+  #cached: { bounds: Bounds; middle: Uint8Array | null } | null = null
 
   /**
    * Counts accepted commands and samples their keys. `keys` has one key per command, or is empty for the range's
@@ -28,24 +30,29 @@ export class LoadStats {
    */
   noteCommands(count: number, keys: readonly Uint8Array[]): void {
     this.commands += count
-    this.#until -= count
-    if (this.#until > 0 || keys.length === 0) return
-    this.#until = COMMANDS_PER_KEY
-    // Copy the key: it may be a view that keeps a whole network frame alive.
-    this.#keys[this.#at] = new Uint8Array(keys[keys.length - 1]!)
-    this.#at = (this.#at + 1) % KEYS_KEPT
+    for (this.#until -= keys.length; this.#until <= 0; this.#until += COMMANDS_PER_KEY) {
+      // Copy the key: it may be a view that keeps a whole network frame alive.
+      this.#keys[this.#at] = new Uint8Array(cutAt(keys[keys.length - 1 + this.#until]!))
+      this.#at = (this.#at + 1) % KEYS_KEPT
+      this.#cached = null
+    }
   }
 
   /**
    * Returns a split key with about half of the sampled commands on each side. Returns null if there are too few samples
    * or one key dominates. All data stored under one command's key stays on the same side of the split.
    */
-  middle({ start, end }: Bounds): Uint8Array | null {
+  middle(bounds: Bounds): Uint8Array | null {
+    if (this.#cached?.bounds !== bounds) this.#cached = { bounds, middle: this.#median(bounds) }
+    return this.#cached.middle
+  }
+
+  #median({ start, end }: Bounds): Uint8Array | null {
     const inside = (key: Uint8Array) =>
       (start === undefined || compareBytes(key, start) > 0) && (end === undefined || compareBytes(key, end) < 0)
     const keys = this.#keys.filter(inside).sort(compareBytes)
     if (keys.length < KEYS_MIN) return null
-    const middle = cutAt(keys[keys.length >>> 1]!)
+    const middle = keys[keys.length >>> 1]!
     // If the median key equals the smallest key, at least half of the sampled commands use that one key. A split there
     // would leave no load on the left side, so suggest none.
     return compareBytes(middle, keys[0]!) <= 0 ? null : middle

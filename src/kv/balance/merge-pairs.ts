@@ -1,0 +1,81 @@
+import { compareBytes } from '../engine/bytes.ts'
+import type { RangeView } from './contract.ts'
+import { rightNeighbours } from './neighbours.ts'
+import { crowding, least, type PlacementView } from './placement.ts'
+import { holds, storesOf } from './replica-counts.ts'
+import { isEnabled, type Rules, type ServiceRules } from './rules.ts'
+import type { ServiceLoads } from './service-loads.ts'
+
+/** The facts that decide which ranges may merge. `ClusterView` implements and documents them. */
+export interface MergeView extends PlacementView {
+  readonly rules: Rules
+  readonly ranges: readonly RangeView[]
+  readonly loads: ServiceLoads
+  service(range: RangeView): ServiceRules
+  splitsByNodes(range: RangeView): boolean
+  isSettled(range: RangeView): boolean
+}
+
+const FIRST_KEY = new Uint8Array(0)
+
+/** True if two adjacent ranges have been small and cold for long enough to merge, wherever their replicas are. */
+export function isMergeable(view: MergeView, left: RangeView, right: RangeView): boolean {
+  const { loadAware, mergeCoolDownMs } = view.rules
+  const { mergeBytes, splitLoad, preSplit } = view.service(left)
+  const { start } = right.descriptor
+  if (start === undefined || preSplit.some((key) => compareBytes(key, start) === 0)) return false
+  const ageMs = (range: RangeView) => (loadAware ? (range.resizedForMs ?? range.changedForMs) : range.changedForMs)
+  if (Math.min(ageMs(left), ageMs(right)) < mergeCoolDownMs) return false
+  if (left.sizeBytes + right.sizeBytes >= mergeBytes) return false
+  const writes = peakWrites(left) + peakWrites(right)
+  if (view.splitsByNodes(left) && writes >= view.loads.coldLoad) return false
+  return writes + left.queryLoad + right.queryLoad < splitLoad / 4
+}
+
+function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number {
+  return Math.max(writeLoad, peakWriteLoad)
+}
+
+/**
+ * Pairs mergeable neighbours in key order, and returns each pair's left range by the id of its right range. A merge
+ * needs both on the same stores, so the right range follows the left one, and neither is moved for balance meanwhile.
+ * There are no pairs if `range-spread` is off, because the operator then places the replicas.
+ */
+export function mergePairs(view: MergeView): Map<string, RangeView> {
+  const pairs = new Map<string, RangeView>()
+  const { rules, ranges } = view
+  if (!rules.loadAware || !isEnabled(rules, 'merge') || !isEnabled(rules, 'range-spread')) return pairs
+  const rights = rightNeighbours(ranges)
+  const inKeyOrder = [...ranges].sort((a, b) =>
+    compareBytes(a.descriptor.start ?? FIRST_KEY, b.descriptor.start ?? FIRST_KEY),
+  )
+  for (const left of inKeyOrder) {
+    const right = rights.get(left.descriptor.id)
+    if (right === undefined || pairs.has(left.descriptor.id) || pairs.has(right.descriptor.id)) continue
+    if (isMergeable(view, left, right) && canFollow(view, left, right)) pairs.set(right.descriptor.id, left)
+  }
+  return pairs
+}
+
+function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean {
+  if (left.leaderStore === null || right.leaderStore === null || !view.isSettled(left)) return false
+  if (view.weight(left) > 0 || view.weight(right) > 0) return false
+  const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]
+  if (now.length !== target.length || !now.every((id) => view.alive(id) && view.keeps(id, right))) return false
+  return target.every((id) => view.usable(id))
+}
+
+/** Returns the voters of `right` after one of them has moved to a store of `left`. The leader moves last. */
+export function votersTowards(view: MergeView, left: RangeView, right: RangeView): readonly string[] {
+  const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]
+  const sources = now.filter((id) => !target.includes(id))
+  const swaps = target
+    .filter((id) => !now.includes(id))
+    .flatMap((to) => sources.map((from) => ({ from, to, voters: now.map((id) => (id === from ? to : id)) })))
+  const best = least(swaps, ({ from, to, voters }) => [
+    Number(!holds(right, to)),
+    crowding(view, voters),
+    Number(from === right.leaderStore),
+  ])
+  return best?.voters ?? now
+}

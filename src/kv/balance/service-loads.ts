@@ -1,0 +1,71 @@
+import type { RangeView } from './contract.ts'
+import { isFullyReported } from './neighbours.ts'
+import type { Rules } from './rules.ts'
+
+/** The services whose ranges are sized and placed by load. `dist` is not, because every MQTT node applies all of it. */
+const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
+
+/**
+ * A range is split until it has at most this fraction of one node's even share of the writes. A node that leads two
+ * such ranges then has at most 1.7 times its share.
+ */
+const RANGE_SHARE_MAX = 0.85
+/** A range with less than this fraction of `spreadLoad` is not worth splitting, however many nodes there are. */
+const SPLIT_FRACTION_MIN = 1 / 8
+/**
+ * A range with less than this fraction of `spreadLoad` is cold. It is a quarter of the lowest load at which a range is
+ * split, so a merge never causes a split, and the halves of a split are not merged.
+ */
+const COLD_FRACTION = 1 / 32
+
+/** Classifies services and ranges by their write load, relative to the rule `spreadLoad`. Loads are per second. */
+export class ServiceLoads {
+  readonly #spreadLoad: number
+  readonly #totals = new Map<string, number>()
+  readonly #busy = new Set<string>()
+
+  constructor(ranges: readonly RangeView[], rules: Rules) {
+    this.#spreadLoad = rules.loadAware ? rules.spreadLoad : 0
+    if (this.#spreadLoad === 0) return
+    for (const service of SPREAD_SERVICES) {
+      const own = ranges.filter(({ descriptor }) => descriptor.service === service)
+      const total = own.reduce((sum, { writeLoad }) => sum + Math.round(writeLoad), 0)
+      this.#totals.set(service, total)
+      // While a range's report is missing, the other ranges' shares look larger than they are.
+      if (total >= this.#spreadLoad && isFullyReported(own)) this.#busy.add(service)
+    }
+  }
+
+  /** True if the service's ranges are sized and placed by load whenever it is busy. */
+  covers(service: string): boolean {
+    return this.#totals.has(service)
+  }
+
+  total(service: string): number {
+    return this.#totals.get(service) ?? 0
+  }
+
+  /** True if the service has enough writes for its ranges to be split and moved by load. */
+  isBusy(service: string): boolean {
+    return this.#busy.has(service)
+  }
+
+  /** The load below which a range is placed by count and may be merged. */
+  get coldLoad(): number {
+    return this.#spreadLoad * COLD_FRACTION
+  }
+
+  /**
+   * Returns the load by which a range is placed, or 0 if it is placed by count. Ranges keep their weight down to half
+   * of `spreadLoad`, so that a load near that threshold does not alternate between the two kinds of placement.
+   */
+  weight({ descriptor: { service }, writeLoad }: RangeView): number {
+    if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0
+    return writeLoad < this.coldLoad ? 0 : Math.round(writeLoad)
+  }
+
+  /** Returns the highest load that one range may have if the service's writes are to be spread over `nodes`. */
+  rangeLoadMax(service: string, nodes: number): number {
+    return Math.max((this.total(service) * RANGE_SHARE_MAX) / nodes, this.#spreadLoad * SPLIT_FRACTION_MIN)
+  }
+}

@@ -1,0 +1,110 @@
+import type { RangeView } from '../balance/index.ts'
+import { compareBytes, within } from '../engine/bytes.ts'
+import type { RangeDescriptor } from '../range/coprocessor.ts'
+import type { RangeStats } from '../store/health/metrics.ts'
+
+/** A range's commands and queries per second. */
+export type Load = Pick<RangeView, 'writeLoad' | 'queryLoad'>
+
+interface Measurement {
+  term: number
+  version: number
+  startMs: number
+  atMs: number
+  taken: RangeStats['taken']
+  mean: Load
+  /** The load that is reported until the measurement is {@link WARM_UP_MS} old. */
+  estimate: Load
+}
+
+interface History extends Load {
+  descriptor: RangeDescriptor
+  seenMs: number
+  resizedMs: number
+  /** The highest write load in each of the latest periods, oldest first. */
+  peaks: { startMs: number; writeLoad: number }[]
+}
+
+/** The time constant of the moving average of a range's load. */
+const LOAD_MS = 5_000
+const WARM_UP_MS = 3_000
+/** How long a range's history outlives its report, which is briefly missing whenever its leader changes. */
+const KEEP_MS = 60_000
+/** The number of periods into which the window of the peak load is divided. */
+const PEAK_PERIODS = 4
+const IDLE: Load = { writeLoad: 0, queryLoad: 0 }
+
+/**
+ * Measures the load of the ranges that this store leads, and remembers the reported load of all ranges. A measurement
+ * restarts with each leader, split and merge. It begins from the last reported load, because a busy range that
+ * appeared idle would attract more load to its stores.
+ */
+export class LoadMeter {
+  readonly #measurements = new Map<string, Measurement>()
+  readonly #histories = new Map<string, History>()
+
+  /** Updates and returns the load of a range that this store leads. */
+  measure({ descriptor, term, taken }: Pick<RangeStats, 'descriptor' | 'term' | 'taken'>, nowMs: number): Load {
+    const { version } = descriptor.epoch
+    let current = this.#measurements.get(descriptor.id)
+    if (current?.term !== term || current.version !== version) {
+      current = { term, version, startMs: nowMs, atMs: nowMs, taken, mean: IDLE, estimate: this.#estimate(descriptor) }
+      this.#measurements.set(descriptor.id, current)
+    }
+    const ms = nowMs - current.atMs
+    if (ms > 0) {
+      const weight = Math.min(1, ms / Math.min(LOAD_MS, nowMs - current.startMs))
+      const mean = (last: number, count: number) => last + ((count * 1_000) / ms - last) * weight
+      current.mean = {
+        writeLoad: mean(current.mean.writeLoad, taken.commands - current.taken.commands),
+        queryLoad: mean(current.mean.queryLoad, taken.queries - current.taken.queries),
+      }
+      current.atMs = nowMs
+      current.taken = taken
+    }
+    return nowMs - current.startMs < WARM_UP_MS ? current.estimate : current.mean
+  }
+
+  /** Records a range's reported load. Returns its peak over at least `windowMs`, and the age of its boundaries. */
+  observe(
+    { descriptor, writeLoad, queryLoad }: Pick<RangeView, 'descriptor'> & Load,
+    nowMs: number,
+    windowMs: number,
+  ): { peakWriteLoad: number; resizedForMs: number } {
+    const before = this.#histories.get(descriptor.id)
+    const same = before?.descriptor.epoch.version === descriptor.epoch.version
+    const resizedMs = same ? before.resizedMs : nowMs
+    const periodMs = windowMs / PEAK_PERIODS
+    const peaks = same ? before.peaks.filter(({ startMs }) => nowMs - startMs < windowMs + periodMs) : []
+    const latest = peaks.at(-1)
+    if (latest === undefined || nowMs - latest.startMs >= periodMs) peaks.push({ startMs: nowMs, writeLoad })
+    else latest.writeLoad = Math.max(latest.writeLoad, writeLoad)
+    this.#histories.set(descriptor.id, { descriptor, writeLoad, queryLoad, seenMs: nowMs, resizedMs, peaks })
+    return { peakWriteLoad: Math.max(...peaks.map((peak) => peak.writeLoad)), resizedForMs: nowMs - resizedMs }
+  }
+
+  /** Drops the measurements of ranges that are not in `led`, and the histories of ranges that no longer exist. */
+  prune(led: ReadonlySet<string>, nowMs: number): void {
+    for (const id of this.#measurements.keys()) if (!led.has(id)) this.#measurements.delete(id)
+    for (const [id, { seenMs }] of this.#histories) if (nowMs - seenMs > KEEP_MS) this.#histories.delete(id)
+  }
+
+  /** Returns the range's last reported load. Each side of a split is assumed to have half of the former load. */
+  #estimate({ id, service, start, end }: RangeDescriptor): Load {
+    const own = this.#histories.get(id)
+    if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
+    if (start === undefined) return IDLE
+    // This is the right side of a split. The left side is known with either its old or its new boundaries.
+    for (const other of this.#histories.values()) {
+      const { descriptor } = other
+      if (descriptor.service !== service) continue
+      if (within(start, descriptor)) return scaled(other, 0.5)
+      if (descriptor.end !== undefined && compareBytes(descriptor.end, start) === 0) return scaled(other, 1)
+    }
+    return IDLE
+  }
+}
+
+function scaled({ writeLoad, queryLoad }: Load, factor: number): Load {
+  return { writeLoad: writeLoad * factor, queryLoad: queryLoad * factor }
+}
