@@ -1,7 +1,8 @@
 /** The load generator process. It receives one spec over IPC, runs it, and replies with the results. */
 import { randomBytes } from 'node:crypto'
+import { cleanUp } from '../../src/loadgen/cleanup.ts'
 import { runConnect, runIdle } from '../../src/loadgen/connects.ts'
-import type { Scenario } from '../../src/loadgen/context.ts'
+import type { Context, Scenario } from '../../src/loadgen/context.ts'
 import { setOnLost } from '../../src/loadgen/link.ts'
 import { Meter } from '../../src/loadgen/meter.ts'
 import { runPersistentOffline } from '../../src/loadgen/offline.ts'
@@ -44,15 +45,21 @@ process.once('message', (order: Order) => {
 })
 process.once('disconnect', () => process.exit(1))
 
-function start({ spec, target, run }: Order): Promise<Measured> {
+async function start({ spec, target, run }: Order): Promise<Measured> {
   const scenario = scenarios[spec.scenario] ?? runSteady
-  return scenario({
+  const context: Context = {
+    leftovers: { sessions: [], retained: [] },
     spec,
     target,
     meter: new Meter(target.pid, ...(target.others ?? []).map(({ pid }) => pid)),
     run: run ?? randomBytes(3).toString('hex'),
     report: (line) => send({ type: 'progress', line }),
-  })
+  }
+  const measured = await scenario(context)
+  // The subscribers of `persistent-online` are still connected, and the cleanup would take over their sessions.
+  const remaining = spec.scenario === 'persistent-online' ? null : await cleanUp(context)
+  if (remaining !== null) throw remaining.error
+  return measured
 }
 
 /** Sends the final report, once. The parent then kills this process, because exiting here could lose the message. */

@@ -18,6 +18,18 @@ export function withNode(command: Command): Command {
     .option('--ca <file>', 'with --api: CA certificates to trust instead of the system store')
 }
 
+/** Adds the login and TLS options of an MQTT client. */
+export function withMqttAccess(command: Command): Command {
+  return command
+    .option('-u, --user <name>', 'user name')
+    .option('-P, --password [text]', 'password; prompts for it if no text is given')
+    .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
+    .option('--ca <file>', 'CA certificates to trust instead of the system store')
+    .option('--cert <file>', 'client certificate, in PEM format')
+    .option('--key <file>', 'private key of the client certificate')
+    .option('--insecure', 'do not verify the certificate of the broker')
+}
+
 /**
  * The `--token-file` option. There is no option for the API token itself, because other users of the machine can see
  * command lines.

@@ -1,6 +1,7 @@
 import { Argument, Command, Option } from 'commander'
 import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { version } from '../node/version.ts'
+import { addBench } from './commands/bench-options.ts'
 import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
 import { addClusterCommands } from './commands/cluster.ts'
@@ -32,10 +33,10 @@ Exit codes:
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
   'Node:': ['start', 'stop', 'status', 'log-level', 'drain'],
-  'Messages:': ['pub', 'sub', 'retained'],
+  'Messages:': ['pub', 'sub', 'retained', 'bench'],
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
-  'Cluster:': ['members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
+  'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
   'Offline repair:': ['check', 'recover'],
   'Configuration and help:': ['config', 'completion', 'help'],
 }
@@ -56,6 +57,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addMembers(program, finish)
   addClients(program, finish)
   addMessages(program, finish)
+  addBench(program, finish)
   addClusterCommands(program, finish)
   addSettings(program, finish)
   addQuotas(program, finish)

@@ -1,7 +1,7 @@
 /**
  * The generator's own MQTT client codec: encodes what a client sends, scans what a broker sends.
  *
- * Independent of src/ on purpose: a bug in the broker's codec must not hide in its own measuring device.
+ * Independent of src/mqtt on purpose: a bug in the broker's codec must not hide in its own measuring device.
  * Hot path: `scan` and `PublishRing.stamp` run once per message. At 5 million messages a second one
  * nanosecond is 0.5 % of the core, so nothing here allocates per message.
  */
@@ -30,21 +30,26 @@ export interface ConnectOptions {
   sessionExpirySeconds?: number
   will?: { topic: string; payload: string; qos: Qos }
   username?: string
+  password?: Buffer
+  /** Default 0, which turns keep-alive off. */
+  keepAliveSeconds?: number
 }
 
-/** CONNECT with keep-alive off (MQTT 3.1.1 and 5.0, 3.1). */
+/** Encodes a CONNECT (MQTT 3.1.1 and 5.0, 3.1). */
 export function encodeConnect(options: ConnectOptions): Buffer {
-  const { version, clientId, clean, will, username } = options
+  const { version, clientId, clean, will, username, password, keepAliveSeconds = 0 } = options
   const v5 = version === 5
-  const flags = (clean ? 0x02 : 0) | (will ? 0x04 | (will.qos << 3) : 0) | (username ? 0x80 : 0)
+  const login = (username === undefined ? 0 : 0x80) | (password === undefined ? 0 : 0x40)
+  const flags = (clean ? 0x02 : 0) | (will ? 0x04 | (will.qos << 3) : 0) | login
   const expiry = options.sessionExpirySeconds ?? 0
   const properties = v5 ? (expiry > 0 ? [5, 0x11, ...u32(expiry)] : [0]) : []
   const body = [
     text(version === 3 ? 'MQIsdp' : 'MQTT'),
-    Buffer.from([version, flags, 0, 0, ...properties]),
+    Buffer.from([version, flags, keepAliveSeconds >> 8, keepAliveSeconds & 255, ...properties]),
     text(clientId),
     ...(will ? [...(v5 ? [Buffer.from([0])] : []), text(will.topic), text(will.payload)] : []),
-    ...(username ? [text(username)] : []),
+    ...(username === undefined ? [] : [text(username)]),
+    ...(password === undefined ? [] : [text(password)]),
   ]
   return packet(0x10, Buffer.concat(body))
 }
@@ -56,6 +61,8 @@ export function encodeSubscribe(version: Version, packetId: number, filters: rea
 
 /** DISCONNECT that keeps a session's expiry and drops the will (MQTT 5.0, 3.14.2.1: length 0 means reason 0x00). */
 export const disconnectPacket: Buffer = Buffer.from([0xe0, 0])
+
+export const pingPacket: Buffer = Buffer.from([0xc0, 0])
 
 export interface PublishOptions {
   version: Version
@@ -277,7 +284,7 @@ function packet(head: number, body: Buffer): Buffer {
   return Buffer.concat([Buffer.from(header), body])
 }
 
-function text(value: string): Buffer {
+function text(value: string | Buffer): Buffer {
   const bytes = Buffer.from(value)
   return Buffer.concat([Buffer.from([bytes.length >> 8, bytes.length & 255]), bytes])
 }

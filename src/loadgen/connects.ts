@@ -28,15 +28,17 @@ export async function runConnect(context: Context): Promise<Measured> {
       await link.close(disconnectPacket)
     }
   }
-  const clients = Array.from({ length: spec.inFlight }, client)
+  meter.enter('warm-up')
+  const clients = Promise.all(Array.from({ length: spec.inFlight }, client))
   const stopProgress = meter.progress(context.report)
-  await sleep(spec.warmup * 1000)
+  // The clients end early only by failing.
+  await Promise.race([sleep(spec.warmup * 1000), clients])
   meter.open()
-  await sleep(spec.seconds * 1000)
+  await Promise.race([sleep(spec.seconds * 1000), clients])
   const window = meter.close()
   running = false
   stopProgress()
-  await Promise.all(clients)
+  await clients
   return { ...window, ...noMessages, extra: {} }
 }
 
@@ -49,7 +51,7 @@ const warmUpClients = 200
 /** Opens `connections` clients, `inFlight` at a time, and keeps them for `seconds`. */
 export async function runIdle(context: Context): Promise<Measured> {
   const { spec, meter } = context
-  const warm = Array.from({ length: warmUpClients }, (_, i) => newLink(context, i))
+  const warm = Array.from({ length: context.target.pid === 0 ? 0 : warmUpClients }, (_, i) => newLink(context, i))
   await openBounded(context, warm)
   await closeAll(warm, disconnectPacket)
   await sleep(spec.warmup * 1000)
@@ -60,8 +62,10 @@ export async function runIdle(context: Context): Promise<Measured> {
   meter.open()
   await openBounded(context, links)
   const window = meter.close()
+  meter.enter('holding')
   await sleep(spec.seconds * 1000)
   const after = rssMib(context.target.pid)
+  meter.enter('finishing')
   stopProgress()
   await closeAll(links, disconnectPacket)
   const memory =
@@ -80,15 +84,16 @@ async function openBounded(context: Context, links: readonly Link[]): Promise<vo
 }
 
 async function timedOpen(context: Context, link: Link): Promise<void> {
-  const began = clockMicros()
   await link.open()
   context.meter.received++
-  context.meter.latency.record(began, clockMicros())
+  context.meter.latency.record(link.openedAt, clockMicros())
 }
 
 function newLink(context: Context, i: number): Link {
   const { will } = context.spec
-  const { host } = context.target
-  const local = host.startsWith('127.') ? { localAddress: `127.0.1.${1 + (i % sourceAddresses)}` } : {}
-  return new Link({ ...linkOptions(context, `c${i}`), will, ...local })
+  const options = linkOptions(context, `c${i}`, 'publisher', i)
+  // Only Linux has all of 127.0.0.0/8 on its loopback interface.
+  const isLoopback = process.platform === 'linux' && /^127(\.\d+){3}$/.test(options.host)
+  const local = isLoopback ? { localAddress: `127.0.1.${1 + (i % sourceAddresses)}` } : {}
+  return new Link({ ...options, will, ...local })
 }

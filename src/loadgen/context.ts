@@ -10,6 +10,12 @@ export interface Context {
   meter: Meter
   /** A short id that makes this run's topics and client ids unique. */
   run: string
+  /** Per node, the link options that replace those derived from `target` and `spec`. */
+  linkOverrides?: readonly Partial<LinkOptions>[]
+  /** The scenario lists here what it leaves on the broker, before it creates it. `cleanUp` removes it. */
+  leftovers: { sessions: { clientId: string; node: number }[]; retained: (readonly string[])[] }
+  /** Aborted when the run has ended, to stop a scenario that is still publishing. */
+  signal?: AbortSignal
   report(line: Progress): void
 }
 
@@ -25,16 +31,33 @@ export const noMessages: Pick<Measured, 'sent' | 'lost' | 'duplicated' | 'outOfO
 
 const connectConcurrency = 64
 
-export function linkOptions(
-  { target, spec, run }: Context,
-  name: string,
-  role: 'publisher' | 'subscriber' = 'publisher',
-  i = 0,
-): LinkOptions {
-  const nodes = [target, ...(target.others ?? [])]
-  const { host, port, tls = false } = nodes[placeOf(spec.placing, role, i, nodes.length)]!
+type Role = 'publisher' | 'subscriber'
+
+/** Returns the options of a client. Its role and index select the node. */
+export function linkOptions(context: Context, name: string, role: Role = 'publisher', i = 0): LinkOptions {
+  return optionsAt(context, nodeOf(context, role, i), name)
+}
+
+/** Returns the link options of each node. Their client id is the prefix that all clients of the run share. */
+export function nodeOptions(context: Context): LinkOptions[] {
+  return [context.target, ...(context.target.others ?? [])].map((_, node) => optionsAt(context, node, ''))
+}
+
+/** Connects subscriber `i` with a persistent session, which is recorded for the cleanup. */
+export function openPersistent(context: Context, subscriber: Link, i: number): Promise<void> {
+  context.leftovers.sessions.push({ clientId: subscriber.options.clientId, node: nodeOf(context, 'subscriber', i) })
+  return subscriber.open({ clean: false })
+}
+
+function nodeOf({ spec, target }: Context, role: Role, i: number): number {
+  return placeOf(spec.placing, role, i, 1 + (target.others?.length ?? 0))
+}
+
+function optionsAt({ target, spec, run, linkOverrides }: Context, node: number, name: string): LinkOptions {
+  const { host, port, tls = false } = node === 0 ? target : target.others![node - 1]!
   const user = spec.tenant === '' ? {} : { username: `${spec.tenant}/bench` }
-  return { host, port, tls, version: spec.version, clientId: `${run}${name}`, ...user }
+  const clientId = `${spec.clientPrefix}${run}${name}`
+  return { host, port, tls, version: spec.version, clientId, ...user, ...linkOverrides?.[node] }
 }
 
 /** Runs `task` for each item, at most 64 at a time. */

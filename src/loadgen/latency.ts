@@ -8,12 +8,9 @@ import type { Latency } from './spec.ts'
 const microsMax = 120_000_000
 
 export class LatencyRecorder {
-  readonly #histogram: Histogram = build({
-    bitBucketSize: 32,
-    lowestDiscernibleValue: 1,
-    highestTrackableValue: microsMax,
-    numberOfSignificantValueDigits: 3,
-  })
+  readonly #histogram = createHistogram()
+  /** The latencies since the last `takeInterval`. Null unless `trackIntervals` was called. */
+  #interval: Histogram | null = null
   #sent = 0
   #now = 0
   #count = 0
@@ -31,28 +28,54 @@ export class LatencyRecorder {
   }
 
   reset(): void {
-    this.#count = 0
+    this.#take()
     this.#histogram.reset()
   }
 
   summary(): Latency | null {
     this.#take()
-    const histogram = this.#histogram
-    if (histogram.totalCount === 0) return null
-    return {
-      p50: histogram.getValueAtPercentile(50),
-      p99: histogram.getValueAtPercentile(99),
-      p999: histogram.getValueAtPercentile(99.9),
-      max: histogram.maxValue,
-    }
+    return summarize(this.#histogram)
+  }
+
+  trackIntervals(): void {
+    this.#interval ??= createHistogram()
+  }
+
+  /** Returns the percentiles since the previous call. `reset` does not affect them. */
+  takeInterval(): Latency | null {
+    if (this.#interval === null) return null
+    this.#take()
+    const latency = summarize(this.#interval)
+    this.#interval = createHistogram()
+    return latency
   }
 
   #take(): void {
     if (this.#count === 0) return
     // The send time may be slightly ahead of the clock. The difference then wraps to a negative value and counts as 0.
-    const micros = Math.max(0, (this.#now - this.#sent) | 0)
-    this.#histogram.recordValueWithCount(Math.min(micros, microsMax), this.#count)
+    const micros = Math.min(Math.max(0, (this.#now - this.#sent) | 0), microsMax)
+    this.#histogram.recordValueWithCount(micros, this.#count)
+    this.#interval?.recordValueWithCount(micros, this.#count)
     this.#count = 0
+  }
+}
+
+function createHistogram(): Histogram {
+  return build({
+    bitBucketSize: 64,
+    lowestDiscernibleValue: 1,
+    highestTrackableValue: microsMax,
+    numberOfSignificantValueDigits: 3,
+  })
+}
+
+function summarize(histogram: Histogram): Latency | null {
+  if (histogram.totalCount === 0) return null
+  return {
+    p50: histogram.getValueAtPercentile(50),
+    p99: histogram.getValueAtPercentile(99),
+    p999: histogram.getValueAtPercentile(99.9),
+    max: histogram.maxValue,
   }
 }
 

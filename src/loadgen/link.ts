@@ -1,16 +1,19 @@
 /**
- * One MQTT client connection of the load generator, on a raw socket.
+ * One MQTT client connection of the load generator, on a raw socket or, for other transports, on a stream.
  *
  * Hot path. All sockets read into one static buffer. A packet that is split across chunks is saved by its connection
  * and copied in front of the next chunk. All connections also share one output slab, which is written once per turn and
  * can be reused as soon as the socket has taken it, nearly always within the write call.
  */
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
+import type { Duplex } from 'node:stream'
 import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls'
+import { reasonName, reasonOfReturnCode } from '../mqtt/codec/reason.ts'
 import {
   CONNACK,
   encodeConnect,
   encodeSubscribe,
+  pingPacket,
   type Received,
   receiveMaximum,
   refusedCode,
@@ -44,10 +47,25 @@ export interface LinkOptions {
   sessionExpirySeconds?: number
   will?: boolean
   username?: string
+  password?: Buffer
+  /** Default 0, which turns keep-alive off. */
+  keepAliveSeconds?: number
   /** The source address. Varying it allows more than 28,000 connections on loopback. */
   localAddress?: string
   /** Connect with TLS, without verifying the certificate. Default false. */
   tls?: boolean
+  /** Opens the transport instead of `host`, `port` and `tls`. A stream costs one more copy in each direction. */
+  openStream?: () => Promise<Duplex>
+  supervisor?: LinkSupervisor
+  /** How error messages name the broker. */
+  address?: string
+}
+
+export interface LinkSupervisor {
+  /** Resolves when the link may connect, and rejects if it may not. */
+  admit(link: Link): Promise<void>
+  /** Called when an admitted link's connection has ended. */
+  release(link: Link): void
 }
 
 /** Called when a connection ends unexpectedly. */
@@ -77,38 +95,62 @@ export class Link implements Received {
   /** The broker's Receive Maximum from CONNACK. */
   receiveMaximum = 65535
   sessionPresent = false
+  /** When the last `open` began to connect, in microseconds of the generator's clock. */
+  openedAt = 0
   /** The bytes that `onPublish` offsets point into. */
   protected bytes: Buffer = input
   protected view: DataView = inputView
   /** When the chunk being scanned was read, in microseconds of the generator's clock. */
   protected now = 0
-  #socket: Socket | undefined
+  #socket: Duplex | undefined
+  #pings: NodeJS.Timeout | undefined
   #carry: Buffer | undefined
   #waiting: Waiting | undefined
   #closing = false
   #onClosed: (() => void) | undefined
   readonly #v5: boolean
+  /** Whether the transport may keep the bytes of a write after the call has returned. */
+  readonly #keepsWrites: boolean
 
   constructor(options: LinkOptions) {
     this.options = options
     this.#v5 = options.version === 5
+    this.#keepsWrites = options.tls === true || options.openStream !== undefined
+  }
+
+  /** The memory that unsent output takes. */
+  get backlogBytes(): number {
+    return this.#socket?.writableLength ?? 0
+  }
+
+  /** The number of published messages that wait for an acknowledgement. */
+  get unacknowledged(): number {
+    return 0
   }
 
   /** Connects; resolves with CONNACK. */
-  open(overrides: Partial<LinkOptions> = {}): Promise<void> {
-    const {
-      host,
-      port,
-      localAddress,
-      will,
-      version,
-      clientId,
-      clean = true,
-      ...rest
-    } = { ...this.options, ...overrides }
+  async open(overrides: Partial<LinkOptions> = {}): Promise<void> {
+    const options = { ...this.options, ...overrides }
+    const { will, clean = true, supervisor, openStream, keepAliveSeconds = 0, ...rest } = options
+    if (supervisor) await supervisor.admit(this)
     this.#closing = false
     this.#carry = undefined
-    const socket = (rest.tls === true ? connectSecure : connect)({
+    this.openedAt = clockMicros()
+    const socket = openStream ? await this.#openStream(openStream) : this.#openSocket(options)
+    this.#socket = socket
+    const onEnd = (error: Error) => this.#socket === socket && this.#onEnd(error)
+    socket.on('error', onEnd)
+    socket.on('close', () => onEnd(new Error('the broker closed the connection')))
+    const answer = this.#expectPacket(CONNACK)
+    const withWill = will ? { will: { topic: `will/${rest.clientId}`, payload: 'gone', qos: 1 as const } } : {}
+    socket.write(encodeConnect({ ...rest, clean, keepAliveSeconds, ...withWill }))
+    await answer
+    if (keepAliveSeconds === 0 || this.#closing) return
+    this.#pings = setInterval(() => socket.writable && socket.write(pingPacket), keepAliveSeconds * 500).unref()
+  }
+
+  #openSocket({ host, port, localAddress, tls }: LinkOptions): Socket {
+    return (tls === true ? connectSecure : connect)({
       host,
       port,
       noDelay: true,
@@ -121,21 +163,19 @@ export class Link implements Received {
         },
       },
     })
-    this.#socket = socket
-    socket.on('error', (error) => this.#onEnd(error))
-    socket.on('close', () => this.#onEnd(new Error('the broker closed the connection')))
-    const expiry = rest.sessionExpirySeconds
-    const packet = encodeConnect({
-      version,
-      clientId,
-      clean,
-      ...(rest.username === undefined ? {} : { username: rest.username }),
-      ...(expiry === undefined ? {} : { sessionExpirySeconds: expiry }),
-      ...(will ? { will: { topic: `will/${clientId}`, payload: 'gone', qos: 1 } } : {}),
+  }
+
+  async #openStream(open: () => Promise<Duplex>): Promise<Duplex> {
+    const stream = await open()
+    if (this.#closing) {
+      stream.destroy()
+      throw this.#named(new Error('closed while connecting'))
+    }
+    // A WebSocket stream stays half open when the broker closes it.
+    stream.on('end', () => stream.destroy())
+    return stream.on('data', (data: Buffer) => {
+      for (let at = 0; at < data.length; at += chunkBytes) this.#onChunk(data.copy(chunk, 0, at))
     })
-    const answer = this.#expectPacket(CONNACK)
-    socket.write(packet)
-    return answer
   }
 
   async subscribe(filters: readonly string[], qos: 0 | 1 | 2): Promise<void> {
@@ -154,7 +194,7 @@ export class Link implements Received {
     if (!socket || socket.destroyed) return Promise.resolve()
     return new Promise((resolve) => {
       this.#onClosed = resolve
-      if (last) socket.end(last, () => socket.destroy())
+      if (last && socket.writable) socket.end(last, () => socket.destroy())
       else socket.destroy()
     })
   }
@@ -165,12 +205,13 @@ export class Link implements Received {
   onControl(type: number, body: number, end: number): void {
     const waiting = this.#waiting
     if (waiting?.type !== type) {
-      if (type === 14) this.#onEnd(new Error(`the broker sent DISCONNECT 0x${(this.bytes[body] ?? 0).toString(16)}`))
+      if (type === 14)
+        this.#onEnd(new Error(`the broker sent DISCONNECT ${describeCode(body < end ? this.bytes[body]! : 0)}`))
       return
     }
     this.#waiting = undefined
     const failure = this.#failure(type, body, end)
-    if (failure) waiting.reject(new Error(failure))
+    if (failure) waiting.reject(this.#named(new Error(failure)))
     else waiting.resolve()
   }
 
@@ -200,9 +241,9 @@ export class Link implements Received {
     const output = slab.subarray(0, slabEnd)
     slabEnd = 0
     const socket = this.#socket
-    if (!socket || socket.destroyed) return
-    // Copy the bytes if the write cannot complete within the call, which is always the case with TLS.
-    if (socket.writableLength > 0 || this.options.tls === true) {
+    if (!socket || socket.destroyed || this.#closing) return
+    // Copy the bytes if the write cannot complete within the call, which is always the case with TLS and streams.
+    if (socket.writableLength > 0 || this.#keepsWrites) {
       socket.write(Buffer.from(output))
       return
     }
@@ -229,14 +270,18 @@ export class Link implements Received {
   #parse(bytes: Buffer, view: DataView, start: number, end: number): void {
     this.bytes = bytes
     this.view = view
-    const rest = scan(bytes, start, end, this.#v5, this)
-    this.#carry = rest === end ? undefined : Buffer.from(bytes.subarray(rest, end))
+    try {
+      const rest = scan(bytes, start, end, this.#v5, this)
+      this.#carry = rest === end ? undefined : Buffer.from(bytes.subarray(rest, end))
+    } catch (error) {
+      this.#socket?.destroy(error as Error)
+    }
   }
 
   #expectPacket(type: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(
-        () => reject(new Error(`no response of packet type ${type} within 30 s`)),
+        () => reject(this.#named(new Error(`no ${type === CONNACK ? 'CONNACK' : 'SUBACK'} within 30 s`))),
         answerTimeoutMs,
       )
       const settle = (then: () => void) => {
@@ -250,16 +295,24 @@ export class Link implements Received {
   #failure(type: number, body: number, end: number): string | null {
     if (type === CONNACK) {
       const code = this.bytes[body + 1]!
-      if (code !== 0) return `the broker refused CONNECT with 0x${code.toString(16)}`
+      if (code !== 0) return `the broker refused CONNECT with ${describeCode(code, reasonOfReturnCode(code) ?? code)}`
       this.sessionPresent = (this.bytes[body]! & 1) === 1
       if (this.#v5) this.receiveMaximum = receiveMaximum(this.bytes, body, end)
       return null
     }
     const code = refusedCode(this.bytes, body, end, this.#v5)
-    return code > 0 ? `the broker refused SUBSCRIBE with 0x${code.toString(16)}` : null
+    return code > 0 ? `the broker refused SUBSCRIBE with ${describeCode(code)}` : null
+  }
+
+  #named(error: Error): Error {
+    const { clientId, address } = this.options
+    const client = `Client "${clientId}"${address === undefined ? '' : ` on ${address}`}`
+    return new Error(`${client}: ${error.message || (error as NodeJS.ErrnoException).code}`, { cause: error })
   }
 
   #onEnd(error: Error): void {
+    clearInterval(this.#pings)
+    this.options.supervisor?.release(this)
     if (this.#closing) {
       this.#onClosed?.()
       return
@@ -267,8 +320,13 @@ export class Link implements Received {
     this.#closing = true
     const waiting = this.#waiting
     this.#waiting = undefined
-    const named = new Error(`Client "${this.options.clientId}": ${error.message}`, { cause: error })
+    const named = this.#named(error)
     if (waiting) waiting.reject(named)
     else onLost(named)
   }
+}
+
+/** @param reasonCode the MQTT 5 equivalent of `code`, which gives the name */
+function describeCode(code: number, reasonCode = code): string {
+  return `0x${code.toString(16)} (${reasonName(reasonCode)})`
 }

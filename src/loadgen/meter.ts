@@ -15,7 +15,13 @@ type WindowMetrics = Pick<
   | 'generatorCpuPercent'
 >
 
+/** What a scenario is doing. The main result covers `measuring`. */
+export type Phase = 'connecting' | 'warm-up' | 'storing' | 'measuring' | 'holding' | 'finishing'
+
 export class Meter {
+  phase: Phase = 'connecting'
+  /** Called just before the phase changes. */
+  onPhaseEnd: (() => void) | null = null
   received = 0
   sent = 0
   readonly latency = new LatencyRecorder()
@@ -41,7 +47,14 @@ export class Meter {
     return metrics
   }
 
-  open(): void {
+  enter(phase: Phase): void {
+    this.onPhaseEnd?.()
+    this.phase = phase
+  }
+
+  /** Opens a measurement window. */
+  open(phase: Phase = 'measuring'): void {
+    this.enter(phase)
     this.latency.reset()
     this.lateness.reset()
     this.#opened = { at: performance.now(), received: this.received, brokers: this.#brokerCpu(), own: ownCpu() }
@@ -53,6 +66,8 @@ export class Meter {
     const received = this.received - opened.received
     const each = this.#usedByNode()
     const used = each.includes(null) ? null : each.reduce<number>((sum, one) => sum + one!, 0)
+    const ownUsed = ownCpu() - opened.own
+    this.enter('finishing')
     return {
       received,
       seconds,
@@ -60,7 +75,7 @@ export class Meter {
       latency: this.latency.summary(),
       cpuMicrosPerMessage: used === null || received === 0 ? null : used / received,
       brokerCpuPercent: used === null ? null : used / seconds / 10_000,
-      generatorCpuPercent: (ownCpu() - opened.own) / seconds / 10_000,
+      generatorCpuPercent: ownUsed / seconds / 10_000,
     }
   }
 

@@ -4,7 +4,7 @@
  */
 
 import { disconnectPacket, PublishRing } from './codec.ts'
-import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
+import { type Context, closeAll, forEachBounded, linkOptions, openAll, openPersistent, untilDone } from './context.ts'
 import { planTraffic } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
@@ -17,15 +17,16 @@ const sessionExpirySeconds = 600
 export async function runPersistentOffline(context: Context): Promise<Measured> {
   const { spec, meter, run } = context
   if (spec.qos === 0) throw new Error('Scenario "persistent-offline" needs --qos 1 or 2: QoS 0 is not queued')
-  const flow = new Flow(meter)
+  const flow = new Flow(meter, context.signal)
   const trackers = Array.from({ length: spec.connections }, () => new OrderedTracker())
   const plan = planTraffic(spec, run)
   const subscribers = plan.subscribers.map(
-    (_, i) => new Subscriber({ ...linkOptions(context, `s${i}`), sessionExpirySeconds }, flow, i, trackers),
+    (_, i) =>
+      new Subscriber({ ...linkOptions(context, `s${i}`, 'subscriber', i), sessionExpirySeconds }, flow, i, trackers),
   )
   flow.publishers.push(...plan.publishers.map((topics, i) => createPublisher(context, flow, topics, i)))
   await forEachBounded(subscribers, async (subscriber, i) => {
-    await subscriber.open({ clean: false })
+    await openPersistent(context, subscriber, i)
     await subscriber.subscribe(plan.subscribers[i]!, spec.qos)
   })
   await closeAll(subscribers, disconnectPacket)
@@ -45,7 +46,6 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
   stopProgress()
   const resumed = subscribers.filter((subscriber) => subscriber.sessionPresent).length
   await closeAll(subscribers, disconnectPacket)
-  await forEachBounded(subscribers, (subscriber) => subscriber.open({ clean: true, sessionExpirySeconds: 0 }))
   const extra = { ...stored, sessionsResumed: resumed, ...anomalyCounts(flow) }
   return { ...window, ...account(flow.publishers, [trackers]), extra }
 }
@@ -62,7 +62,7 @@ function createPublisher(context: Context, flow: Flow, topics: string[], publish
     slotsMin: inFlight,
   })
   const how = { ring, qos, inFlight, onePerSegment, copies: null, openLoop: false }
-  const link = linkOptions(context, `p${publisher}`)
+  const link = linkOptions(context, `p${publisher}`, 'publisher', publisher)
   return new Publisher(link, flow, { ...how, limit: messages, untilReceived: false })
 }
 
@@ -71,7 +71,7 @@ async function store(context: Context, flow: Flow): Promise<Record<string, numbe
   const { meter, spec } = context
   const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
   const total = spec.connections * spec.messages
-  meter.open()
+  meter.open('storing')
   flow.running = true
   for (const publisher of flow.publishers) publisher.pump()
   if (!(await untilDone(() => acked() >= total, acked, stallMs))) {

@@ -10,23 +10,29 @@ export interface Plan {
   reach: 'one' | 'all' | 'any'
 }
 
+/** Returns the levels with which every topic of a run begins. */
+export function topicRoot({ topicPrefix }: Spec, run: string): string {
+  return `${topicPrefix}/${run}`
+}
+
 /** @param run makes the topics unique, so that runs against the same broker do not interfere */
 export function planTraffic(spec: Spec, run: string): Plan {
   const { connections } = spec
-  const topics = range(connections).map((i) => [`bench/${run}/${pad(i)}`])
+  const root = topicRoot(spec, run)
+  const topics = range(connections).map((i) => [`${root}/${pad(i)}`])
   switch (spec.scenario) {
     case 'fan-out':
       return {
-        publishers: [[`bench/${run}/all`]],
-        subscribers: range(connections).map(() => [`bench/${run}/all`]),
+        publishers: [[`${root}/all`]],
+        subscribers: range(connections).map(() => [`${root}/all`]),
         reach: 'all',
       }
     case 'fan-in':
-      return { publishers: topics, subscribers: [[`bench/${run}/+`]], reach: 'one' }
+      return { publishers: topics, subscribers: [[`${root}/+`]], reach: 'one' }
     case 'shared':
       return {
         publishers: topics,
-        subscribers: range(spec.group).map(() => [`$share/g${run}/bench/${run}/+`]),
+        subscribers: range(spec.group).map(() => [`$share/g${run}/${root}/+`]),
         reach: 'any',
       }
     case 'wildcard':

@@ -1,14 +1,15 @@
 /**
- * The `retained` scenario. It stores `messages` retained messages, reads all of them through a wildcard from
- * `connections` subscribers concurrently, and clears them. The main result is that of the read, with latency counted
+ * The `retained` scenario. It stores `messages` retained messages and reads all of them through a wildcard from
+ * `connections` subscribers concurrently. The main result is that of the read, with latency counted
  * from SUBSCRIBE.
  */
 
-import { disconnectPacket, encodePublish, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishRing } from './codec.ts'
+import { disconnectPacket, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishRing } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 import type { Meter } from './meter.ts'
+import { topicRoot } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
 import { SharedTracker } from './tracker.ts'
@@ -18,18 +19,20 @@ const stallMs = 5000
 
 export async function runRetained(context: Context): Promise<Measured> {
   const { spec, meter, run } = context
-  const flow = new Flow(meter)
-  const topics = shareTopics(spec.connections, spec.messages, run)
+  const flow = new Flow(meter, context.signal)
+  const root = topicRoot(spec, run)
+  const topics = shareTopics(spec.connections, spec.messages, root)
   flow.publishers.push(...topics.map((own, i) => createPublisher(context, flow, own, i)))
   await openAll(flow.publishers)
   const stopProgress = meter.progress(context.report)
+  context.leftovers.retained.push(...topics)
   const set = await setAll(context, flow)
 
   const readers = topics.map((_, i) => new Reader(context, i, topics))
   await openAll(readers)
   const total = spec.messages * readers.length
   meter.open()
-  await forEachBounded(readers, (reader) => reader.read(`bench/${run}/#`))
+  await forEachBounded(readers, (reader) => reader.read(`${root}/#`))
   await untilDone(
     () => readers.reduce((sum, reader) => sum + reader.distinct, 0) >= total,
     () => meter.received,
@@ -38,7 +41,6 @@ export async function runRetained(context: Context): Promise<Measured> {
   const window = meter.close()
   stopProgress()
   await closeAll(readers, disconnectPacket)
-  await clearAll(context, topics)
   return {
     ...window,
     sent: spec.messages,
@@ -57,7 +59,7 @@ class Reader extends Link {
   #subscribedAt = 0
 
   constructor(context: Context, index: number, topics: readonly (readonly string[])[]) {
-    super(linkOptions(context, `s${index}`))
+    super(linkOptions(context, `s${index}`, 'subscriber', index))
     this.#meter = context.meter
     this.#qos = context.spec.qos
     this.#trackers = topics.map((own) => new SharedTracker(1, own.length))
@@ -92,10 +94,9 @@ class Reader extends Link {
   }
 }
 
-function shareTopics(publishers: number, messages: number, run: string): string[][] {
+function shareTopics(publishers: number, messages: number, root: string): string[][] {
   const topics: string[][] = Array.from({ length: publishers }, () => [])
-  for (let i = 0; i < messages; i++)
-    topics[i % publishers]!.push(`bench/${run}/${i % 100}/${String(i).padStart(7, '0')}`)
+  for (let i = 0; i < messages; i++) topics[i % publishers]!.push(`${root}/${i % 100}/${String(i).padStart(7, '0')}`)
   return topics
 }
 
@@ -103,7 +104,7 @@ function createPublisher(context: Context, flow: Flow, topics: string[], publish
   const { version, qos, payload, inFlight, onePerSegment } = context.spec
   const ring = new PublishRing({ version, qos, retain: true, payloadBytes: payload, publisher, topics, slotsMin: 1 })
   const how = { ring, qos, inFlight, onePerSegment, copies: null, openLoop: false }
-  const link = linkOptions(context, `p${publisher}`)
+  const link = linkOptions(context, `p${publisher}`, 'publisher', publisher)
   return new Publisher(link, flow, { ...how, limit: topics.length, untilReceived: false })
 }
 
@@ -112,7 +113,7 @@ async function setAll(context: Context, flow: Flow): Promise<Record<string, numb
   if (spec.qos === 0)
     throw new Error('Scenario "retained" needs --qos 1 or 2: only an acknowledgement shows that a message is stored')
   const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
-  meter.open()
+  meter.open('storing')
   flow.running = true
   for (const publisher of flow.publishers) publisher.pump()
   if (!(await untilDone(() => acked() >= spec.messages, acked, stallMs))) {
@@ -122,25 +123,4 @@ async function setAll(context: Context, flow: Flow): Promise<Record<string, numb
   const { seconds, brokerCpuPercent } = meter.close()
   const cpu = brokerCpuPercent === null ? {} : { setCpuMicros: (brokerCpuPercent * seconds * 1e4) / spec.messages }
   return { setPerSecond: spec.messages / seconds, ...cpu }
-}
-
-/**
- * Clears the retained messages with empty QoS 0 payloads (MQTT 5.0, 3.3.1.3). A final SUBSCRIBE confirms that the
- * broker has read them.
- */
-async function clearAll(context: Context, topics: readonly (readonly string[])[]): Promise<void> {
-  const cleaner = new Cleaner(linkOptions(context, 'c'))
-  await cleaner.open()
-  const { version } = context.spec
-  const empty = new Uint8Array(0)
-  cleaner.send(topics.flat().map((topic) => encodePublish({ version, qos: 0, retain: true, topic, payload: empty })))
-  await cleaner.subscribe([`bench/${context.run}/cleared`], 0)
-  await cleaner.close(disconnectPacket)
-}
-
-class Cleaner extends Link {
-  send(packets: readonly Buffer[]): void {
-    for (const packet of packets) this.append(packet, 0, packet.length)
-    this.flush()
-  }
 }

@@ -76,6 +76,10 @@ export interface Spec {
   placing: Placing
   /** The FlockMQ tenant of the clients. Empty means the default tenant. */
   tenant: string
+  /** The first levels of every topic, before the run id. The `wildcard` scenario does not use it. */
+  topicPrefix: string
+  /** The start of every client id, before the run id. */
+  clientPrefix: string
 }
 
 /**
@@ -177,6 +181,8 @@ const common: Omit<Spec, 'scenario'> = {
   tls: false,
   placing: 'one',
   tenant: '',
+  topicPrefix: 'bench',
+  clientPrefix: '',
 }
 
 const special: Partial<Record<ScenarioName, Partial<Spec>>> = {

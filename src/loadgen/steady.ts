@@ -1,7 +1,7 @@
 /** The scenarios with steady traffic: pairs, fan-out, fan-in, shared, wildcard, persistent-online, latency, flood. */
 
 import { PublishRing } from './codec.ts'
-import { type Context, forEachBounded, linkOptions, openAll, sleep, untilDone } from './context.ts'
+import { type Context, forEachBounded, linkOptions, openAll, openPersistent, sleep, untilDone } from './context.ts'
 import { type Plan, planTraffic } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from './tracker.ts'
@@ -15,18 +15,19 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   const { spec, meter } = context
   const plan = planTraffic(spec, context.run)
   const trackers = createTrackers(context, plan)
-  const flow = new Flow(meter)
+  const flow = new Flow(meter, context.signal)
   createPublishers(context, plan, flow)
   await openSubscribers(context, plan, flow, trackers)
   await openAll(flow.publishers)
 
+  meter.enter('warm-up')
   flow.running = true
   // Do not spin against a cluster, whose nodes share this core.
   const pause = spec.placing === 'one' ? 'spin' : 'sleep'
   if (spec.rate > 0) runSchedule(flow, { rate: spec.rate, pause })
   else for (const publisher of flow.publishers) publisher.pump()
   const stopProgress = meter.progress(context.report)
-  const stopWatch = watchStalls(flow, trackers)
+  const stopWatch = spec.rate > 0 ? null : watchStalls(flow, trackers)
   await sleep(spec.warmup * 1000)
   meter.open()
   await sleep(spec.seconds * 1000)
@@ -35,7 +36,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   const late = meter.lateness.summary()
   flow.running = false
   stopProgress()
-  stopWatch()
+  stopWatch?.()
   await untilDone(
     () => flow.publishers.every((publisher) => publisher.done),
     () => meter.received,
@@ -93,13 +94,14 @@ function createPublishers(context: Context, plan: Plan, flow: Flow): void {
 
 async function openSubscribers(context: Context, plan: Plan, flow: Flow, trackers: Tracker[][]): Promise<void> {
   const { spec } = context
-  const session = spec.scenario === 'persistent-online' ? { clean: false, sessionExpirySeconds } : {}
+  const persistent = spec.scenario === 'persistent-online'
+  const session = persistent ? { sessionExpirySeconds } : {}
   const subscribers = plan.subscribers.map((_, i) => {
     const streams = trackers[plan.reach === 'all' ? i : 0]!
     return new Subscriber({ ...linkOptions(context, `s${i}`, 'subscriber', i), ...session }, flow, i, streams)
   })
   await forEachBounded(subscribers, async (subscriber, i) => {
-    await subscriber.open()
+    await (persistent ? openPersistent(context, subscriber, i) : subscriber.open())
     await subscriber.subscribe(plan.subscribers[i]!, spec.qos)
   })
 }

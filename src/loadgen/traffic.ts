@@ -28,8 +28,12 @@ export class Flow {
   /** QoS > 0 publishes that the broker refused. */
   refused = 0
 
-  constructor(meter: Meter) {
+  /** @param signal stops the publishers */
+  constructor(meter: Meter, signal?: AbortSignal) {
     this.meter = meter
+    signal?.addEventListener('abort', () => {
+      this.running = false
+    })
   }
 
   settle(publisher: Publisher, subscriber: number, count: number): void {
@@ -89,6 +93,14 @@ export class Publisher extends Link {
     this.#flow = flow
     this.#how = how
     this.#sentAt = how.timeAcks ? new Uint32Array(65_536) : null
+  }
+
+  override get backlogBytes(): number {
+    return super.backlogBytes + this.#due.length * 8
+  }
+
+  override get unacknowledged(): number {
+    return this.#how.qos === 0 ? 0 : this.sent - this.acked
   }
 
   get done(): boolean {

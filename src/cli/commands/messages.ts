@@ -1,5 +1,13 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { collect, examples, integerFrom, TOKEN_FILE, withConfig, withTenant } from '../common-options.ts'
+import {
+  collect,
+  examples,
+  integerFrom,
+  TOKEN_FILE,
+  withConfig,
+  withMqttAccess,
+  withTenant,
+} from '../common-options.ts'
 import { clearRetained, getRetained, listRetained, setRetained } from './retained.ts'
 
 type Finish = (exitCode: number) => void
@@ -72,20 +80,14 @@ function addSub(program: Command, finish: Finish): void {
 
 /** Adds the connection options that `pub` and `sub` share. */
 function withClient(command: Command): Command {
-  return withConfig(command)
+  withConfig(command)
     .option('--url <url>', 'broker URL: mqtt://, mqtts://, ws://, wss:// or mqtt+unix:// (default: the local node)')
     .option('--api [url]', 'use the HTTP API instead of MQTT; without a URL, that of the local node')
     .option(...TOKEN_FILE)
-    .option('-u, --user <name>', 'user name')
-    .option('-P, --password [text]', 'password; prompts for it if no text is given')
-    .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
+  return withMqttAccess(command)
     .option('--tenant <tenant>', 'tenant to use; the same as --user TENANT/NAME for an MQTT client')
     .option('-i, --id <id>', 'client id (default: random)')
     .option('--session <seconds>', 'use a persistent session with this expiry interval; requires --id', integerFrom(1))
-    .option('--ca <file>', 'CA certificates to trust instead of the system store')
-    .option('--cert <file>', 'client certificate, in PEM format')
-    .option('--key <file>', 'private key of the client certificate')
-    .option('--insecure', 'do not verify the certificate of the broker')
     .option('--will-topic <topic>', 'topic of the will message')
     .option('--will-message <text>', 'payload of the will message')
     .option('--will-qos <level>', 'QoS of the will message: 0, 1 or 2', qos)

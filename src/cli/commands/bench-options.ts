@@ -1,0 +1,94 @@
+/** Declares `flockmq bench`. The load generator is imported only when the command runs. */
+import { Argument, type Command, InvalidArgumentError, Option } from 'commander'
+import { collect, examples, withConfig, withMqttAccess } from '../common-options.ts'
+
+const MESSAGES = { qos: 0, payload: 64 }
+const STEADY = { ...MESSAGES, connections: 50, inFlight: 64, rate: 0, warmup: 1, seconds: 10 }
+const STORED = { ...MESSAGES, qos: 1, connections: 50, inFlight: 64 }
+
+/** Each scenario's defaults. A numeric flag applies to a scenario only if it has a default here. */
+const BENCH_SCENARIOS = {
+  pairs: { about: 'each publisher sends to its own subscriber', defaults: STEADY },
+  'fan-out': { about: 'one publisher sends to all subscribers', defaults: { ...STEADY, connections: 100 } },
+  'fan-in': { about: 'all publishers send to one subscriber', defaults: STEADY },
+  shared: { about: 'all publishers send to one shared subscription', defaults: { ...STEADY, group: 4 } },
+  latency: { about: 'pairs at a fixed rate', defaults: { ...STEADY, rate: 1000 } },
+  'persistent-online': { about: 'pairs with persistent sessions', defaults: { ...STEADY, qos: 1 } },
+  'persistent-offline': {
+    about: 'queue messages for offline sessions, then drain them',
+    defaults: { ...STORED, messages: 500 },
+  },
+  retained: {
+    about: 'store retained messages, then read them through a wildcard',
+    defaults: { ...STORED, connections: 10, messages: 1000 },
+  },
+  connect: { about: 'connect and disconnect repeatedly', defaults: { inFlight: 64, warmup: 1, seconds: 10 } },
+  idle: { about: 'open connections and hold them', defaults: { connections: 1000, inFlight: 64, seconds: 10 } },
+} as const
+
+/** The numeric flags, with their inclusive limits. */
+const NUMBERS = [
+  [
+    '-n, --connections <n>',
+    1,
+    100_000,
+    'pairs; subscribers in fan-out; publishers in fan-in and shared; clients in idle',
+  ],
+  ['-q, --qos <level>', 0, 2, 'quality of service'],
+  ['--payload <n>', 16, 16_000_000, 'payload size in bytes'],
+  ['--rate <n>', 0, 1_000_000, 'total messages per second; 0 sends as fast as they are delivered'],
+  ['--in-flight <n>', 1, 10_000, 'undelivered messages per publisher; concurrent connects in connect and idle'],
+  ['--seconds <n>', 1, 3600, 'duration of the measurement; in idle, how long connections are held'],
+  ['--warmup <seconds>', 0, 600, 'duration of the load before the measurement'],
+  ['--group <n>', 1, 1000, 'subscribers in shared'],
+  ['--messages <n>', 1, 1_000_000, 'messages per session in persistent-offline; in total in retained'],
+  ['--connect-rate <n>', 1, 100_000, 'ramp up with at most this many new connections per second'],
+] as const
+
+export function addBench(program: Command, finish: (exitCode: number) => void): void {
+  const command = withConfig(program.command('bench'))
+    .description('Load-test any MQTT broker or cluster.')
+    .addArgument(new Argument('<scenario>', 'the load to generate').choices(Object.keys(BENCH_SCENARIOS)))
+    .option(
+      '--url <url>',
+      'broker URL: mqtt://, mqtts://, ws://, wss:// or mqtt+unix://; repeat it for each node (default: the local node)',
+      collect,
+    )
+  withMqttAccess(command)
+    .option('--tenant <tenant>', 'FlockMQ tenant; the same as --user TENANT/NAME')
+    .addOption(
+      new Option('--mqtt-version <version>', 'protocol version').choices(['3.1', '3.1.1', '5']).default('3.1.1'),
+    )
+  for (const [flags, min, max, description] of NUMBERS) {
+    command.option(flags, `${description} (${min} to ${max})`, integerBetween(min, max))
+  }
+  const scenarios = Object.entries(BENCH_SCENARIOS).map(([name, { about }]) => `  ${name.padEnd(20)}${about}`)
+  command
+    .option('--topic-prefix <topic>', 'first levels of every topic', 'bench')
+    .option('--id-prefix <text>', 'start of every client id', 'bench')
+    .option('--report <file>', 'write an HTML report with throughput and latency plots')
+    .option('--json', 'print JSON')
+    .option('--quiet', 'do not print progress')
+    .addHelpText('after', `\nScenarios:\n${scenarios.join('\n')}`)
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq bench pairs --url mqtt://127.0.0.1:1883',
+        'flockmq bench latency --url mqtt://n1.example --url mqtt://n2.example --rate 5000 -q 1 --report run.html',
+        'flockmq bench idle --url mqtts://broker.example --ca ca.pem -u alice --password -n 10k --connect-rate 500',
+      ),
+    )
+    .action(async (scenario, flags) => {
+      const { bench } = await import('./bench.ts')
+      const { defaults } = BENCH_SCENARIOS[scenario as keyof typeof BENCH_SCENARIOS]
+      finish(await bench(scenario, defaults, flags))
+    })
+}
+
+function integerBetween(min: number, max: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text)
+    if (text.trim() !== '' && Number.isInteger(value) && value >= min && value <= max) return value
+    throw new InvalidArgumentError(`It must be an integer from ${min} to ${max}.`)
+  }
+}

@@ -1,0 +1,103 @@
+/** Removes the persistent sessions and retained messages that a run created. */
+import { disconnectPacket, encodePublish } from './codec.ts'
+import { type Context, forEachBounded, nodeOptions, untilDone } from './context.ts'
+import { Link, type LinkOptions } from './link.ts'
+
+/** Most retained messages that are being cleared at a time. */
+const clearsInFlightMax = 256
+const stallMs = 5000
+
+/** What {@link cleanUp} could not remove, and the first error that prevented it. */
+export interface Remaining {
+  sessions: number
+  retained: number
+  error: unknown
+}
+
+/** Call it when the run's sessions are disconnected. Returns null if everything was removed. */
+export async function cleanUp(context: Context): Promise<Remaining | null> {
+  const { sessions, retained } = context.leftovers
+  const nodes = new Failover(nodeOptions(context))
+  let sessionsLeft = 0
+  await forEachBounded(sessions, async ({ clientId, node }) => {
+    // A clean session replaces the persistent one, and ends with its connection.
+    const removed = await nodes.attempt(node, async (options) => {
+      const link = new Link({ ...options, clientId })
+      await link.open()
+      await link.close(disconnectPacket)
+    })
+    if (!removed) sessionsLeft++
+  })
+  const topics = retained.flat()
+  const cleared =
+    topics.length === 0 ||
+    (await nodes.attempt(0, (options) => new Cleaner({ ...options, clientId: `${options.clientId}x` }).clear(topics)))
+  if (sessionsLeft === 0 && cleared) return null
+  return { sessions: sessionsLeft, retained: cleared ? 0 : topics.length, error: nodes.firstError }
+}
+
+/** Runs tasks on the nodes that still work. A node that has failed is skipped, so a dead node costs one timeout. */
+class Failover {
+  firstError: unknown = null
+  readonly #nodes: readonly LinkOptions[]
+  readonly #failed = new Set<number>()
+
+  constructor(nodes: readonly LinkOptions[]) {
+    this.#nodes = nodes
+  }
+
+  /** Tries each node once, beginning with `first`. Returns whether the task succeeded. */
+  async attempt(first: number, task: (options: LinkOptions) => Promise<void>): Promise<boolean> {
+    for (let i = 0; i < this.#nodes.length; i++) {
+      const node = (first + i) % this.#nodes.length
+      if (this.#failed.has(node)) continue
+      try {
+        await task(this.#nodes[node]!)
+        return true
+      } catch (error) {
+        this.firstError ??= error
+        this.#failed.add(node)
+      }
+    }
+    return false
+  }
+}
+
+/** Clears retained messages by publishing empty payloads (MQTT 5.0, 3.3.1.3) at QoS 1. */
+class Cleaner extends Link {
+  #topics: readonly string[] = []
+  #sent = 0
+  #acked = 0
+  #rejected = 0
+
+  async clear(topics: readonly string[]): Promise<void> {
+    await this.open()
+    this.#topics = topics
+    this.onChunkEnd()
+    await untilDone(
+      () => this.#acked >= topics.length,
+      () => this.#acked,
+      stallMs,
+    )
+    await this.close(disconnectPacket)
+    const cleared = this.#acked - this.#rejected
+    if (cleared < topics.length) throw new Error(`the broker cleared ${cleared} of ${topics.length} retained messages`)
+  }
+
+  override onAck(_type: number, _packetId: number, failed: boolean): void {
+    this.#acked++
+    if (failed) this.#rejected++
+  }
+
+  protected override onChunkEnd(): void {
+    const { version } = this.options
+    const end = Math.min(this.#topics.length, this.#acked + Math.min(clearsInFlightMax, this.receiveMaximum))
+    for (; this.#sent < end; this.#sent++) {
+      const topic = this.#topics[this.#sent]!
+      const packet = encodePublish({ version, qos: 1, retain: true, topic, payload: new Uint8Array(0) })
+      packet.writeUInt16BE((this.#sent % 65_535) + 1, packet.length - (version === 5 ? 3 : 2))
+      this.append(packet, 0, packet.length)
+    }
+    this.flush()
+  }
+}

@@ -1,0 +1,62 @@
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { Connect } from '../../mqtt/codec/packet.ts'
+import { MqttClient, type PeerLimits } from '../../mqtt-client/client.ts'
+import { formatAddress, hostAndPort, openSocket, type TransportOptions } from '../../mqtt-client/transport.ts'
+import type { LinkOptions } from '../link.ts'
+import type { Spec } from '../spec.ts'
+
+const keepAliveSeconds = 60
+
+/** A broker, or one node of a cluster, and how to log in to it. */
+export interface Endpoint extends Pick<Connect, 'username' | 'password'> {
+  url: URL
+  transport: TransportOptions
+}
+
+/**
+ * Connects once, so that a wrong address or password fails before any load is sent, and checks the broker's limits
+ * against the spec. Returns the options with which the run's links connect.
+ */
+export async function probeEndpoint(endpoint: Endpoint, spec: Spec, clientId: string): Promise<Partial<LinkOptions>> {
+  const { url, transport, username, password } = endpoint
+  const connect: Connect = {
+    type: 'connect',
+    version: spec.version,
+    bridge: false,
+    clientId,
+    cleanStart: true,
+    keepAliveSeconds,
+    username,
+    password,
+    will: null,
+    properties: {},
+  }
+  const client = new MqttClient(await openSocket(url, transport), connect, () => {})
+  try {
+    await client.connect()
+    await client.end()
+    checkLimits(client.limits, spec)
+  } catch (error) {
+    throw new BrokerError('UNAVAILABLE', `${formatAddress(url)}: ${errorMessage(error)}`, { cause: error })
+  }
+  return {
+    ...hostAndPort(url),
+    keepAliveSeconds: client.limits.keepAliveSeconds,
+    ...(username === null ? {} : { username }),
+    ...(password === null ? {} : { password }),
+    ...(url.protocol === 'mqtt:' ? {} : { openStream: () => openSocket(url, transport) }),
+  }
+}
+
+function checkLimits(limits: PeerLimits, { scenario, qos, payload }: Spec): void {
+  if (qos > limits.maximumQos) throw new Error(`The broker's Maximum QoS is ${limits.maximumQos}: lower --qos`)
+  if (payload >= limits.maximumPacketBytes) {
+    throw new Error(`The broker's Maximum Packet Size is ${limits.maximumPacketBytes} bytes: lower --payload`)
+  }
+  if (scenario === 'retained' && !limits.retainAvailable) {
+    throw new Error('The broker does not support retained messages')
+  }
+  if (scenario === 'shared' && !limits.sharedSubscriptionAvailable) {
+    throw new Error('The broker does not support shared subscriptions')
+  }
+}

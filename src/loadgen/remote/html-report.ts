@@ -1,0 +1,132 @@
+/** Renders a result as one HTML page with inline SVG plots. The page has no script and loads nothing. */
+import { escapeText } from '../../base/escape.ts'
+import {
+  type BenchResult,
+  countsConnections,
+  formatCount,
+  formatMicros,
+  formatSettings,
+  summaryRows,
+} from './result.ts'
+import type { Sample } from './timeline.ts'
+
+const WIDTH = 880
+const HEIGHT = 250
+const MARGIN = { left: 76, right: 24, top: 12, bottom: 28 }
+
+const STYLE = `
+:root { color-scheme: light dark; --grid: #8884; --s0: #2a78d6; --s1: #e07b1a; --s2: #9467bd }
+body { font: 15px/1.5 system-ui, sans-serif; max-width: ${WIDTH}px; margin: 2rem auto; padding: 0 1rem }
+h1 { font-size: 1.5rem } h2 { font-size: 1.1rem; margin: 1.6rem 0 0 }
+th { text-align: left; vertical-align: top; padding-right: 1.5rem; white-space: nowrap } td { overflow-wrap: anywhere }
+svg { width: 100%; height: auto } text { fill: currentColor; font-size: 12px } line { stroke: var(--grid) }
+path { fill: none; stroke: currentColor; stroke-width: 2; stroke-linejoin: round; stroke-linecap: round }
+rect { fill: #8882 } .legend { margin: 0 } .legend span { margin-right: 1rem; font-weight: 600 }
+.s0 { color: var(--s0) } .s1 { color: var(--s1) } path.s1 { stroke-dasharray: 5 5 } .s2 { color: var(--s2) }`
+
+interface Plot {
+  title: string
+  /** The value of each line in a sample, or undefined for a gap. */
+  lines: Record<string, (sample: Sample) => number | undefined>
+  format(value: number): string
+}
+
+export function htmlReport(result: BenchResult): string {
+  const title = escapeHtml(`flockmq bench ${result.scenario}`)
+  const rows: [string, string][] = [
+    ...summaryRows(result),
+    ['brokers', result.urls.join(', ')],
+    ['started', result.startedAt],
+    ['settings', formatSettings(result)],
+    ['topics', result.topicPrefix],
+  ]
+  return `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
+<title>${title}</title>
+<style>${STYLE}</style>
+<h1>${title}</h1>
+<table>
+${rows.map(([name, value]) => `<tr><th>${escapeHtml(name)}</th><td>${escapeHtml(value)}</td></tr>`).join('\n')}
+</table>
+<p>The shaded part of each plot is the measured window.</p>
+${plotsOf(result)
+  .map((plot) => renderPlot(plot, result.timeline))
+  .join('\n')}
+</html>
+`
+}
+
+function plotsOf({ scenario }: BenchResult): Plot[] {
+  const throughput: Plot = countsConnections(scenario)
+    ? { title: 'Connections per second', lines: { accepted: (s) => s.receivedPerSecond }, format: formatCount }
+    : {
+        title: 'Throughput, in messages per second',
+        lines: { received: (s) => s.receivedPerSecond, sent: (s) => s.sentPerSecond },
+        format: formatCount,
+      }
+  const latency: Plot = {
+    title: 'Latency',
+    lines: { p50: (s) => s.latencyMicros?.p50, p99: (s) => s.latencyMicros?.p99, max: (s) => s.latencyMicros?.max },
+    format: formatMicros,
+  }
+  return [throughput, latency, { title: 'Clients', lines: { connected: (s) => s.connections }, format: formatCount }]
+}
+
+function renderPlot({ title, lines, format }: Plot, samples: readonly Sample[]): string {
+  const readers = Object.values(lines)
+  const highest = samples.reduce((most, sample) => Math.max(most, ...readers.map((read) => read(sample) ?? 0)), 5)
+  const yTicks = ticks(highest)
+  const seconds = samples.at(-1)?.at ?? 1
+  const bottom = HEIGHT - MARGIN.bottom
+  const x = (at: number) => round(MARGIN.left + (at / seconds) * (WIDTH - MARGIN.left - MARGIN.right))
+  const y = (value: number) => round(bottom - (value / yTicks.at(-1)!) * (bottom - MARGIN.top))
+
+  const measured = samples.filter(({ phase }) => phase === 'measuring')
+  const shading = measured.slice(0, 1).map((first) => {
+    const left = x(first.at - first.seconds)
+    const width = round(x(measured.at(-1)!.at) - left)
+    return `<rect x="${left}" y="${MARGIN.top}" width="${width}" height="${bottom - MARGIN.top}"/>`
+  })
+  const yAxis = yTicks.map(
+    (value) =>
+      `<line x1="${x(0)}" x2="${x(seconds)}" y1="${y(value)}" y2="${y(value)}"/>` +
+      `<text x="${x(0) - 8}" y="${y(value) + 4}" text-anchor="end">${value === 0 ? 0 : format(value)}</text>`,
+  )
+  const xAxis = ticks(seconds)
+    .filter((at) => at <= seconds)
+    .map((at) => `<text x="${x(at)}" y="${bottom + 20}" text-anchor="middle">${at} s</text>`)
+  // Each sample is drawn as a step over its interval, so a phase with a single sample is visible too.
+  const paths = readers.map((read, i) => {
+    const steps = samples.map((sample, at) => {
+      const value = read(sample)
+      if (value === undefined) return ''
+      const follows = at > 0 && read(samples[at - 1]!) !== undefined
+      return `${follows ? 'L' : 'M'}${x(sample.at - sample.seconds)} ${y(value)}H${x(sample.at)}`
+    })
+    return `<path class="s${i}" d="${steps.join('')}"/>`
+  })
+  const legend = Object.keys(lines).map((name, i) => `<span class="s${i}">${i === 1 ? '╌' : '━'} ${name}</span>`)
+  return `<h2>${title}</h2>
+<p class="legend">${legend.join('')}</p>
+<svg viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-label="${title}">
+${[...shading, ...yAxis, ...xAxis, ...paths].join('\n')}
+</svg>`
+}
+
+/** Returns round axis values from 0 to at least `highest`, in about five steps of 1, 2 or 5 times a power of ten. */
+function ticks(highest: number): number[] {
+  const power = 10 ** Math.floor(Math.log10(highest / 5))
+  const step = power * ([1, 2, 5].find((factor) => factor * power * 6 >= highest) ?? 10)
+  return Array.from({ length: Math.ceil(highest / step) + 1 }, (_, i) => Number((i * step).toPrecision(6)))
+}
+
+function round(pixels: number): number {
+  return Math.round(pixels * 10) / 10
+}
+
+function escapeHtml(text: string): string {
+  return escapeText(text).replace(/[&<>"']/g, (character) => `&#${character.charCodeAt(0)};`)
+}

@@ -1,0 +1,98 @@
+/** The result of `flockmq bench`, which `--json` prints unchanged, and its text form. It holds no credentials. */
+import type { Latency, ScenarioName } from '../spec.ts'
+import type { Sample } from './timeline.ts'
+
+export interface BenchResult {
+  scenario: ScenarioName
+  urls: string[]
+  startedAt: string
+  /** The settings that apply to the scenario, by flag name in camel case. */
+  settings: Record<string, string | number>
+  topicPrefix: string
+  clientIdPrefix: string
+  /** The length of the measured window. `received`, its rate and the latency cover this window. */
+  seconds: number
+  /** Messages that subscribers received, or connections that were accepted in `connect` and `idle`. */
+  received: number
+  receivedPerSecond: number
+  latencyMicros: Latency | null
+  /** This count and the next four cover the whole run, including the warm-up. */
+  sent: number
+  lost: number
+  duplicated: number
+  outOfOrder: number
+  /** Publishes that an MQTT 5 broker acknowledged with an error. */
+  rejected: number
+  /** The rate of the storing phase in `persistent-offline` and `retained`, and otherwise null. */
+  storedPerSecond: number | null
+  generatorCpuPercent: number
+  cleanedUp: boolean
+  timeline: Sample[]
+}
+
+/** Above this share of a core, the generator may limit the result. An open loop polls, so it is not judged by this. */
+const generatorBusyPercent = 90
+
+export function countsConnections(scenario: ScenarioName): boolean {
+  return scenario === 'connect' || scenario === 'idle'
+}
+
+/** Returns the result as labelled lines, for the terminal and the HTML report. */
+export function summaryRows(result: BenchResult): [string, string][] {
+  const { latencyMicros: latency, storedPerSecond, generatorCpuPercent } = result
+  const connects = countsConnections(result.scenario)
+  const total = `${formatCount(result.received)} in ${result.seconds.toFixed(2)} s`
+  const rows: [string, string][] = [
+    ['throughput', `${formatCount(result.receivedPerSecond)} ${connects ? 'connections' : 'messages'}/s (${total})`],
+  ]
+  if (latency !== null) {
+    const values = { p50: latency.p50, p99: latency.p99, 'p99.9': latency.p999, max: latency.max }
+    const parts = Object.entries(values).map(([name, micros]) => `${name} ${formatMicros(micros)}`)
+    rows.push(['latency', parts.join(', ')])
+  }
+  if (storedPerSecond !== null) rows.push(['stored', `${formatCount(storedPerSecond)} messages/s`])
+  if (!connects) {
+    const { sent, lost, duplicated, outOfOrder, rejected } = result
+    const counts = Object.entries({ sent, lost, duplicated, 'out of order': outOfOrder, rejected })
+    rows.push(['messages', counts.map(([name, count]) => `${formatCount(count)} ${name}`).join(', ')])
+  }
+  const isBusy = generatorCpuPercent >= generatorBusyPercent && !result.settings.rate
+  const advice = isBusy ? '; it may be the bottleneck, so run several in parallel' : ''
+  rows.push(['generator', `${generatorCpuPercent.toFixed(0)} % of a core${advice}`])
+  return rows
+}
+
+/** Formats the settings as the flags that repeat the run. */
+export function formatSettings({ settings }: Pick<BenchResult, 'settings'>): string {
+  return Object.entries(settings)
+    .map(([name, value]) => `${flagOf(name)} ${value}`)
+    .join(' ')
+}
+
+export function flagOf(setting: string): string {
+  return `--${setting.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
+}
+
+export function formatSample(sample: Sample, scenario: ScenarioName): string {
+  const { at, phase, connections, sentPerSecond, receivedPerSecond, latencyMicros: latency } = sample
+  const rate = (value: number) => `${formatCount(value).padStart(9)}/s`
+  return [
+    `${at.toFixed(1).padStart(6)} s`,
+    phase.padEnd(10),
+    `${formatCount(connections).padStart(6)} clients`,
+    ...(countsConnections(scenario)
+      ? [`connected ${rate(receivedPerSecond)}`]
+      : [`sent ${rate(sentPerSecond)}`, `received ${rate(receivedPerSecond)}`]),
+    ...(latency === null ? [] : [`p99 ${formatMicros(latency.p99)}`]),
+  ].join('  ')
+}
+
+export function formatCount(value: number): string {
+  return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ',')
+}
+
+export function formatMicros(micros: number): string {
+  const digits = (value: number) => Number(value.toPrecision(3))
+  if (micros < 1000) return `${digits(micros)} µs`
+  return micros < 1e6 ? `${digits(micros / 1000)} ms` : `${digits(micros / 1e6)} s`
+}

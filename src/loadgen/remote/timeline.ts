@@ -1,0 +1,69 @@
+import type { Meter, Phase } from '../meter.ts'
+import type { Latency } from '../spec.ts'
+
+const intervalMs = 1000
+/** A shorter interval is not recorded unless it is the measured window, because its rates would be mostly noise. */
+const intervalMsMin = 100
+const samplesMax = 20_000
+
+/** The results of one interval, which lasts a second unless its phase ends earlier. */
+export interface Sample {
+  /** The end of the interval, in seconds since the run began. */
+  at: number
+  seconds: number
+  phase: Phase
+  connections: number
+  sentPerSecond: number
+  receivedPerSecond: number
+  latencyMicros: Latency | null
+}
+
+/** Samples a meter every second and at each change of phase. */
+export class Timeline {
+  readonly samples: Sample[] = []
+  readonly #meter: Meter
+  readonly #connections: () => number
+  readonly #onSample: (sample: Sample) => void
+  readonly #beganMs = performance.now()
+  readonly #timer: NodeJS.Timeout
+  #last = { atMs: this.#beganMs, sent: 0, received: 0 }
+
+  constructor(meter: Meter, connections: () => number, onSample: (sample: Sample) => void) {
+    this.#meter = meter
+    this.#connections = connections
+    this.#onSample = onSample
+    this.#timer = setInterval(() => this.#sample(), intervalMs)
+    meter.latency.trackIntervals()
+    meter.onPhaseEnd = () => {
+      this.#sample()
+      this.#timer.refresh()
+    }
+  }
+
+  stop(): void {
+    clearInterval(this.#timer)
+    this.#meter.onPhaseEnd = null
+  }
+
+  #sample(): void {
+    const { sent, received, phase, latency } = this.#meter
+    const last = this.#last
+    const atMs = performance.now()
+    const latencyMicros = latency.takeInterval()
+    this.#last = { atMs, sent, received }
+    const isWholeWindow = phase === 'measuring' && this.samples.at(-1)?.phase !== phase
+    if (atMs - last.atMs < intervalMsMin && !isWholeWindow) return
+    const seconds = (atMs - last.atMs) / 1000
+    const sample = {
+      at: (atMs - this.#beganMs) / 1000,
+      seconds,
+      phase,
+      connections: this.#connections(),
+      sentPerSecond: (sent - last.sent) / seconds,
+      receivedPerSecond: (received - last.received) / seconds,
+      latencyMicros,
+    }
+    if (this.samples.length < samplesMax) this.samples.push(sample)
+    this.#onSample(sample)
+  }
+}
