@@ -262,9 +262,9 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'A persistent session has only one of its two records',
   ],
   [
-    'a tally that is cut',
+    'a truncated queue state',
     (db) => db.put('inbox', withKind(SLEEPER, KIND_QUEUE_STATE), Buffer.of(1)),
-    'Cannot read a record',
+    'Cannot read a stored record of a persistent session',
   ],
   [
     'a lost subscription',
@@ -376,7 +376,11 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     },
     'The shared subscription counts 1 messages awaiting redelivery, but 0 are stored',
   ],
-  ['an index among inboxes', (db) => db.put('inbox', Buffer.concat([SLEEPER, Buffer.of(0, 1)]), EMPTY), 'at the start'],
+  [
+    'an index among inboxes',
+    (db) => db.put('inbox', Buffer.concat([SLEEPER, Buffer.of(0, 1)]), EMPTY),
+    "does not begin with its range's start key",
+  ],
   ['a corrupt index header', (db) => db.flip('inbox', Buffer.of(0, 0), 0), 'it has version'],
   ['a will on a wildcard', (db) => retopic(db, withKind(SLEEPER, KIND_WILL)), 'The topic of the will is not valid'],
   [
@@ -439,11 +443,15 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   ],
   ['a slot of an unknown kind', (db) => db.flip('retain', topicKey(TENANT, 'r/1'), 0), 'a slot has kind 254'],
   ['a retained message on a wildcard', (db) => db.put('retain', topicKey(TENANT, 'r/+'), EMPTY), 'a slot has kind'],
-  ['lost counters of a tenant', (db) => db.delete('retain', db.find('retain', Buffer.of(0, 1))), 'counts 0 messages'],
+  [
+    'lost counters of a tenant',
+    (db) => db.delete('retain', db.find('retain', Buffer.of(0, 1))),
+    'counters say 0 messages',
+  ],
   [
     'counters of a tenant without messages',
     (db) => db.put('retain', Buffer.from('\0\x01other\x01'), Buffer.of(1, 9)),
-    'counts 1 messages of 9 bytes, but 0 messages',
+    'counters say 1 messages of 9 bytes, but 0 messages',
   ],
 ]
 
