@@ -6,6 +6,8 @@ import type { Path } from './keys.ts'
 /** A parsed configuration file. References such as `${NAME}` in its values are not expanded yet. */
 export interface ConfigFile {
   content: unknown
+  /** True if `${NAME}` in a value is plain text. */
+  isLiteral?: true
   /** Returns where a key is written in the configuration file, such as `my.yml:12`. */
   where(path: Path): string
   /** Whether YAML read a value as a number whose text differs from what was written, such as `1.10` or `12e3`. */
@@ -18,6 +20,11 @@ const MOSQUITTO_LINE =
 /** Unicode noncharacters that temporarily replace the braces of `${NAME}` references while the YAML is parsed. */
 const OPEN = '\uFDD0'
 const CLOSE = '\uFDD1'
+
+/** Presents the configuration object of an embedded broker as a file. */
+export function configObject(content: object): ConfigFile {
+  return { content, isLiteral: true, where: () => 'startBroker', isRewrittenNumber: () => false }
+}
 
 /** Reads a YAML configuration file. Returns the problems instead if it cannot be read or parsed. */
 export function readConfigFile(file: string): ConfigFile | string[] {

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
-import { readConfigFile } from './config-file.ts'
+import { configObject, readConfigFile } from './config-file.ts'
 import { checkRules } from './cross-validation.ts'
 import { INPUT_ROOT } from './input-schema.ts'
 import { Layers, type Source } from './layers.ts'
@@ -21,6 +21,8 @@ export type { Source }
 export interface ConfigRequest {
   /** Path of a YAML file, or null for none. */
   file: string | null
+  /** Configurations that a program passes as objects. Later ones override earlier ones, and the file. */
+  objects?: readonly object[]
   /** `--set` arguments such as `a.b=c`. Later ones override earlier ones. */
   settings: readonly string[]
   environment: Environment
@@ -81,6 +83,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const file = request.file === null ? null : readConfigFile(request.file)
   if (Array.isArray(file)) layers.reject(file)
   else if (file !== null) layers.addFile(file)
+  for (const object of request.objects ?? []) layers.addFile(configObject(object))
   addEnvironment(layers, environment)
   for (const text of settings) layers.addSetting(text)
   const { values, origins, changed, hidden, unresolved } = layers.build()

@@ -122,7 +122,7 @@ export class Layers {
       // A generated secret may contain any characters, so it is expanded only if its whole value is one `${...}`
       // reference.
       const isLiteral = isSecret(found.spec) && !/^\$\{[A-Za-z_]\w*(:?[-?].*|:.+)?\}$/.test(text)
-      const raw = isLiteral ? text.replaceAll('${', () => '$${') : text
+      const raw = isLiteral ? escapeReferences(text) : text
       this.#assign(found.path, found.spec, raw, { source: 'env', place })
     } else {
       const dotted = words.map((word) => word.toLowerCase())
@@ -149,7 +149,8 @@ export class Layers {
     if (content === null || content === undefined) return
     if (!isMapping(content)) {
       const name = path.length === 0 ? 'the file' : join(path)
-      const format = path.length === 0 || typeof content === 'string' ? ' (in YAML, as "key: value")' : ''
+      const format =
+        !file.isLiteral && (path.length === 0 || typeof content === 'string') ? ' (in YAML, as "key: value")' : ''
       this.#problems.push(
         `${name} (${file.where(path)}): must be a mapping with these keys: ${keysOf(group.options)}${format}`,
       )
@@ -176,7 +177,7 @@ export class Layers {
           `${join(path)} (${place}): YAML reads this as a number, which changes its text; put it in quotes`,
         )
       }
-      this.#assign(path, spec, value, { source: 'file', place })
+      this.#assign(path, spec, file.isLiteral ? escapeReferences(value) : value, { source: 'file', place })
     } else if (!isMapping(value)) {
       this.#problems.push(
         `${join(path)} (${file.where(path)}): must be a mapping from ${spec.entryName} names to their options`,
@@ -338,6 +339,12 @@ export class Layers {
     if (result.kind !== 'absent') built.unresolved.set(key, `${given.written} (${given.place}): ${result.problem}`)
     return null
   }
+}
+
+/** Escapes `${` in a text, or in the texts of a list, so that it is not expanded. */
+function escapeReferences(raw: unknown): unknown {
+  const escapeOne = (item: unknown) => (typeof item === 'string' ? item.replaceAll('${', () => '$${') : item)
+  return Array.isArray(raw) ? raw.map(escapeOne) : escapeOne(raw)
 }
 
 function textsOf(raw: unknown): string[] {

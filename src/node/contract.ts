@@ -1,13 +1,16 @@
+import type { Clock } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
+import type { MqttParts } from '../mqtt/index.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
+import type { SettingsSource } from '../tenant/index.ts'
 
 /** The file in the data directory that holds the node's membership state. */
 export const CLUSTER_FILE = 'cluster.json'
 
-/** The context that the command line passes to `startNode`. */
+/** The context that the command line or `startBroker` passes to `startNode`. */
 export interface NodeContext {
   log: Logger
   /** The node id. It is stored in the data directory and survives restarts. */
@@ -16,15 +19,18 @@ export interface NodeContext {
   dataPath: string
   version: string
   /**
-   * Ends the process with a one-line error, because the node must not run. If this is absent, the error is logged and
-   * the process exits.
+   * Ends the node because the cluster rejects it. If this is absent, the error is logged and the process exits.
    */
   refuse?: (error: Error) => void
+  /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
+  onDiskFailure?: (error: Error) => void
 }
 
 /** The context that a running node gives its modules. Its log level can be changed at run time. */
 export interface ServingContext extends NodeContext {
   log: LeveledLogger
+  /** The source of the node's time and timers. The default is the system clock. */
+  clock?: Clock
 }
 
 /** One running node. */
@@ -34,6 +40,7 @@ export interface RunningNode {
   health(): Health
   /** All metric sources of this node, as served by /metrics. */
   metrics: MetricSource[]
+  messagePath: MessagePath
   /**
    * Resolves when the cluster has accepted this node, or has not decided within a few seconds. Until then the node may
    * still be rejected, so it must not be announced as ready.
@@ -43,6 +50,12 @@ export interface RunningNode {
   left: Promise<void>
   /** Stops all modules in reverse start order. Call it once; the caller enforces the timeout. */
   stop(): Promise<void>
+}
+
+/** The parts of a node through which code in the same process publishes and subscribes. */
+export interface MessagePath extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic'> {
+  settings: SettingsSource
+  clock: Clock
 }
 
 export interface ListenerInfo {

@@ -146,10 +146,12 @@ function refusal(path: string, reason: string): BrokerError {
 }
 
 /**
- * Exits the process after a failed disk write or sync. The write is never retried: the state on disk is unknown, so
+ * Exits the process, or stops an embedded node, after a failed disk write or sync.
+ * The write is never retried: the state on disk is unknown, so
  * nothing more may be acknowledged.
  */
 export function exitOnDiskFailure(error: Error, context: NodeContext): void {
+  if (context.onDiskFailure !== undefined) return context.onDiskFailure(error)
   context.log.error({ err: error }, 'Disk write failed: exiting, because the stored state is unknown')
   process.exit(1)
 }

@@ -1,5 +1,4 @@
 import { systemClock } from '../base/clock.ts'
-import type { Logger } from '../base/logging.ts'
 import type { Config } from '../config/index.ts'
 import { eventLevel } from '../telemetry/logging.ts'
 import type { RunningNode, ServingContext } from './contract.ts'
@@ -10,15 +9,22 @@ import { startPlugins } from './plugins.ts'
 /**
  * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
  * reverse order, so that no module outlives its dependencies.
+ * @param pluginObjects plugins that need no loading, by the name that stands for each in `config.plugins`
  */
-export async function startNode(config: Config, context: ServingContext): Promise<RunningNode> {
+export async function startNode(
+  config: Config,
+  context: ServingContext,
+  pluginObjects?: ReadonlyMap<string, unknown>,
+): Promise<RunningNode> {
   const stops: (() => Promise<void>)[] = []
   const stop = async () => {
-    for (const stopOne of stops.reverse()) await stopOne()
-    stops.length = 0
+    // A step that fails must not keep the remaining modules running.
+    const errors: unknown[] = []
+    for (const stopOne of stops.splice(0).reverse()) await stopOne().catch((error: unknown) => errors.push(error))
+    if (errors.length > 0) throw errors[0]
   }
   try {
-    const plugins = await loadPlugins(config, context.log)
+    const plugins = await loadPlugins(config, context, pluginObjects)
     stops.push(() => plugins.stop())
     const opening = openServedEngine(config.store, context)
     await threadStarts(opening)
@@ -42,10 +48,15 @@ async function threadStarts(opening: Promise<unknown>): Promise<void> {
   await Promise.race([opening, thread]).finally(() => process.off('worker', onWorker))
 }
 
-function loadPlugins(config: Config, log: Logger): ReturnType<typeof startPlugins> {
+function loadPlugins(
+  config: Config,
+  { log, clock = systemClock }: ServingContext,
+  objects: ReadonlyMap<string, unknown> | undefined,
+): ReturnType<typeof startPlugins> {
   const certificates = (name: string) => config.mqtt.listeners[name]!.tls
   return startPlugins({
     ...config.plugins,
+    objects,
     tenants: config.tenants,
     folder: process.cwd(),
     certificates: (name) => ({
@@ -60,7 +71,7 @@ function loadPlugins(config: Config, log: Logger): ReturnType<typeof startPlugin
     hashesMax: config.mqtt.limits.passwordHashesMax,
     http: httpEnvironment(),
     logLevel: eventLevel(config.log.level),
-    clock: systemClock,
+    clock,
     logger: log,
   })
 }

@@ -141,6 +141,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const { left, depart } = leaveSignalOf(cluster)
   const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
+  // The last shutdown step below stops it earlier. This one covers a start that fails before that step is added.
+  stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
   const maintenanceRoutes = maintenanceApiRoutes({ ...parts, redirectTargetsFor: rebalance.redirectTargetsFor })
   const routes = withNodeNamesInErrors(
@@ -165,7 +167,9 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     cluster.announce(true)
     await ranges.drain(DRAIN_MS_MAX)
   })
-  return { listeners, health, metrics, admitted: () => waitForAdmission(cluster.underlay, ranges, clock), left, stop }
+  const messagePath = { ...services.parts, settings: plugins.settings, clock }
+  const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
+  return { listeners, health, metrics, messagePath, admitted, left, stop }
 }
 
 /** Opens this node's store of range replicas and connects it to the cluster. */
@@ -250,7 +254,7 @@ async function startHttp(
   metrics.push(nodeMetrics)
   const api = await startApi({
     ...apiOptions(config),
-    clock: systemClock,
+    clock: clock.system,
     log,
     health,
     routes,
@@ -265,8 +269,11 @@ async function startHttp(
  * Opens the clock that is synchronized across the cluster, which all parts of the node use. Calendar dates, such as a
  * certificate's validity, are checked against the machine's own `wallClock` instead.
  */
-function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['stops']): ClusterClock {
-  const file = new ClockFile(dataPath, systemClock, log)
+function openClusterClock(
+  { dataPath, log, clock = systemClock }: ServingContext,
+  stops: Assembly['stops'],
+): ClusterClock {
+  const file = new ClockFile(dataPath, clock, log)
   stops.push(() => file.close())
   return file.clock
 }

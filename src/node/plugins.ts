@@ -24,6 +24,7 @@ import { noRedirect, unlimited } from '../plugin/defaults.ts'
 import { PluginGuard } from '../plugin/guard.ts'
 import {
   AUTH_SHAPE,
+  adoptPlugin,
   BALANCER_SHAPE,
   EVENTS_SHAPE,
   loadPlugin,
@@ -51,6 +52,8 @@ export interface PluginHostOptions extends AuthChoice {
   userProperties?: string | null
   /** The modules to load as sub-broker plugins, which receive the messages of their own subscriptions. */
   subBrokers?: readonly string[]
+  /** Plugins and plugin factories by name. A name that is listed here is not loaded as a module. */
+  objects?: ReadonlyMap<string, unknown> | undefined
   /** Event sinks by name. */
   sinks?: { readonly [name: string]: SinkOptions }
   /** The `tenants` section of the configuration. */
@@ -97,9 +100,33 @@ const STOP_MS_MAX = 5_000
  * because the broker must not run without the configured rules.
  */
 export async function startPlugins(options: PluginHostOptions): Promise<Plugins> {
+  const { clock, logger, objects } = options
+  const created: Stoppable[] = []
+  const load: Load = async <Plugin>(kind: string, specifier: string, shape: PluginShape) => {
+    const plugin = objects?.has(specifier)
+      ? await adoptPlugin<Plugin>(kind, specifier, shape, { clock, logger }, () => objects.get(specifier))
+      : await loadPlugin<Plugin>(kind, specifier, shape, options.folder, { clock, logger })
+    created.push(plugin as Stoppable)
+    return plugin
+  }
+  try {
+    return await assemblePlugins(options, load)
+  } catch (error) {
+    // The plugins that were created before the failure may hold timers or connections.
+    await stopAll(created, clock)
+    throw error
+  }
+}
+
+type Load = <Plugin>(kind: string, specifier: string, shape: PluginShape) => Promise<Plugin>
+
+interface Stoppable {
+  name: string
+  stop?(): Promise<void>
+}
+
+async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<Plugins> {
   const { clock, logger } = options
-  const load = <Plugin>(kind: string, specifier: string, shape: PluginShape) =>
-    loadPlugin<Plugin>(kind, specifier, shape, options.folder, { clock, logger })
   const loadOr = <Plugin>(kind: string, specifier: string | null | undefined, shape: PluginShape, other: Plugin) =>
     specifier ? load<Plugin>(kind, specifier, shape) : Promise.resolve(other)
 
@@ -264,7 +291,7 @@ function checkedRedirect(answer: ReturnType<BalancerPlugin['redirect']>): typeof
 }
 
 /** Resolves when every plugin has stopped or failed, or after {@link STOP_MS_MAX}. */
-function stopAll(plugins: readonly { name: string; stop?(): Promise<void> }[], clock: Clock): Promise<void> {
+function stopAll(plugins: readonly Stoppable[], clock: Clock): Promise<void> {
   const stops = plugins.map(async (plugin) => plugin.stop?.())
   return new Promise((done) => {
     const cancel = clock.after(STOP_MS_MAX, done)

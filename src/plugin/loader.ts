@@ -19,21 +19,34 @@ export const USER_PROPERTIES_SHAPE: PluginShape = ['userProperties']
  * Loads a plugin module, given as a path relative to `directory` or as a package installed there. Its default export is
  * the plugin, or a factory function that takes a {@link PluginContext}. Throws PLUGIN_FAILED.
  */
-export async function loadPlugin<Plugin>(
+export function loadPlugin<Plugin>(
   kind: string,
   specifier: string,
   shape: PluginShape,
   directory: string,
   context: PluginContext,
 ): Promise<Plugin> {
+  return adoptPlugin(kind, specifier, shape, context, async () => {
+    const module = (await import(locate(specifier, directory))) as { default?: unknown }
+    // CommonJS modules that were compiled from ES modules hold their default export one level deeper.
+    const inner = module.default as { __esModule?: boolean; default?: unknown } | undefined
+    return inner?.__esModule === true ? inner.default : module.default
+  })
+}
+
+/** Takes the plugin or factory function that `source` returns, and checks the plugin's shape. Throws PLUGIN_FAILED. */
+export async function adoptPlugin<Plugin>(
+  kind: string,
+  specifier: string,
+  shape: PluginShape,
+  context: PluginContext,
+  source: () => unknown,
+): Promise<Plugin> {
   const fail = (problem: string, cause?: unknown) =>
     new BrokerError('PLUGIN_FAILED', `Cannot load ${kind} plugin "${specifier}": ${problem}`, { cause })
   let exported: unknown
   try {
-    const module = (await import(locate(specifier, directory))) as { default?: unknown }
-    // CommonJS modules that were compiled from ES modules hold their default export one level deeper.
-    const inner = module.default as { __esModule?: boolean; default?: unknown } | undefined
-    exported = inner?.__esModule === true ? inner.default : module.default
+    exported = await source()
     if (typeof exported === 'function') exported = await (exported as (context: PluginContext) => unknown)(context)
   } catch (cause) {
     throw fail(cause instanceof Error ? cause.message.split('\n')[0]! : String(cause), cause)
@@ -53,6 +66,7 @@ export async function loadPlugin<Plugin>(
 /** Uses the module specifier as the plugin's name if the plugin has none. */
 function named(plugin: { name?: unknown }, specifier: string): object {
   if (typeof plugin.name === 'string' && plugin.name !== '') return plugin
+  if (!Object.isExtensible(plugin)) return Object.create(plugin, { name: { value: specifier } })
   return Object.defineProperty(plugin, 'name', { value: specifier })
 }
 

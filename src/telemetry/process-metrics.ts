@@ -5,8 +5,18 @@ import { collectDefaultMetrics, Gauge, Registry } from 'prom-client'
 const LISTING = /^(nodejs_active_|process_open_fds$)/
 const DESCRIPTORS = '/proc/self/fd'
 
-/** Returns a registry with `process_*` and `nodejs_*`: CPU, memory, garbage collection and open files. */
+let shared: Registry | null = null
+
+/**
+ * Returns a registry with `process_*` and `nodejs_*`: CPU, memory, garbage collection and open files. All nodes in a
+ * process share it, because prom-client cannot stop the observers that it starts.
+ */
 export function processMetrics(): Registry {
+  shared ??= createRegistry()
+  return shared
+}
+
+function createRegistry(): Registry {
   const register = new Registry()
   collectDefaultMetrics({ register })
   for (const { name } of register.getMetricsAsArray()) if (LISTING.test(name)) register.removeSingleMetric(name)

@@ -1,0 +1,78 @@
+import { homedir, hostname } from 'node:os'
+import { BrokerError } from '../../base/errors.ts'
+import { type LoadedConfig, loadConfig } from '../../config/index.ts'
+import { memoryBytes } from '../memory-limits.ts'
+import type { BrokerConfig } from './types.ts'
+
+export interface EmbeddedConfig extends LoadedConfig {
+  /** The plugins that were given as objects or functions, by the name that stands for each in `config.plugins`. */
+  plugins: ReadonlyMap<string, unknown>
+  /** True if the program named no data directory. */
+  isTemporary: boolean
+}
+
+const SINGLE_PLUGINS = ['auth', 'settings', 'throttle', 'balancer', 'userProperties']
+const PLUGIN_LISTS = ['events', 'subBrokers']
+
+/** Validates the argument of `startBroker` and fills in the defaults. Throws CONFIG_INVALID with a line per problem. */
+export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
+  if (!isObject(given)) {
+    const example = '{ mqtt: { listeners: { tcp: { port: 1883 } } } }'
+    throw new BrokerError('CONFIG_INVALID', `The configuration must be an object, such as ${example}`)
+  }
+  const plugins = new Map<string, unknown>()
+  const isTemporary = (given.node?.data ?? null) === null
+  const loaded = loadConfig({
+    file: null,
+    objects: [defaultsFor(given, isTemporary), { ...given, plugins: withPluginNames(given.plugins, plugins) }],
+    settings: [],
+    environment: { HOME: homedir() },
+    // With one core, TLS runs in this process by default instead of in child processes.
+    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: 1 },
+  })
+  const { node, mqtt } = loaded.config
+  if (!node.roles.includes('mqtt')) {
+    throw new BrokerError('CONFIG_INVALID', 'node.roles: must include mqtt in an embedded broker')
+  }
+  if (!Object.values(mqtt.listeners).some(({ enabled }) => enabled)) {
+    throw new BrokerError('CONFIG_INVALID', 'mqtt.listeners: an embedded broker needs at least one enabled listener')
+  }
+  return { ...loaded, plugins, isTemporary }
+}
+
+/** The defaults that differ from those of `flockmq start`, so that brokers collide with nothing and leave nothing behind. */
+function defaultsFor(given: BrokerConfig, isTemporary: boolean): BrokerConfig {
+  const hasWebSocket = given.mqtt?.listeners?.ws !== undefined
+  return {
+    mqtt: { listeners: { tcp: { port: 0 }, ws: hasWebSocket ? { port: 0 } : { enabled: false } } },
+    api: { port: 0 },
+    cluster: { port: 0 },
+    rpc: { port: 0 },
+    store: isTemporary ? { engine: 'memory' } : {},
+    log: { level: 'warn' },
+  }
+}
+
+/**
+ * Moves the plugin objects of the `plugins` section into `objects`, and leaves a name such as `plugins.events[0]` in
+ * the place of each. The section can then be validated like that of a file.
+ */
+function withPluginNames(section: unknown, objects: Map<string, unknown>): unknown {
+  if (!isObject(section)) return section
+  const nameOf = (name: string, plugin: unknown) => {
+    if (!isObject(plugin) && typeof plugin !== 'function') return plugin
+    objects.set(name, plugin)
+    return name
+  }
+  const named = { ...section }
+  for (const key of SINGLE_PLUGINS) named[key] = nameOf(`plugins.${key}`, section[key])
+  for (const key of PLUGIN_LISTS) {
+    if (section[key] === undefined || section[key] === null) continue
+    named[key] = [section[key]].flat().map((plugin, index) => nameOf(`plugins.${key}[${index}]`, plugin))
+  }
+  return named
+}
+
+function isObject(value: unknown): value is Record<string, unknown> & BrokerConfig {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}

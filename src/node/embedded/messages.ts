@@ -1,0 +1,200 @@
+import { type MessageInput, quote } from '../../admin/messages/dto.ts'
+import { ApiPublisher } from '../../admin/messages/publisher.ts'
+import { isTenantName } from '../../auth/index.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { Message } from '../../base/message.ts'
+import { isShared, isValidTopicFilter } from '../../base/topic.ts'
+import { decodeForwarded } from '../../mqtt/codec/index.ts'
+import { InternalSubscriber } from '../../mqtt/index.ts'
+import type { RetainPage } from '../../retain/index.ts'
+import type { MessagePath } from '../contract.ts'
+import type { PublishOptions, ReceivedMessage, SubscribeOptions } from './types.ts'
+
+const SUBSCRIPTION = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
+/** Page size for reading retained messages. */
+const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
+/** Maximum topics whose latest live message is tracked while retained messages are being read. */
+const LIVE_TOPICS_MAX = 10_000
+const EXPIRY_SECONDS_MAX = 0xffff_fffe
+
+const isText = (value: unknown) => typeof value === 'string'
+
+/** For each option, the test of a valid value and its description. */
+type OptionRules = Record<string, [isValid: (value: unknown) => boolean, expected: string]>
+
+const SUBSCRIBE_RULES = {
+  tenant: [(value) => isText(value) && isTenantName(value), 'a valid tenant name'],
+} satisfies OptionRules
+
+const PUBLISH_RULES: OptionRules = {
+  ...SUBSCRIBE_RULES,
+  qos: [(value) => value === 0 || value === 1 || value === 2, '0, 1 or 2'],
+  retain: [(value) => typeof value === 'boolean', 'true or false'],
+  expirySeconds: [
+    (value) => typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= EXPIRY_SECONDS_MAX,
+    `an integer from 0 to ${EXPIRY_SECONDS_MAX}`,
+  ],
+  contentType: [isText, 'a string'],
+  responseTopic: [isText, 'a string'],
+  correlationData: [ArrayBuffer.isView, 'a Uint8Array'],
+  userProperties: [
+    (value) => isObject(value) && Object.values(value).flat().every(isText),
+    'an object of strings or lists of strings',
+  ],
+}
+
+/**
+ * Publishes and subscribes for the program that embeds the broker, without a connection. Authentication and ACLs do not
+ * apply. The tenant's settings and quotas apply to publishes, as they do in the HTTP API.
+ */
+export class EmbeddedMessages {
+  readonly #path: MessagePath
+  readonly #log: Logger
+  readonly #publisher: ApiPublisher
+  /** Rejects a call that is still pending. */
+  readonly #pending = new Set<(error: Error) => void>()
+  #isClosed = false
+
+  constructor(path: MessagePath, packetBytesMax: number, log: Logger) {
+    const { router, settings, traffic, table, hlc, clock } = path
+    this.#path = path
+    this.#log = log
+    this.#publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
+  }
+
+  /** Rejects all further calls, and stops calling the handlers. */
+  close(): void {
+    this.#isClosed = true
+  }
+
+  /** Rejects the calls that the stopped node has left unanswered. */
+  rejectPending(): void {
+    for (const reject of this.#pending)
+      reject(new BrokerError('CLOSED', 'The broker stopped before the call completed'))
+  }
+
+  async publish(topic: string, payload: string | Uint8Array, options: PublishOptions = {}): Promise<void> {
+    this.#checkOpen('publish')
+    if (!isText(topic)) throw invalid('publish', 'the topic must be a string')
+    if (!isText(payload) && !ArrayBuffer.isView(payload)) {
+      throw invalid('publish', 'the payload must be a string or a Uint8Array')
+    }
+    checkOptions('publish', options, PUBLISH_RULES)
+    const { tenant = DEFAULT_TENANT, correlationData, ...rest } = options
+    const input: MessageInput = { topic, ...rest }
+    if (correlationData !== undefined) input.correlationDataBase64 = copyOf(correlationData).toString('base64')
+    const bytes = isText(payload) ? Buffer.from(payload) : copyOf(payload)
+    await this.#track(this.#publisher.publish(tenant as TenantId, input, bytes))
+  }
+
+  async subscribe(
+    filter: string,
+    handler: (message: ReceivedMessage) => unknown,
+    options: SubscribeOptions = {},
+  ): Promise<() => void> {
+    this.#checkOpen('subscribe')
+    if (!isText(filter)) throw invalid('subscribe', 'the topic filter must be a string')
+    if (!isValidTopicFilter(filter)) throw invalid('subscribe', `${quote(filter)} is not a valid topic filter`)
+    if (isShared(filter)) throw invalid('subscribe', 'a shared subscription needs an MQTT client')
+    if (typeof handler !== 'function') throw invalid('subscribe', 'the handler must be a function')
+    checkOptions('subscribe', options, SUBSCRIBE_RULES)
+    const tenant = (options.tenant ?? DEFAULT_TENANT) as TenantId
+    const { table } = this.#path
+
+    let isActive = true
+    // The handler runs in a microtask, so that it never re-enters the router or throws into it.
+    const deliver = (message: Message) =>
+      Promise.resolve(toReceived(message))
+        .then((received) => isActive && !this.#isClosed && handler(received))
+        .catch((error: unknown) => this.#log.error({ err: error, filter }, 'Subscription handler failed'))
+    // A retained message must not follow a newer live message on its topic.
+    let liveTimestamps: Map<string, number> | null = new Map()
+    const subscriber = new InternalSubscriber((message) => {
+      if (liveTimestamps !== null && liveTimestamps.size < LIVE_TOPICS_MAX) {
+        liveTimestamps.set(message.topic, message.timestamp)
+      }
+      void deliver(message)
+    })
+    const unsubscribe = () => {
+      if (isActive && !this.#isClosed) table.unsubscribe(tenant, filter, subscriber)
+      isActive = false
+    }
+    try {
+      await this.#track(
+        new Promise<void>((resolve, reject) => {
+          table.subscribe(tenant, filter, subscriber, SUBSCRIPTION, (error) => (error ? reject(error) : resolve()))
+        }),
+      )
+      for await (const message of this.#retained(tenant, filter)) {
+        if ((liveTimestamps.get(message.topic) ?? 0) < message.timestamp) void deliver(message)
+      }
+    } catch (error) {
+      unsubscribe()
+      throw error
+    }
+    liveTimestamps = null
+    return unsubscribe
+  }
+
+  async *#retained(tenant: TenantId, filter: string): AsyncGenerator<Message> {
+    let after: Uint8Array | null = null
+    do {
+      const page: RetainPage = await this.#track(this.#path.retain.match(tenant, filter, { after, ...PAGE }))
+      yield* page.messages
+      after = page.next
+    } while (after !== null)
+  }
+
+  #track<Result>(call: Promise<Result>): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      this.#pending.add(reject)
+      void call.then(resolve, reject).finally(() => this.#pending.delete(reject))
+    })
+  }
+
+  #checkOpen(action: string): void {
+    if (this.#isClosed) throw new BrokerError('CLOSED', `Cannot ${action}: the broker has stopped`)
+  }
+}
+
+/** Copies a message out of the broker's buffers, which are reused. */
+function toReceived({ topic, payload, qos, retain, properties }: Message): ReceivedMessage {
+  const received: ReceivedMessage = { topic, payload: copyOf(payload), qos, retain }
+  const { contentType, responseTopic, correlationData, userProperties } = decodeForwarded(properties)
+  if (contentType !== undefined) received.contentType = contentType
+  if (responseTopic !== undefined) received.responseTopic = responseTopic
+  if (correlationData !== undefined) received.correlationData = copyOf(correlationData)
+  if (userProperties !== undefined) {
+    const lists = new Map<string, string[]>()
+    for (const [name, value] of userProperties) lists.get(name)?.push(value) ?? lists.set(name, [value])
+    received.userProperties = Object.fromEntries(
+      Array.from(lists, ([name, values]) => [name, values.length === 1 ? values[0]! : values]),
+    )
+  }
+  return received
+}
+
+function copyOf({ buffer, byteOffset, byteLength }: ArrayBufferView): Buffer {
+  return Buffer.from(new Uint8Array(buffer, byteOffset, byteLength))
+}
+
+function checkOptions(action: string, options: unknown, rules: OptionRules): void {
+  if (!isObject(options)) throw invalid(action, 'the options must be an object')
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(rules, name)) {
+      throw invalid(action, `unknown option ${quote(name)}; the options are ${Object.keys(rules).join(', ')}`)
+    }
+    const [isValid, expected] = rules[name]!
+    if (value !== undefined && !isValid(value)) throw invalid(action, `"${name}" must be ${expected}`)
+  }
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+function invalid(action: string, why: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Cannot ${action}: ${why}`)
+}
