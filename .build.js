@@ -1,11 +1,12 @@
 /**
  * Bundles the program into a few files in build/, because loading a thousand modules doubles the start-up time.
  * The output is not minified, so stack traces keep their names. `node --enable-source-maps` shows the lines of src/.
+ * With `--package`, as in `npm run build`, it starts from an empty build/ and adds the public type declarations.
  */
+import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { chmodSync, writeFileSync } from 'node:fs'
-import { relative } from 'node:path'
-import { build } from 'rolldown'
+import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join, relative } from 'node:path'
 
 const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
 const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
@@ -27,23 +28,105 @@ const LAUNCHER =
     ? `#!/usr/bin/env -S ${NODE}`
     : `#!/bin/sh\n':' //; ${KEEP_VARIABLES} exec ${NODE} -- "$0" "$@"`
 
-const { output } = await build({
-  input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])) },
-  platform: 'node',
-  external: [...WITH_BINARIES, ...UNUSED],
-  output: {
-    dir: 'build',
-    postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),
-    // V8 stores ASCII source with one byte per character.
-    charset: 'ascii',
-    comments: { jsdoc: false },
-    sourcemap: true,
-    sourcemapExcludeSources: true,
-    chunkFileNames: ({ facadeModuleId, moduleIds }) => placeOf(facadeModuleId ?? moduleIds.at(-1)),
-  },
-})
-chmodSync('build/main.js', 0o755)
-writeFileSync('build/build-id', `${idOf(output)}\n`)
+/** The declaration files that package.json exports. Only these and their imports are shipped. */
+const PUBLIC_TYPES = ['build/types/index.d.ts', 'build/types/plugin/contract.d.ts']
+
+if (process.argv.includes('--package')) {
+  requireBuildTools()
+  rmSync('build', { recursive: true, force: true })
+  await bundle()
+  emitPublicTypes()
+} else await bundle()
+
+async function bundle() {
+  const { build } = await import('rolldown')
+  const { output } = await build({
+    input: {
+      main: 'src/main.ts',
+      index: 'src/index.ts',
+      ...PROCESSES,
+      ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])),
+    },
+    platform: 'node',
+    external: [...WITH_BINARIES, ...UNUSED],
+    output: {
+      dir: 'build',
+      postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),
+      // V8 stores ASCII source with one byte per character.
+      charset: 'ascii',
+      comments: { jsdoc: false },
+      sourcemap: true,
+      sourcemapExcludeSources: true,
+      chunkFileNames: ({ facadeModuleId, moduleIds }) => placeOf(facadeModuleId ?? moduleIds.at(-1)),
+    },
+  })
+  chmodSync('build/main.js', 0o755)
+  writeFileSync('build/build-id', `${idOf(output)}\n`)
+  writeFileSync('build/THIRD-PARTY-NOTICES.txt', noticesOf(output))
+}
+
+/**
+ * Ensures that the build tools are installed. npm prepares a git dependency by running `npm install` in a temporary
+ * clone. For a global install it passes `--global` on, so that command installs no tools, and instead links the clone
+ * into the global directory. npm then deletes the clone and leaves a dead link, unless `--install-links` made it a copy.
+ */
+function requireBuildTools() {
+  const { env } = process
+  const isGlobal = env.npm_config_global === 'true' || env.npm_config_location === 'global'
+  const isTemporaryClone = env._PACOTE_NO_PREPARE_ !== undefined
+  if (isGlobal && isTemporaryClone && env.npm_config_install_links !== 'true') {
+    fail('A global install from git needs --install-links: npm install --global --install-links git+URL')
+  }
+  if (existsSync('node_modules/rolldown')) return
+  if (!isGlobal) fail('The build tools are not installed: run `npm ci` first, without --omit=dev')
+  const here = ['--global=false', '--location=project', `--prefix=${process.cwd()}`]
+  const flags = ['--include=dev', '--include=optional', '--ignore-scripts', '--no-audit', '--no-fund']
+  runNode([env.npm_execpath, 'ci', ...here, ...flags], 'The build tools could not be installed')
+}
+
+/** Runs a script. Its output goes to standard error, because `npm pack` prints its result on standard output. */
+function runNode(args, failure) {
+  if (spawnSync(process.execPath, args, { stdio: ['ignore', 2, 2] }).status !== 0) fail(failure)
+}
+
+function fail(message) {
+  console.error(`Cannot build FlockMQ. ${message}`)
+  process.exit(1)
+}
+
+/** Compiles the declarations of all sources, and deletes those that the public ones do not import. */
+function emitPublicTypes() {
+  const compile = ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.json', '--declaration', '--emitDeclarationOnly']
+  runNode(compile, 'The type check failed')
+  const texts = new Map(PUBLIC_TYPES.map((path) => [join(path), readFileSync(path, 'utf8')]))
+  for (const [path, text] of texts) {
+    for (const [, module] of text.matchAll(/(?:from |import ?\(?)['"](\.[^'"]*)\.[jt]s['"]/g)) {
+      const imported = join(dirname(path), `${module}.d.ts`)
+      if (!texts.has(imported)) texts.set(imported, readFileSync(imported, 'utf8'))
+    }
+  }
+  rmSync('build/types', { recursive: true })
+  for (const [path, text] of texts) {
+    mkdirSync(dirname(path), { recursive: true })
+    writeFileSync(path, text)
+  }
+}
+
+/** The name, version and licence text of every package that has code in the bundle. */
+function noticesOf(files) {
+  const modules = files.flatMap(({ moduleIds = [] }) => moduleIds).map((id) => id.replaceAll('\\', '/'))
+  const directories = new Set(modules.flatMap((id) => /^[^\0]*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []))
+  const notices = Array.from(directories, (directory) => {
+    const { name, version, license, author } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'))
+    const texts = readdirSync(directory, { withFileTypes: true })
+      .filter((entry) => entry.isFile() && /^(licen[cs]e|notice|copying)/i.test(entry.name))
+      .map((entry) => readFileSync(join(directory, entry.name), 'utf8').trim())
+    const text =
+      texts.join('\n\n') || `The package has no licence file. Its author is ${author?.name ?? author ?? 'not named'}.`
+    return `===== ${name} ${version} (${license ?? 'see below'})\n\n${text}\n`
+  })
+  return ['The files in this directory include code from the packages below.\n', ...new Set(notices.sort())].join('\n')
+}
 
 /** A hash of the output, so identical builds have the same id on every machine. */
 function idOf(files) {

@@ -1,0 +1,179 @@
+/**
+ * Installs the package in every documented way, outside the checkout and with a private prefix. The source is a copy of
+ * the working tree, because packing rebuilds build/, which other tests are using.
+ */
+import { execFile, execFileSync } from 'node:child_process'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { ANY_PORTS } from '../cli/run-cli.ts'
+import { brokenLinks } from '../docs/links.ts'
+
+const INSTALL_MS_MAX = 300_000
+const manifest = JSON.parse(readFileSync('package.json', 'utf8'))
+const VERSION = new RegExp(`^${manifest.version.replaceAll('.', '\\.')}\\+[0-9a-f]{8}$`, 'm')
+
+let scratch: string
+let repository: string
+let tarball: string
+
+beforeAll(async () => {
+  scratch = mkdtempSync(join(tmpdir(), 'flockmq-install-'))
+  // The private cache shares the downloaded packages, but keeps what npx installs out of the user's cache.
+  const downloads = join(execFileSync('npm', ['config', 'get', 'cache'], { encoding: 'utf8' }).trim(), '_cacache')
+  mkdirSync(join(scratch, 'cache'))
+  if (existsSync(downloads)) symlinkSync(downloads, join(scratch, 'cache/_cacache'))
+
+  const source = join(scratch, 'source')
+  const skipped = ['.git', 'node_modules', 'build', 'data', 'test']
+  for (const name of readdirSync('.')) {
+    if (!skipped.includes(name)) cpSync(name, join(source, name), { recursive: true })
+  }
+  const identity = ['-c', 'user.name=test', '-c', 'user.email=test@example.org', '-c', 'commit.gpgsign=false']
+  await run(source, 'git', 'init', '--quiet')
+  await run(source, 'git', 'add', '--all')
+  await run(source, 'git', ...identity, 'commit', '--quiet', '--message=Copy')
+  repository = `git+file://${source}`
+  symlinkSync(resolve('node_modules'), join(source, 'node_modules'))
+  await run(source, 'npm', 'pack', `--pack-destination=${scratch}`)
+  tarball = join(scratch, `flockmq-${manifest.version}.tgz`)
+}, INSTALL_MS_MAX)
+
+afterAll(() => rmSync(scratch, { recursive: true, force: true }), INSTALL_MS_MAX)
+
+/** Runs a command without the variables that `npm test` sets, and returns its output. npm must warn about no engine. */
+async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
+  const inherited = Object.entries(process.env).filter(([name]) => {
+    return !/^(VITEST|GIT_|npm_(?!config_(registry|userconfig)$))/.test(name)
+  })
+  const env = {
+    ...Object.fromEntries(inherited),
+    NO_COLOR: '1',
+    npm_config_prefix: join(scratch, 'default-prefix'),
+    npm_config_cache: join(scratch, 'cache'),
+    npm_config_prefer_offline: 'true',
+    npm_config_audit: 'false',
+    npm_config_fund: 'false',
+    npm_config_update_notifier: 'false',
+  }
+  const { stdout, stderr } = await promisify(execFile)(command, args, { cwd, env }).catch((error) => {
+    throw new Error(`${error.message}\n${error.stdout}`)
+  })
+  expect(stderr).not.toMatch(/EBADENGINE|deprecated/)
+  return stdout
+}
+
+function directory(name: string): string {
+  mkdirSync(join(scratch, name))
+  return join(scratch, name)
+}
+
+/** Starts a node with the installed command, stores a message in it, and reads it back. */
+async function expectWorkingNode(flockmq: string, engine: string): Promise<void> {
+  const cwd = mkdtempSync(join(scratch, 'node-'))
+  await run(cwd, flockmq, 'start', '--daemon', ...ANY_PORTS, '--set', `store.engine=${engine}`)
+  onTestFinished(async () => void (await run(cwd, flockmq, 'stop')))
+  await run(cwd, flockmq, 'pub', '-t', 'a', '-m', 'installed', '-q', '1', '-r')
+  expect(await run(cwd, flockmq, 'sub', '-t', 'a', '-C', '1')).toContain('installed')
+}
+
+describe('the tarball, installed globally', () => {
+  let root: string
+  let flockmq: string
+  let files: string[]
+
+  beforeAll(async () => {
+    const prefix = directory('from-tarball')
+    await run(scratch, 'npm', 'install', '--global', `--prefix=${prefix}`, tarball)
+    root = join(prefix, 'lib/node_modules/flockmq')
+    flockmq = join(prefix, 'bin/flockmq')
+    files = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((path) => !path.startsWith('node_modules'))
+  }, INSTALL_MS_MAX)
+
+  test.each(['rocksdb', 'lmdb'])('runs a node on %s', (engine) => expectWorkingNode(flockmq, engine))
+
+  test('has no dead link', () => {
+    const pages = files.filter((path) => path.endsWith('.md'))
+    expect(pages).toContain('docs/embedding.md')
+    const broken = pages.flatMap((page) => {
+      return brokenLinks(join(root, page), readFileSync(join(root, page), 'utf8')).map((link) => `${page}: ${link}`)
+    })
+    expect(broken).toEqual([])
+  })
+
+  test('has only the public types, and no sources or secrets', () => {
+    const types = files.filter((path) => path.endsWith('.d.ts'))
+    expect(types).toEqual(expect.arrayContaining(['build/types/index.d.ts', 'build/types/plugin/contract.d.ts']))
+    expect(types.filter((path) => /^build\/types\/(kv|mqtt|cluster|rpc|cli|api|admin)\//.test(path))).toEqual([])
+    expect(files.filter((path) => /^build\/dev|(?<!\.d)\.ts$|\.env$/.test(path))).toEqual([])
+  })
+
+  test('has the licence of each bundled package, and installs none of them', () => {
+    const notices = readFileSync(join(root, 'build/THIRD-PARTY-NOTICES.txt'), 'utf8')
+    const bundled = [...notices.matchAll(/^===== (\S+) /gm)].map(([, name]) => name!)
+    expect(bundled).toEqual(expect.arrayContaining(['fastify', '@grpc/grpc-js', 'protobufjs']))
+    const installed = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies })
+    expect(bundled.filter((name) => installed.includes(name))).toEqual([])
+  })
+})
+
+describe.concurrent('the other ways to install', { timeout: INSTALL_MS_MAX }, () => {
+  test('npx runs the tarball', async () => {
+    expect(await run(directory('npx'), 'npx', '--yes', `file:${tarball}`, '--version')).toMatch(VERSION)
+  })
+
+  test('a global install from git names --install-links, and works with it', async () => {
+    const prefix = directory('from-git')
+    const install = ['install', '--global', `--prefix=${prefix}`, repository]
+    await expect(run(scratch, 'npm', ...install)).rejects.toThrow('A global install from git needs --install-links')
+    await run(scratch, 'npm', ...install, '--install-links')
+    const flockmq = join(prefix, 'bin/flockmq')
+    expect(await run(scratch, flockmq, '--version')).toMatch(VERSION)
+    expect(existsSync(join(prefix, 'lib/node_modules/flockmq/node_modules/lmdb/package.json'))).toBe(true)
+  })
+
+  test('a project with a git dependency type-checks and passes the example in docs/embedding.md', async () => {
+    const project = directory('project')
+    writeFileSync(join(project, 'package.json'), JSON.stringify({ type: 'module' }))
+    await run(project, 'npm', 'install', `--prefix=${project}`, repository)
+    for (const name of ['vitest', 'mqtt', '@types']) {
+      symlinkSync(resolve('node_modules', name), join(project, 'node_modules', name))
+    }
+    const [, example] = /```ts\n(\/\/ broker\.test\.ts\n[\s\S]*?)```/.exec(readFileSync('docs/embedding.md', 'utf8'))!
+    writeFileSync(join(project, 'broker.test.ts'), example!)
+    expect(await run(project, resolve('node_modules/.bin/vitest'), 'run')).toMatch(/Tests +2 passed/)
+
+    // Library checks are on, so that a declaration which imports a file that was not shipped is an error.
+    writeFileSync(join(project, 'types.ts'), TYPE_USES)
+    const flags = ['--noEmit', '--strict', '--module', 'nodenext', '--target', 'es2023', '--types', 'node']
+    const tsc = resolve('node_modules/.bin/tsc')
+    await run(project, tsc, ...flags, 'types.ts')
+    await run(project, tsc, ...flags, '--skipLibCheck', 'broker.test.ts')
+  })
+})
+
+const TYPE_USES = `
+  import type { BrokerConfig } from 'flockmq'
+  import type { EventPlugin } from 'flockmq/plugin'
+  const audit: EventPlugin = { name: 'audit', types: null, report() {} }
+  export const config: BrokerConfig = {
+    store: { engine: 'lmdb', cacheBytes: '8MiB' },
+    api: { tokenFile: 'token' },
+    tenants: { acme: { maximumQos: 1 } },
+    plugins: { auth: 'file', events: [audit, ({ logger }) => ({ ...audit, report: (event) => logger.info(event, '') })] },
+  }
+  type Accepts<Config> = Config extends BrokerConfig ? true : false
+  export const wrong: [Accepts<{ store: { engine: 'ram' } }>, Accepts<{ api: { port: true } }>] = [false, false]
+`
