@@ -1,8 +1,8 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 import type { Readable } from 'node:stream'
 import type { MessageInput, MessageOutput } from '../admin/messages/dto.ts'
-import type { PublishResult } from '../admin/messages/publisher.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
+import type { PublishResponse } from '../rpc/generated/mqtt.ts'
 import { apiRequestTo, openApiStream } from './api-client.ts'
 import { tenantPath } from './common-options.ts'
 import { findTarget } from './default-ports.ts'
@@ -39,7 +39,7 @@ export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoi
  */
 export async function publishOverApi({ target, path }: TenantEndpoint, body: MessageInput): Promise<number> {
   const request = { to: 'publish', path: `${path}/publish`, method: 'POST', body } as const
-  return (await apiRequestTo<PublishResult>(target, request)).reasonCode
+  return (await apiRequestTo<PublishResponse>(target, request)).reasonCode
 }
 
 /** Yields messages as they are published, until `signal` aborts. Throws if the node closes the stream. */

@@ -1,35 +1,14 @@
-import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../base/binary.ts'
 import { type Clock, toWallMs } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
 import { hlcToMs } from '../../base/hlc.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
+import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import { isValidTopicName } from '../../base/topic.ts'
 import { decodeForwarded, encodeForwarded, type ForwardedProperties } from '../../mqtt/codec/index.ts'
+import { invalidMessage, type MessageInput, showBytes, showProperties } from '../../mqtt/message-json.ts'
+import { FIELD_BYTES_MAX } from '../../mqtt/validation.ts'
+import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
 
-/** Maximum size of a string or binary field in a packet (MQTT 5.0 1.5.4, 1.5.6). */
-const FIELD_BYTES_MAX = 65_535
-
-/**
- * A message in the JSON form that API callers send. The payload and the correlation data each have a text field and a
- * `Base64` field for binary content. If neither is set, the value is empty.
- */
-export interface MessageInput {
-  topic: string
-  payload?: string
-  payloadBase64?: string
-  qos?: QoS
-  retain?: boolean
-  expirySeconds?: number
-  payloadFormatIndicator?: 0 | 1
-  contentType?: string
-  responseTopic?: string
-  correlationData?: string
-  correlationDataBase64?: string
-  /** MQTT 5 user properties by name. A name that occurs more than once has a list of values. */
-  userProperties?: Readonly<Record<string, string | readonly string[]>>
-  clientId?: string
-}
+export { type MessageInput, showBytes, showProperties }
 
 const text = (description: string) => ({ type: 'string', maxLength: FIELD_BYTES_MAX, description }) as const
 
@@ -89,64 +68,48 @@ export const MESSAGE = {
   },
 } as const
 
-/** Converts the JSON form to a Message. The topic is not validated here, but by the router. */
-export function toMessage(given: MessageInput, payload: Uint8Array | null, timestamp: number): Message {
+/** Converts a message from a caller to the broker's form. The topic is not validated here, but by the router. */
+export function toMessage(given: PublishedMessage, timestamp: number): Message {
   return {
     topic: given.topic,
-    payload: payload ?? bytesOf('payload', given.payload, given.payloadBase64) ?? NO_BYTES,
-    qos: given.qos ?? 0,
-    retain: given.retain ?? false,
+    payload: given.payload,
+    qos: given.qos as QoS,
+    retain: given.retain,
     properties: propertiesOf(given),
     expirySeconds: given.expirySeconds ?? NO_EXPIRY,
     timestamp,
-    publisher: given.clientId === undefined ? '' : checkText('clientId', given.clientId),
+    publisher: checkText('clientId', given.clientId),
   }
 }
 
-function propertiesOf(given: MessageInput): Uint8Array {
-  const { payloadFormatIndicator, contentType, responseTopic, userProperties } = given
-  const correlationData = bytesOf('correlationData', given.correlationData, given.correlationDataBase64)
+function propertiesOf(given: PublishedMessage): Uint8Array {
+  const { payloadFormatIndicator, contentType, responseTopic, correlationData, userProperties } = given
   const properties: ForwardedProperties = {}
-  if (payloadFormatIndicator !== undefined) properties.payloadFormatIndicator = payloadFormatIndicator
-  if (contentType !== undefined) properties.contentType = checkText('contentType', contentType)
-  if (responseTopic !== undefined) {
+  if (payloadFormatIndicator !== null) properties.payloadFormatIndicator = payloadFormatIndicator
+  if (contentType !== null) properties.contentType = checkText('contentType', contentType)
+  if (responseTopic !== null) {
     if (!isValidTopicName(responseTopic))
       throw invalidMessage(`"responseTopic" is not a valid topic name: ${quote(responseTopic)}`)
-    properties.responseTopic = responseTopic
+    properties.responseTopic = checkText('responseTopic', responseTopic)
   }
   if (correlationData !== null) {
     if (correlationData.length > FIELD_BYTES_MAX)
       throw invalidMessage(`"correlationData" is over ${FIELD_BYTES_MAX} bytes`)
-    properties.correlationData = correlationData
+    properties.correlationData = asBuffer(correlationData)
   }
-  if (userProperties !== undefined) {
-    properties.userProperties = Object.entries(userProperties).flatMap(([name, values]) =>
-      [values]
-        .flat()
-        .map((value): [string, string] => [
-          checkText('userProperties', name),
-          checkText(`userProperties.${name}`, value),
-        ]),
-    )
+  if (userProperties.length > 0) {
+    properties.userProperties = userProperties.map(({ name, value }) => [
+      checkText('userProperties', name),
+      checkText(`userProperties.${name}`, value),
+    ])
   }
   return encodeForwarded(properties)
-}
-
-function bytesOf(name: string, text: string | undefined, base64: string | undefined): Buffer | null {
-  if (base64 === undefined) return text === undefined ? null : Buffer.from(text)
-  if (text !== undefined) throw invalidMessage(`"${name}" and "${name}Base64" are mutually exclusive`)
-  if (!/^[\w+/-]*={0,2}$/.test(base64)) throw invalidMessage(`"${name}Base64" is not base64`)
-  return Buffer.from(base64, 'base64')
 }
 
 function checkText(name: string, value: string): string {
   if (value.includes('\0')) throw invalidMessage(`"${name}" contains U+0000`) // An MQTT string must not contain U+0000 [MQTT-1.5.4-2].
   if (value.length * 3 <= FIELD_BYTES_MAX || Buffer.byteLength(value) <= FIELD_BYTES_MAX) return value
   throw invalidMessage(`"${name}" is over ${FIELD_BYTES_MAX} bytes`)
-}
-
-function invalidMessage(what: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', `Cannot publish a message: ${what}`)
 }
 
 /** Quotes caller input for an error message, truncated to 100 characters. */
@@ -181,30 +144,5 @@ export function showMessage(message: Message, clock: Clock, payload: boolean): M
     ...(expirySeconds === NO_EXPIRY ? {} : { expirySeconds }),
     ...(payload && message.properties.length > 0 ? showProperties(decodeForwarded(message.properties)) : {}),
     ...(publisher === '' ? {} : { clientId: publisher }),
-  }
-}
-
-/**
- * Returns a message's payload or correlation data as a JSON field: as text under `name` if it is valid UTF-8, otherwise
- * in base64 under `name` plus `Base64`.
- */
-export function showBytes(name: 'payload' | 'correlationData', bytes: Uint8Array): Partial<MessageInput> {
-  const buffer = asBuffer(bytes)
-  return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}Base64`]: buffer.toString('base64') }
-}
-
-export function showProperties(properties: ForwardedProperties): Partial<MessageInput> {
-  const { payloadFormatIndicator, contentType, responseTopic, correlationData, userProperties = [] } = properties
-  const byName = new Map<string, string | string[]>()
-  for (const [name, value] of userProperties) {
-    const known = byName.get(name)
-    byName.set(name, known === undefined ? value : [known, value].flat())
-  }
-  return {
-    ...(payloadFormatIndicator === undefined ? {} : { payloadFormatIndicator: payloadFormatIndicator as 0 | 1 }),
-    ...(contentType === undefined ? {} : { contentType }),
-    ...(responseTopic === undefined ? {} : { responseTopic }),
-    ...(correlationData === undefined ? {} : showBytes('correlationData', correlationData)),
-    ...(byName.size === 0 ? {} : { userProperties: Object.fromEntries(byName) }),
   }
 }

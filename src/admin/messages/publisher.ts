@@ -7,10 +7,12 @@ import type { Message } from '../../base/message.ts'
 import { PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import type { Router, TenantTraffic } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
+import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
 import type { QuotaIndex, RateName, SettingsSource } from '../../tenant/index.ts'
-import { type MessageInput, quote, toMessage } from './dto.ts'
+import { quote, toMessage } from './dto.ts'
 
-/** Maximum total size of pending HTTP publishes. Above it, callers get OVERLOADED. */
+/** Maximum total size of pending API publishes. Above it, callers get OVERLOADED. */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
@@ -34,16 +36,6 @@ export interface PublisherParts {
   packetBytesMax: number
 }
 
-/** The result of a publish, as a PUBACK would report it. */
-export interface PublishResult {
-  /** The PUBACK reason code: 0, or 16 if no subscriber matched. */
-  reasonCode: number
-  reason: string
-}
-
-/** The result of one message in a batch. `error` and `code` are set if it was not published. */
-export type BatchPublishResult = PublishResult & { error?: string; code?: string }
-
 /**
  * Publishes messages for API callers. It applies the tenant's rules for an MQTT PUBLISH, and resolves once the message
  * is persisted wherever it must be.
@@ -56,12 +48,8 @@ export class ApiPublisher {
     this.#parts = parts
   }
 
-  /**
-   * Publishes one message for an HTTP API caller.
-   * @param payload the raw payload, or null to take it from `given`
-   */
-  async publish(tenant: TenantId, given: MessageInput, payload: Uint8Array | null = null): Promise<PublishResult> {
-    const message = this.accept(tenant, given, payload)
+  async publish(tenant: TenantId, given: PublishedMessage): Promise<PublishResponse> {
+    const message = this.accept(tenant, given)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
     if (this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
       throw new BrokerError(
@@ -78,16 +66,11 @@ export class ApiPublisher {
     }
   }
 
-  /** Publishes a batch of messages from the HTTP API in order. A failed message does not stop the others. */
-  publishAll(tenant: TenantId, messages: readonly MessageInput[]): Promise<BatchPublishResult[]> {
-    return Promise.all(messages.map((given) => this.publish(tenant, given).catch(outcomeOf)))
-  }
-
   /**
    * Builds the message and charges it to the tenant's rate quotas. Throws if a client of the tenant could not publish
    * it now.
    */
-  accept(tenant: TenantId, given: MessageInput, payload: Uint8Array | null = null): Message {
+  accept(tenant: TenantId, given: PublishedMessage): Message {
     const { router, settings, traffic, quotas, hlc, clock } = this.#parts
     const topic = Buffer.from(given.topic)
     const slot = router.find(tenant, topic, 0, topic.length)
@@ -100,7 +83,7 @@ export class ApiPublisher {
       throw new PublishRejected(REASON.TOPIC_NAME_INVALID, given, rule)
     }
     if (slot.reserved) throw new PublishRejected(REASON.NOT_AUTHORIZED, given, 'the topic is reserved for the broker')
-    const message = toMessage(given, payload, hlc.next(clock.now()))
+    const message = toMessage(given, hlc.next(clock.now()))
     message.topic = slot.entry.topic
     const bytes = packetBytes(message)
     this.#check(settings.of(tenant), given, message, bytes)
@@ -115,7 +98,7 @@ export class ApiPublisher {
     return message
   }
 
-  #check(settings: TenantSettings, given: MessageInput, message: Message, bytes: number): void {
+  #check(settings: TenantSettings, given: PublishedMessage, message: Message, bytes: number): void {
     const { maximumQos, retainEnabled, payloadFormatValidation } = settings
     if (message.qos > maximumQos) {
       throw new PublishRejected(REASON.QOS_NOT_SUPPORTED, given, `the tenant's maximum QoS is ${maximumQos}`)
@@ -144,7 +127,7 @@ export class ApiPublisher {
 class PublishRejected extends BrokerError {
   readonly #reasonCode: number
 
-  constructor(reasonCode: number, { topic }: MessageInput, why: string) {
+  constructor(reasonCode: number, { topic }: PublishedMessage, why: string) {
     super('INVALID_ARGUMENT', `Cannot publish to ${quote(topic)}: ${reasonName(reasonCode)}; ${why}`)
     this.#reasonCode = reasonCode
   }
@@ -154,16 +137,10 @@ class PublishRejected extends BrokerError {
   }
 }
 
-const SUCCESS: PublishResult = { reasonCode: REASON.SUCCESS, reason: reasonName(REASON.SUCCESS) }
-const NO_SUBSCRIBERS: PublishResult = {
+const SUCCESS: PublishResponse = { reasonCode: REASON.SUCCESS, reason: reasonName(REASON.SUCCESS) }
+const NO_SUBSCRIBERS: PublishResponse = {
   reasonCode: REASON.NO_MATCHING_SUBSCRIBERS,
   reason: reasonName(REASON.NO_MATCHING_SUBSCRIBERS),
-}
-
-function outcomeOf(error: unknown): BatchPublishResult {
-  if (!(error instanceof BrokerError)) throw error
-  const { reasonCode, code, message } = error
-  return { reasonCode, reason: reasonName(reasonCode), error: message, code }
 }
 
 const out = new PublishOut()

@@ -1,9 +1,10 @@
 import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { hasWildcard } from '../../base/topic.ts'
+import { fromMessageJson } from '../../mqtt/message-json.ts'
 import type { RetainClient, RetainResult } from '../../retain/index.ts'
 import { type MessageInput, type MessageOutput, quote } from './dto.ts'
-import { showStoredMessage, toProtoMessage } from './proto.ts'
+import { showStoredMessage } from './proto.ts'
 
 export interface RetainedQuery {
   filter: string
@@ -44,7 +45,7 @@ export class RetainedAdmin {
 
   /** Stores the message like a PUBLISH with RETAIN, but without delivering it to current subscribers. */
   async set(tenant: TenantId, given: MessageInput): Promise<{ result: RetainResult }> {
-    const { result } = await this.#retain.set({ tenant, message: toProtoMessage(given) })
+    const { result } = await this.#retain.set({ tenant, message: fromMessageJson(given) })
     if (result === 'SET_RESULT_STORED') return { result: 'stored' }
     return { result: result === 'SET_RESULT_CLEARED' ? 'cleared' : 'unchanged' }
   }

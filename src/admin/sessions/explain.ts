@@ -2,17 +2,15 @@ import type { InboxId, NodeId, TenantId } from '../../base/ids.ts'
 import { groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
+import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { AdminRpc } from '../../rpc/admin-rpc.ts'
-import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
 import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../rpc/generated/dist.ts'
-import type { Stub } from '../../rpc/index.ts'
+import type { Stub, UnreachableNode } from '../../rpc/index.ts'
 import type { NodeNames } from '../node-names.ts'
-import type { SessionRpcResponses } from './rpc-handlers.ts'
 
 export interface ExplainOptions {
   control: AdminRpc
-  /** Broadcasts a request to all nodes with the `mqtt` role, which are those that accept clients. */
-  broadcast: ClusterBroadcast
+  mqtt: Pick<MqttServiceClient, 'subscribers'>
   names: NodeNames
   dist: Pick<Stub<DistRpc>, 'match'>
   inbox: Pick<InboxClient, 'head' | 'groupQueue'>
@@ -111,14 +109,12 @@ export class Explain {
     { nodeId: node, filters }: MatchedNode,
     silent: UnreachableNode[],
   ): Promise<Receiver[]> {
-    const { broadcast, names } = this.#options
-    const request = { ask: 'subscribers', tenant, filters, limit: CLIENTS_MAX }
-    const found = await broadcast.request<SessionRpcResponses['subscribers']>(request, { only: node as NodeId })
+    const { mqtt, names } = this.#options
+    const found = await mqtt.subscribers(node as NodeId, tenant, filters, CLIENTS_MAX)
     silent.push(...found.silent)
-    const subscribers = found.answers[0]?.answer.subscribers
     return filters.map((filter, index) => {
-      const { total = null, clients = [] } = subscribers?.[index] ?? {}
-      return { kind: 'clients', filter, node: names.of(node), total, clients }
+      const { total = null, clients = [] } = found.subscribers?.[index] ?? {}
+      return { kind: 'clients', filter, node: names.of(node), total, clients: [...clients] }
     })
   }
 

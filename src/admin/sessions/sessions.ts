@@ -2,14 +2,13 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxKey } from '../../inbox/index.ts'
-import type { OpenPage, RedirectTarget } from '../../mqtt/index.ts'
-import type { BroadcastOptions, BroadcastResult, ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import { type MqttServiceClient, noResponseSuffix, type OpenPage, type RedirectTarget } from '../../mqtt/index.ts'
+import type { UnreachableNode } from '../../rpc/index.ts'
 import type { NodeNames } from '../node-names.ts'
-import type { SessionRpcRequest, SessionRpcResponses } from './rpc-handlers.ts'
-import { addOpen, type CollectedSession, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
+import { type CollectedSession, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
 export interface SessionAdminOptions {
-  broadcast: ClusterBroadcast
+  mqtt: MqttServiceClient
   names: NodeNames
   inbox: Pick<InboxClient, 'head' | 'list' | 'remove' | 'expire'>
   clock: Clock
@@ -23,11 +22,6 @@ export interface SessionQuery {
   state: 'online' | 'offline' | null
   /** Lists only the sessions on the node with this name or id. Null lists those of all nodes. */
   node: string | null
-}
-
-interface OfClient {
-  tenant: TenantId
-  client: string
 }
 
 export interface SessionEnd {
@@ -45,11 +39,6 @@ export interface Expired {
   next: string | null
 }
 
-/**
- * Timeout in ms of an admin request to the node that a client is connected to. It is long because that node may itself
- * wait for ranges and unresponsive nodes.
- */
-const WORK_MS_MAX = 12_000
 const HEAD_MS = 1_000
 
 /** Lists, disconnects and expires sessions across the whole cluster, from any node. */
@@ -78,10 +67,9 @@ export class SessionAdmin {
 
   /** Returns one session. Throws NOT_FOUND if the client is not connected and has no persistent session. */
   async one(tenant: TenantId, client: string): Promise<SessionInfo> {
-    const { names, inbox } = this.#options
-    const { answers, silent } = await this.requestAll({ ask: 'session', tenant, client })
-    const known: CollectedSession = { client, open: null, node: null, head: null }
-    for (const { node, answer } of answers) if (answer.session !== null) addOpen(known, answer.session, node.name)
+    const { mqtt, names, inbox } = this.#options
+    const { result: found, silent } = await mqtt.find(tenant, client)
+    const known: CollectedSession = { client, open: found?.session ?? null, node: found?.node.name ?? null, head: null }
     if (known.open !== null) await this.#addHeads(tenant, [known])
     else known.head = await inbox.head(keyOf(tenant, client))
     if (known.open === null && known.head === null) throw sessionNotFound(client, silent)
@@ -94,9 +82,9 @@ export class SessionAdmin {
     client: string,
     { remove, elsewhere }: { remove: boolean; elsewhere: RedirectTarget | null },
   ): Promise<SessionEnd> {
-    const { inbox } = this.#options
-    const { answer, silent } = await this.callClientNode({ ask: 'session-end', tenant, client, elsewhere })
-    const disconnected = answer?.ended === true
+    const { mqtt, inbox } = this.#options
+    const { result, silent } = await mqtt.disconnect(tenant, client, elsewhere)
+    const disconnected = result === true
     const removed = remove && (await inbox.remove(keyOf(tenant, client)))
     if (disconnected || removed) return { client, disconnected, removed }
     if (remove || (await inbox.head(keyOf(tenant, client))) === null) throw sessionNotFound(client, silent)
@@ -111,41 +99,12 @@ export class SessionAdmin {
     return this.#options.inbox.expire(tenant, parameters)
   }
 
-  /** Sends a request to all nodes with the `mqtt` role. */
-  requestAll<RequestType extends SessionRpcRequest['ask']>(
-    request: Extract<SessionRpcRequest, { ask: RequestType }>,
-    options?: BroadcastOptions,
-  ): Promise<BroadcastResult<SessionRpcResponses[RequestType]>> {
-    return this.#options.broadcast.request<SessionRpcResponses[RequestType]>(request, options)
-  }
-
-  /**
-   * Sends a request to the node that a client is connected to. `answer` is null if no responding node has the client.
-   */
-  async callClientNode<RequestType extends SessionRpcRequest['ask']>(
-    request: Extract<SessionRpcRequest, { ask: RequestType }> & OfClient,
-  ): Promise<{ answer: SessionRpcResponses[RequestType] | null; silent: UnreachableNode[] }> {
-    const { tenant, client } = request
-    const { answers: all, silent } = await this.requestAll({ ask: 'session', tenant, client })
-    const since = ({ answer }: (typeof all)[number]) => answer.session?.connectedAtMs ?? 0
-    const [found] = all.filter(({ answer }) => answer.session !== null).sort((a, b) => since(b) - since(a))
-    if (found === undefined) return { answer: null, silent }
-    const { id, name } = found.node
-    const { answers, silent: failed } = await this.requestAll<RequestType>(request, {
-      only: id,
-      deadlineMs: WORK_MS_MAX,
-    })
-    if (failed.length === 0) return { answer: answers[0]?.answer ?? null, silent }
-    const text = `The request to node ${name}, where client "${client}" is connected, failed and may still take effect: ${failed[0]!.error}`
-    throw new BrokerError('UNAVAILABLE', text)
-  }
-
   async #open(
     tenant: TenantId,
     { node, after, prefix, limit }: SessionQuery,
   ): Promise<{ open: { node: string; page: OpenPage }[]; silent: UnreachableNode[] }> {
     const only = node === null ? null : this.#options.names.find(node)
-    const { answers, silent } = await this.requestAll({ ask: 'sessions', tenant, after, prefix, limit }, { only })
+    const { answers, silent } = await this.#options.mqtt.pages(tenant, { after, prefix, limit }, only)
     return { open: answers.map((each) => ({ node: each.node.name, page: each.answer })), silent }
   }
 
@@ -169,9 +128,4 @@ export function keyOf(tenant: TenantId, client: string): InboxKey {
 
 export function sessionNotFound(client: string, silent: readonly UnreachableNode[]): BrokerError {
   return new BrokerError('NOT_FOUND', `There is no session of client "${client}"${noResponseSuffix(silent)}`)
-}
-
-/** Returns a suffix for a "not found" message that names the nodes that did not respond. */
-export function noResponseSuffix(silent: readonly UnreachableNode[]): string {
-  return silent.length === 0 ? '' : ` (no response from ${silent.map(({ node }) => node).join(', ')})`
 }

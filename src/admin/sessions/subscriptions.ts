@@ -3,9 +3,8 @@ import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
-import type { AdminSubscription, Subscribed } from '../../mqtt/index.ts'
-import type { UnreachableNode } from '../../rpc/broadcast.ts'
-import { keyOf, type SessionAdmin, sessionNotFound } from './sessions.ts'
+import type { AdminSubscription, ClientResult, ClusterSubscriptions, MqttServiceClient } from '../../mqtt/index.ts'
+import { keyOf, sessionNotFound } from './sessions.ts'
 
 export interface SubscriptionInfo {
   /** The topic filter, including the `$share/...` prefix of a shared subscription. */
@@ -18,12 +17,12 @@ export interface SubscriptionInfo {
 }
 
 export interface SubscriptionList {
-  subscriptions: SubscriptionInfo[]
+  subscriptions: readonly SubscriptionInfo[]
   next: string | null
 }
 
 export interface SubscriptionsOptions {
-  sessions: SessionAdmin
+  mqtt: MqttServiceClient
   inbox: Pick<InboxClient, 'head' | 'subscriptions' | 'subscribe' | 'unsubscribe'>
   clock: Clock
 }
@@ -51,7 +50,7 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
  * Manages a client's subscriptions for an operator: through its connection if it is online, otherwise in its persistent
  * session.
  */
-export class SessionSubscriptions {
+export class SessionSubscriptions implements ClusterSubscriptions {
   readonly #options: SubscriptionsOptions
 
   constructor(options: SubscriptionsOptions) {
@@ -59,32 +58,25 @@ export class SessionSubscriptions {
   }
 
   async list(tenant: TenantId, client: string, page: { after: string; limit: number }): Promise<SubscriptionList> {
-    const { sessions, inbox } = this.#options
-    const found = await this.#onlineOrOffline(
-      ...[tenant, client],
-      async () => {
-        const { answer, silent } = await sessions.callClientNode({ ask: 'session-filters', tenant, client, ...page })
-        return { result: answer?.page ?? null, silent }
+    const { mqtt, inbox } = this.#options
+    return await this.#onlineOrOffline<SubscriptionList>(
+      tenant,
+      client,
+      () => mqtt.subscriptions(tenant, client, page),
+      async (head) => {
+        const { subscriptions, next } = await inbox.subscriptions(head, page)
+        return { subscriptions: subscriptions.map(({ filter, options }) => ({ filter, ...options })), next }
       },
-      (head) => inbox.subscriptions(head, page),
     )
-    return { subscriptions: found.subscriptions.map(infoOf), next: found.next }
   }
 
   /** Subscribes as if the client had sent a SUBSCRIBE. Resolves with the granted subscription. */
   async add(tenant: TenantId, client: string, subscription: AdminSubscription): Promise<SubscriptionInfo> {
-    const { sessions, inbox } = this.#options
+    const { mqtt, inbox } = this.#options
     const reasonCode = await this.#onlineOrOffline(
-      ...[tenant, client],
-      async () => {
-        const { answer, silent } = await sessions.callClientNode({
-          ask: 'session-subscribe',
-          tenant,
-          client,
-          wish: subscription,
-        })
-        return { result: answer?.reasonCode ?? null, silent }
-      },
+      tenant,
+      client,
+      () => mqtt.subscribe(tenant, client, subscription),
       (head) => inbox.subscribe(head, subscription),
     )
     if (reasonCode >= 0x80) {
@@ -96,13 +88,11 @@ export class SessionSubscriptions {
   }
 
   async remove(tenant: TenantId, client: string, filter: string): Promise<{ filter: string }> {
-    const { sessions, inbox } = this.#options
+    const { mqtt, inbox } = this.#options
     const existed = await this.#onlineOrOffline(
-      ...[tenant, client],
-      async () => {
-        const { answer, silent } = await sessions.callClientNode({ ask: 'session-unsubscribe', tenant, client, filter })
-        return { result: answer?.existed ?? null, silent }
-      },
+      tenant,
+      client,
+      () => mqtt.unsubscribe(tenant, client, filter),
       (head) => inbox.unsubscribe(head, filter),
     )
     if (existed) return { filter }
@@ -117,7 +107,7 @@ export class SessionSubscriptions {
   async #onlineOrOffline<Result>(
     tenant: TenantId,
     client: string,
-    online: () => Promise<{ result: Result | null; silent: UnreachableNode[] }>,
+    online: () => Promise<ClientResult<Result>>,
     offline: (head: InboxHead) => Promise<Result>,
   ): Promise<Result> {
     const { inbox, clock } = this.#options
@@ -139,8 +129,4 @@ export class SessionSubscriptions {
       await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
     }
   }
-}
-
-function infoOf({ filter, options }: Subscribed): SubscriptionInfo {
-  return { filter, ...options }
 }

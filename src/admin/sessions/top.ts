@@ -1,8 +1,16 @@
 import type { TenantId } from '../../base/ids.ts'
-import type { Busy, BusyClient, BusyTenant, OpenSessions } from '../../mqtt/index.ts'
-import { byBytes, byMessages, bySlowness, topBy } from '../../mqtt/index.ts'
-import type { AdminRpc } from '../../rpc/admin-rpc.ts'
-import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import {
+  type Busy,
+  type BusyClient,
+  type BusyTenant,
+  byBytes,
+  byMessages,
+  bySlowness,
+  type MqttServiceClient,
+  SAMPLE_MS,
+  topBy,
+} from '../../mqtt/index.ts'
+import type { UnreachableNode } from '../../rpc/index.ts'
 
 type OnNode<Item> = Item & { node: string }
 
@@ -16,25 +24,17 @@ export interface Top {
   silent: UnreachableNode[]
 }
 
-const SAMPLE_MS = 1_000
-
 /** Finds the busiest and slowest clients. All nodes sample their own clients at the same time. */
 export class TopClients {
-  readonly #broadcast: ClusterBroadcast
+  readonly #mqtt: MqttServiceClient
 
-  /** @param sessions the source of this node's client traffic samples, or null if this node serves no MQTT clients */
-  constructor(control: AdminRpc, broadcast: ClusterBroadcast, sessions: OpenSessions | null) {
-    this.#broadcast = broadcast
-    control.handle('busiest', async ({ tenant, limit }) => {
-      const query = { tenant: tenant as TenantId | null, limit: Number(limit), ms: SAMPLE_MS }
-      return (await sessions?.busiest(query)) ?? { clients: [], slow: [], tenants: [] }
-    })
+  constructor(mqtt: MqttServiceClient) {
+    this.#mqtt = mqtt
   }
 
   /** Samples the clients of one tenant, or of all if `tenant` is null. Takes one second. */
   async sample(tenant: TenantId | null, limit: number): Promise<Top> {
-    const request = { ask: 'busiest', tenant, limit }
-    const { answers, silent } = await this.#broadcast.request<Busy>(request, { deadlineMs: SAMPLE_MS + 2_000 })
+    const { answers, silent } = await this.#mqtt.sample(tenant, limit)
     const all = (pick: (busy: Busy) => BusyClient[]) =>
       answers.flatMap(({ node, answer }) => pick(answer).map((client) => ({ node: node.name, ...client })))
     const tenants = new Map<string, BusyTenant>()

@@ -6,7 +6,7 @@ import { type Clock, toWallMs } from '../../base/clock.ts'
 import { compareUtf8 } from '../../base/top-k.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../mqtt/index.ts'
-import type { UnreachableNode } from '../../rpc/broadcast.ts'
+import type { UnreachableNode } from '../../rpc/index.ts'
 
 export interface SessionInfo {
   client: string
@@ -108,7 +108,7 @@ export interface TenantInfo {
 
 /** One node's page of tenants, sorted by name. */
 export interface TenantParts {
-  tenants: (Pick<TenantInfo, 'tenant'> & Partial<TenantInfo>)[]
+  tenants: readonly (Pick<TenantInfo, 'tenant'> & Partial<TenantInfo>)[]
   /** The last tenant of this page if more follow, otherwise null. */
   until: string | null
 }
@@ -152,7 +152,7 @@ function earliest(ends: readonly (string | null)[]): string | null {
  * Records a client's connection. Two nodes may both report a client that is moving between them; the newer connection
  * wins.
  */
-export function addOpen(known: CollectedSession, session: OpenSession, node: string): void {
+function addOpen(known: CollectedSession, session: OpenSession, node: string): void {
   if (known.open !== null && known.open.connectedAtMs >= session.connectedAtMs) return
   known.open = session
   known.node = node

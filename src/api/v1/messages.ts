@@ -1,11 +1,9 @@
 import { MESSAGE, type MessageInput } from '../../admin/messages/dto.ts'
-import type { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { TenantId } from '../../base/ids.ts'
+import type { MqttServiceClient } from '../../mqtt/index.ts'
+import { BATCH_MAX } from '../../mqtt/service.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 import type { LiveMessages } from './subscribe-sse.ts'
-
-/** Maximum number of messages in one batch publish request to the HTTP API. */
-const BATCH_MAX = 1_000
 
 export const tenantOf = ({ params }: ApiRequest) => params.tenant as TenantId
 export const isTrue = (text: unknown) => text === true || text === 'true'
@@ -22,7 +20,7 @@ const OUTCOME = {
 
 /** Routes for publishing messages and for subscribing over server-sent events. */
 export function publishRoutes(
-  publisher: Pick<ApiPublisher, 'publish' | 'publishAll'>,
+  publisher: Pick<MqttServiceClient, 'publish' | 'publishAll'>,
   live: LiveMessages,
   bodyBytesMax: number,
 ): ApiRoute[] {

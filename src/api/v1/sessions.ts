@@ -1,4 +1,3 @@
-import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
 import type { SessionAdmin, SessionQuery } from '../../admin/sessions/sessions.ts'
 import type { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import type { TenantLister } from '../../admin/sessions/tenant-list.ts'
@@ -6,6 +5,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { AdminSubscription, RedirectTarget } from '../../mqtt/index.ts'
+import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 import {
   ENDED,
@@ -17,8 +17,6 @@ import {
   TENANTS,
   UNSUBSCRIBED,
 } from './session-schemas.ts'
-
-const PAGE_DEFAULT = 100
 
 /** The query parameters for paging. */
 export const PAGE = {

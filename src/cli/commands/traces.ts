@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { TraceEnd, TraceEventOutput, TraceInfo, TraceList, TracePage } from '../../admin/sessions/traces.ts'
+import type { TraceInfo } from '../../admin/sessions/local-traces.ts'
+import type { TraceEnd, TraceEventOutput, TraceList, TracePage } from '../../admin/sessions/traces.ts'
 import { apiRequest } from '../api-client.ts'
 import { type TenantFlags, tenantPath } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'

@@ -8,6 +8,7 @@ import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import { InternalSubscriber } from '../../mqtt/index.ts'
+import { fromMessageJson } from '../../mqtt/message-json.ts'
 import type { RetainPage } from '../../retain/index.ts'
 import type { MessagePath } from '../contract.ts'
 import type { PublishOptions, ReceivedMessage, SubscribeOptions } from './types.ts'
@@ -86,7 +87,7 @@ export class EmbeddedMessages {
     const input: MessageInput = { topic, ...rest }
     if (correlationData !== undefined) input.correlationDataBase64 = copyOf(correlationData).toString('base64')
     const bytes = isText(payload) ? Buffer.from(payload) : copyOf(payload)
-    await this.#track(this.#publisher.publish(tenant as TenantId, input, bytes))
+    await this.#track(this.#publisher.publish(tenant as TenantId, { ...fromMessageJson(input), payload: bytes }))
   }
 
   async subscribe(

@@ -1,21 +1,24 @@
 import { messageBodyBytes } from '../../admin/messages/dto.ts'
-import { acceptProtoMessage, toStoredMessage } from '../../admin/messages/proto.ts'
-import { ApiPublisher } from '../../admin/messages/publisher.ts'
-import { handleRelayedPublishes, liveMqttNodes, PublishRelay, type RelayParts } from '../../admin/messages/relay.ts'
+import { toStoredMessage } from '../../admin/messages/proto.ts'
+import type { ApiPublisher } from '../../admin/messages/publisher.ts'
 import { RetainedAdmin } from '../../admin/messages/retained.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { publishRoutes } from '../../api/v1/messages.ts'
 import { retainedRoutes } from '../../api/v1/retained.ts'
 import { LiveMessages } from '../../api/v1/subscribe-sse.ts'
 import type { Clock } from '../../base/clock.ts'
+import type { Member } from '../../cluster/member-list.ts'
 import type { EventBus } from '../../events/index.ts'
-import { type MqttParts, Retainer } from '../../mqtt/index.ts'
+import { type MqttParts, type MqttServiceClient, Retainer } from '../../mqtt/index.ts'
+import { checkMessage } from '../../mqtt/validation.ts'
 import { createRetainClient, RETAIN_SERVICE, RetainServer } from '../../retain/index.ts'
 import type { ServiceHost } from '../../rpc/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 
 export interface MessagesParts {
-  services: Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic'>
+  services: Pick<MqttParts, 'table' | 'retain' | 'traffic'>
+  publisher: ApiPublisher
+  mqttClient: MqttServiceClient
   settings: SettingsSource
   events: EventBus
   clock: Clock
@@ -23,12 +26,14 @@ export interface MessagesParts {
   packetBytesMax: number
   /** The roles of this node, from the `node.roles` setting. */
   roles: readonly string[]
-  cluster: RelayParts & { services: ServiceHost }
+  cluster: { services: ServiceHost; members(): readonly Member[] }
 }
 
 /** API routes that publish and stream messages and manage retained messages. They work on a node with any roles. */
 export function messageRoutes({
   services,
+  publisher,
+  mqttClient,
   settings,
   events,
   clock,
@@ -36,21 +41,19 @@ export function messageRoutes({
   roles,
   cluster,
 }: MessagesParts): ApiRoute[] {
-  const { router, table, retain, hlc, traffic } = services
+  const { table, retain, traffic } = services
   const { quotas } = table
-  const publisher = new ApiPublisher({ router, settings, traffic, quotas, hlc, clock, packetBytesMax })
   const retainer = new Retainer({ retain, settings, traffic, quotas, events })
   const retainServer = new RetainServer({
     retain,
     events,
-    store: (tenant, message) => retainer.set(tenant, acceptProtoMessage(publisher, tenant, message)),
+    store: (tenant, message) => retainer.set(tenant, publisher.accept(tenant, checkMessage(message))),
     present: (message, content) => toStoredMessage(message, clock, content),
   })
   const hasClients = roles.includes('mqtt')
   // A node with clients serves Retain too, because its writes then count towards the tenants' cluster-wide quotas.
   if (hasClients || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, retainServer)
   const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer))
-  if (hasClients) handleRelayedPublishes(cluster.control, publisher)
   const live = new LiveMessages({
     table,
     retain,
@@ -58,8 +61,9 @@ export function messageRoutes({
     elsewhere: hasClients ? null : () => liveMqttNodes(cluster.members()),
   })
   const bodyBytesMax = messageBodyBytes(packetBytesMax)
-  return [
-    ...publishRoutes(hasClients ? publisher : new PublishRelay(cluster), live, bodyBytesMax),
-    ...retainedRoutes(retained, bodyBytesMax),
-  ]
+  return [...publishRoutes(mqttClient, live, bodyBytesMax), ...retainedRoutes(retained, bodyBytesMax)]
+}
+
+function liveMqttNodes(members: readonly Member[]): readonly Member[] {
+  return members.filter(({ state, roles }) => state === 'alive' && roles.includes('mqtt'))
 }

@@ -1,9 +1,10 @@
+import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { type RangeAdminServices, rangeRoutes } from '../../api/v1/ranges.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
-import type { MqttServer } from '../../mqtt/index.ts'
+import { type MqttServer, MqttServiceClient } from '../../mqtt/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Plugins } from '../plugins.ts'
 import type { RangeNode } from '../range-node.ts'
@@ -30,20 +31,21 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
   const { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log } = parts
   const { settings, events, quotas } = plugins
   const { packetBytesMax } = config.mqtt.limits
+  const { router, table, hlc, traffic } = services.parts
+  const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
+  const mqttClient = new MqttServiceClient(cluster.services, cluster.control)
   return [
     ...rangeRoutes(rangeAdmin),
     ...messageRoutes({
       services: services.parts,
+      publisher,
+      mqttClient,
       settings,
       events,
       clock,
       packetBytesMax,
       roles: config.node.roles,
-      cluster: {
-        control: cluster.control,
-        services: cluster.services,
-        members: () => cluster.memberList.list().members,
-      },
+      cluster: { services: cluster.services, members: () => cluster.memberList.list().members },
     }),
     ...tenantRoutes({
       ranges,
@@ -57,6 +59,8 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
     ...sessionRoutes({
       cluster,
       mqtt,
+      mqttClient,
+      publisher,
       services,
       settings,
       events,

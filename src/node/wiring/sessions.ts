@@ -1,6 +1,14 @@
+import {
+  DIAGNOSTICS_SERVICE,
+  type DiagnosticsClient,
+  diagnosticsClient,
+} from '../../admin/diagnostics-service/client.ts'
+import { serveLegacyDiagnostics } from '../../admin/diagnostics-service/legacy.ts'
+import { DiagnosticsServer } from '../../admin/diagnostics-service/server.ts'
+import type { ApiPublisher } from '../../admin/messages/publisher.ts'
 import { NodeNames } from '../../admin/node-names.ts'
 import { Explain } from '../../admin/sessions/explain.ts'
-import { handleSessionRequests } from '../../admin/sessions/rpc-handlers.ts'
+import { LocalTraces } from '../../admin/sessions/local-traces.ts'
 import { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import { TenantLister } from '../../admin/sessions/tenant-list.ts'
@@ -13,8 +21,13 @@ import type { Clock } from '../../base/clock.ts'
 import { systemRandom } from '../../base/clock.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
-import type { MqttServer } from '../../mqtt/index.ts'
-import { ClusterBroadcast } from '../../rpc/broadcast.ts'
+import {
+  MQTT_SERVICE,
+  type MqttServer,
+  type MqttServiceClient,
+  MqttServiceServer,
+  serveLegacyMqtt,
+} from '../../mqtt/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Services } from '../services.ts'
@@ -24,6 +37,8 @@ export interface SessionParts {
   cluster: ClusterNode
   /** The MQTT server, or null if this node has no mqtt role and so only queries the nodes that do. */
   mqtt: MqttServer | null
+  mqttClient: MqttServiceClient
+  publisher: ApiPublisher
   services: Services
   /** Returns the ranges (storage shards) as their leaders last reported them by gossip. */
   gossiped(): readonly ReportedRange[]
@@ -36,31 +51,45 @@ export interface SessionParts {
 
 /** Wires the admin services for sessions, subscriptions and traces, and returns their API routes. */
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
-  const { cluster, mqtt, services, gossiped, settings, events, clock } = parts
+  const { cluster, mqttClient: mqtt, gossiped, clock } = parts
   const { control, memberList } = cluster
   const inbox = startInbox(parts)
-  const open = mqtt?.sessions ?? null
-  const members = () => memberList.list().members
-  const names = new NodeNames(members)
-  const broadcast = new ClusterBroadcast(control, members, 'mqtt')
-  handleSessionRequests(control, open)
-  const sessions = new SessionAdmin({ broadcast, names, inbox, clock })
-  const subscriptions = new SessionSubscriptions({ sessions, inbox, clock })
+  const names = new NodeNames(() => memberList.list().members)
+  const sessions = new SessionAdmin({ mqtt, names, inbox, clock })
+  const subscriptions = new SessionSubscriptions({ mqtt, inbox, clock })
+  serveMqtt(parts, subscriptions)
   const explain = new Explain({
     control,
-    broadcast,
+    mqtt,
     names,
     inbox,
     dist: startDist(parts).any,
     gossiped: () => gossiped().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
-  const all = new ClusterBroadcast(control, members, null)
-  const traces = new Traces({ control, broadcast: all, sessions: open, events, clock, random: systemRandom })
-  const top = new TopClients(control, broadcast, open)
-  const tenants = new TenantLister({ control, broadcast: all, sessions, services, settings })
+  const nodes = startDiagnostics(parts)
+  const traces = new Traces({ nodes, clock, random: systemRandom })
+  const top = new TopClients(mqtt)
+  const tenants = new TenantLister(mqtt, nodes)
   return [
     tenantsRoute(tenants),
     ...clientRoutes(sessions, subscriptions),
     ...diagnosticRoutes({ explain, traces, top, clock }),
   ]
+}
+
+function serveMqtt({ cluster, mqtt, mqttClient, publisher }: SessionParts, subscriptions: SessionSubscriptions): void {
+  if (mqtt === null) return
+  const server = new MqttServiceServer({ sessions: mqtt.sessions, cluster: mqttClient, subscriptions, publisher })
+  cluster.services.serve(MQTT_SERVICE, server)
+  serveLegacyMqtt(cluster.control, cluster.services.client(MQTT_SERVICE).on(cluster.underlay.self.id))
+}
+
+function startDiagnostics({ cluster, mqtt, services, settings, events, clock }: SessionParts): DiagnosticsClient {
+  const self = cluster.underlay.self.id
+  const traces = new LocalTraces({ sessions: mqtt?.sessions ?? null, events, clock })
+  const storedByTenant = () => services.storedByTenant()
+  cluster.services.serve(DIAGNOSTICS_SERVICE, new DiagnosticsServer({ self, traces, storedByTenant, settings }))
+  const client = diagnosticsClient(cluster.services, cluster.control)
+  serveLegacyDiagnostics(cluster.control, client.on(self))
+  return client
 }

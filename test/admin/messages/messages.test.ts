@@ -1,47 +1,51 @@
 import { expect, test } from 'vitest'
+import { ApiPublisher } from '../../../src/admin/messages/publisher.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../../src/api/index.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
+import { MQTT_SERVICE, MqttServiceClient, type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/index.ts'
 import { messageRoutes } from '../../../src/node/wiring/messages.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import type { AdminRpc } from '../../../src/rpc/admin-rpc.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
 import { metricsOf } from '../../plugin/helpers.ts'
 import { LocalRanges } from '../../retain/harness.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 
+const MEMBERS = [
+  { id: 'n1', name: 'n1', state: 'alive', roles: ['mqtt'] },
+  { id: 'n2', name: 'n2', state: 'alive', roles: ['api'] },
+] as unknown as Member[]
+
 /** An in-memory broker with the message routes. Call them as `ask('POST /publish', { body })`. */
 class TestNode {
   readonly harness: Harness
   readonly ranges = new LocalRanges()
-  /** Handles admin requests from other nodes. */
-  asked: AdminHandler = () => ({})
+  readonly #network: InProcessServices
   readonly routes: ApiRoute[]
 
   /** @param through the node to forward publishes to, as a node without the `mqtt` role does */
   constructor(settings: Partial<TenantSettings> = {}, through: TestNode | null = null, throttle?: ThrottlePlugin) {
     this.harness = new Harness({ settings, ...(throttle && { throttle }) })
     const { router, table, traffic, clock } = this.harness
+    this.#network = through === null ? new InProcessServices(() => MEMBERS, clock) : through.#network
+    const hub = this.#network.hub(through === null ? 'n1' : 'n2')
+    const limits = { settings: this.harness.settings, quotas: table.quotas, packetBytesMax: 1 << 20 }
+    const publisher = new ApiPublisher({ router, traffic, hlc: new HybridClock(), clock, ...limits })
+    if (through === null) hub.serve(MQTT_SERVICE, new MqttServiceServer({ publisher } as unknown as MqttServiceParts))
     this.routes = messageRoutes({
-      services: { router, table, traffic, retain: this.ranges.client, hlc: new HybridClock() },
+      services: { table, traffic, retain: this.ranges.client },
+      publisher,
+      mqttClient: new MqttServiceClient(hub, {} as AdminRpc),
       settings: this.harness.settings,
       events: this.harness.bus,
       clock,
       packetBytesMax: 1 << 20,
       roles: through === null ? ['mqtt'] : ['api'],
-      cluster: {
-        services: new InProcessServices(() => [{ id: 'n0', state: 'alive' } as unknown as Member], clock).hub('n0'),
-        members: () => [{ name: 'n1', state: 'alive', roles: ['mqtt'] } as unknown as Member],
-        control: {
-          handle: (_ask: string, answerer: AdminHandler) => void (this.asked = answerer),
-          request: async (_node: string, question: AdminRequest) => {
-            return JSON.parse(JSON.stringify(await through!.asked(JSON.parse(JSON.stringify(question)))))
-          },
-        } as unknown as AdminRpc,
-      },
+      cluster: { services: hub, members: () => MEMBERS },
     })
   }
 

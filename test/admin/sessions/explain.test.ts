@@ -15,7 +15,7 @@ import {
 import type { GroupKey, InboxClient, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
-import { localAdminCluster } from './local-cluster.ts'
+import { localAdminCluster, serveMqtt } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 const bytes = (text: string) => new TextEncoder().encode(text)
@@ -44,21 +44,22 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       { descriptor: { id: 'inbox-1', end: bytes('acme\0m') }, leader: 'id-n1' },
       { descriptor: { id: 'inbox-2', start: bytes('acme\0m') }, leader: 'id-n2' },
     ] as unknown as ReportedRange[]
+  const subscribers = () => ({ total: clients.length, clients: clients.slice(0, 2) })
   for (const { control } of nodes) {
-    control.handle('subscribers', ({ filters }) => ({
-      subscribers: (filters as string[]).map(() => ({ total: clients.length, clients: clients.slice(0, 2) })),
-    }))
+    control.handle('subscribers', ({ filters }) => ({ subscribers: (filters as string[]).map(subscribers) }))
   }
   const members = () =>
     ['n1', 'n2'].map((name) => ({ name, id: `id-${name}`, state: 'alive', roles: ['mqtt'] }) as unknown as Member)
-  const explains = nodes.map(({ control, broadcast, names }, index) => {
+  const explains = nodes.map((node, index) => {
+    const { control, names } = node
     const hub = new InProcessServices(members, systemClock).hub(`id-n${index + 1}`)
     if (index === 0) hub.serve(DIST_SERVICE, new DistServer({ dist, node: 'id-n1', forwardTo: null }))
     const client = createDistClient(
       hub,
       legacyDist(control, (name) => `id-${name}`),
     )
-    return new Explain({ control, broadcast, names, inbox, gossiped, dist: client.any })
+    const mqtt = serveMqtt({ ...node, services: hub }, { subscribers })
+    return new Explain({ control, mqtt, names, inbox, gossiped, dist: client.any })
   })
   return { nodes, explains }
 }

@@ -2,11 +2,10 @@ import { expect, test } from 'vitest'
 import { TopClients } from '../../../src/admin/sessions/top.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { formatTop } from '../../../src/cli/commands/top.ts'
-import type { OpenSessions } from '../../../src/mqtt/index.ts'
 import { type BusyQuery, findBusy, type SamplingServices } from '../../../src/mqtt/metrics/top-clients.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
 import { World } from '../../sim/world.ts'
-import { localAdminCluster } from './local-cluster.ts'
+import { localAdminCluster, serveMqtt } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 
@@ -66,7 +65,7 @@ test('busy clients are ranked by current bytes, slow ones by drops and backlog',
 
 test('merges the busiest clients of all nodes and sums tenants', async () => {
   const nodes = localAdminCluster('n1', 'n2')
-  const tops = nodes.map(({ control, broadcast }, index) => {
+  const tops = nodes.map((node, index) => {
     const client = {
       tenant: 'acme',
       client: `c${index}`,
@@ -76,8 +75,8 @@ test('merges the busiest clients of all nodes and sums tenants', async () => {
       lost: 0,
     }
     const tenants = [{ tenant: 'acme', connections: 5, messagesIn: 10, messagesOut: 0.4 }]
-    const sessions = { busiest: async () => ({ clients: [client], slow: [], tenants }) } as unknown as OpenSessions
-    return new TopClients(control, broadcast, sessions)
+    const sessions = { busiest: async () => ({ clients: [client], slow: [], tenants }) }
+    return new TopClients(serveMqtt(node, sessions))
   })
   expect(formatTop(await tops[0]!.sample(null, 5))).toBe(
     [

@@ -1,0 +1,25 @@
+import type { AdminRpc } from '../../rpc/admin-rpc.ts'
+import { DIAGNOSTICS_PROTO, type DiagnosticsRpc } from '../../rpc/generated/diagnostics.ts'
+import type { ServiceClient, ServiceDefinition, ServiceHost } from '../../rpc/index.ts'
+import { legacyDiagnosticsAdapter } from './legacy.ts'
+
+const BETWEEN_NODES = { access: 'node', idempotent: true } as const
+
+export const DIAGNOSTICS_SERVICE: ServiceDefinition<DiagnosticsRpc> = {
+  proto: DIAGNOSTICS_PROTO,
+  role: null,
+  methods: {
+    beginTrace: BETWEEN_NODES,
+    readTrace: BETWEEN_NODES,
+    endTrace: BETWEEN_NODES,
+    listTraces: BETWEEN_NODES,
+    listStoredTenants: BETWEEN_NODES,
+  },
+}
+
+export type DiagnosticsClient = ServiceClient<DiagnosticsRpc>
+
+/** @param control the channel to nodes that predate the service */
+export function diagnosticsClient(host: ServiceHost, control: Pick<AdminRpc, 'request'>): DiagnosticsClient {
+  return host.client(DIAGNOSTICS_SERVICE, legacyDiagnosticsAdapter(control))
+}

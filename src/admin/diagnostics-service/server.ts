@@ -1,0 +1,67 @@
+import type { NodeId } from '../../base/ids.ts'
+import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import type { InboxUsage } from '../../inbox/index.ts'
+import { checkFilter, checkLimit, checkPage, checkString, checkTenant } from '../../mqtt/validation.ts'
+import type { RetainStats } from '../../retain/index.ts'
+import type * as rpc from '../../rpc/generated/diagnostics.ts'
+import { invalidField } from '../../rpc/services/validate.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
+import type { LocalTraces } from '../sessions/local-traces.ts'
+import { toTraceEvent } from './trace-events.ts'
+
+export interface DiagnosticsParts {
+  self: NodeId
+  traces: LocalTraces
+  /** Returns the usage of each tenant in the ranges that this node leads. */
+  storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
+  settings: Pick<SettingsSource, 'named'>
+}
+
+/** Serves flockmq.node.v1.Diagnostics. Every response covers only this node. */
+export class DiagnosticsServer implements rpc.DiagnosticsRpc {
+  readonly #parts: DiagnosticsParts
+
+  constructor(parts: DiagnosticsParts) {
+    this.#parts = parts
+  }
+
+  async beginTrace({ tenant, info }: rpc.BeginTraceRequest): Promise<rpc.BeginTraceResponse> {
+    if (checkString('info.id', info.id) === '') throw invalidField('info.id', 'set')
+    if (Number.isNaN(Date.parse(info.until))) throw invalidField('info.until', 'a time in ISO 8601')
+    if (info.topic !== null) checkFilter('info.topic', info.topic)
+    return { began: this.#parts.traces.begin(checkTenant(tenant), info) }
+  }
+
+  async readTrace({ tenant, id, after, limit }: rpc.ReadTraceRequest): Promise<rpc.ReadTraceResponse> {
+    const { traces, self } = this.#parts
+    const { info, events, lost } = traces.read(checkTenant(tenant), id, after[self] ?? 0, checkLimit(limit))
+    return { info, events: events.map(toTraceEvent), lost }
+  }
+
+  async endTrace({ tenant, id }: rpc.EndTraceRequest): Promise<rpc.EndTraceResponse> {
+    return { ended: this.#parts.traces.end(checkTenant(tenant), id) }
+  }
+
+  async listTraces({ tenant }: rpc.ListTracesRequest): Promise<rpc.ListTracesResponse> {
+    return { traces: this.#parts.traces.list(checkTenant(tenant)) }
+  }
+
+  async listStoredTenants(request: rpc.ListStoredTenantsRequest): Promise<rpc.ListStoredTenantsResponse> {
+    const { after, limit } = checkPage(request)
+    const { sessions, retained } = this.#parts.storedByTenant()
+    const configured = this.#parts.settings.named()
+    const first = new TopKStrings(limit)
+    const isNext = sortsAfter(after)
+    for (const tenant of new Set([...sessions.keys(), ...retained.keys(), ...configured])) {
+      if (isNext(tenant)) first.add(tenant)
+    }
+    const { texts, more } = first.finish()
+    const tenants = texts.map((tenant) => ({
+      tenant,
+      sessions: sessions.get(tenant)?.sessions ?? 0,
+      retained: retained.get(tenant)?.topics ?? 0,
+      configured: configured.has(tenant),
+    }))
+    return { tenants, until: more ? texts.at(-1)! : null }
+  }
+}

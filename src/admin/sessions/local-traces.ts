@@ -1,0 +1,113 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { EventBus } from '../../events/index.ts'
+import type { OpenSessions } from '../../mqtt/index.ts'
+import type { BrokerEvent } from '../../plugin/index.ts'
+import { CLIENTS_MAX, Trace, type TracedEvent, type TraceFilter } from './trace.ts'
+
+export interface LocalTracesOptions {
+  /** The connected clients of this node, or null if it serves no MQTT clients. */
+  sessions: OpenSessions | null
+  events: EventBus
+  clock: Clock
+}
+
+export interface TraceInfo extends TraceFilter {
+  id: string
+  /** When the trace stops recording, in ISO 8601. */
+  until: string
+}
+
+interface Running {
+  tenant: TenantId
+  info: TraceInfo
+  trace: Trace
+  /** Stops recording and cancels the trace's timers. */
+  stop(): void
+}
+
+/** One node's response to a trace read. */
+interface NodeEvents {
+  /** The trace's definition, or null if the node does not know the trace. */
+  info: TraceInfo | null
+  events: TracedEvent[]
+  lost: number
+}
+
+/**
+ * Maximum traces that a node keeps. The limit is low because every client event is checked against each running trace.
+ */
+const TRACES_MAX = 16
+export const TRACE_SECONDS_MAX = 3_600
+/** How long the recorded events of a client trace remain readable after the trace ends, in ms. */
+const KEPT_MS = 300_000
+
+/** Runs this node's part of each trace, and limits their number and lifetime. */
+export class LocalTraces {
+  readonly #options: LocalTracesOptions
+  readonly #running = new Map<string, Running>()
+
+  constructor(options: LocalTracesOptions) {
+    this.#options = options
+  }
+
+  /** Starts recording. Returns false if the node already has the trace. */
+  begin(owner: TenantId, info: TraceInfo): boolean {
+    const { sessions, events, clock } = this.#options
+    const { id, client, topic, address, until } = info
+    if (this.#running.has(id)) return false
+    if (this.#running.size >= TRACES_MAX && !this.#evictFor(owner)) {
+      throw new BrokerError(
+        'OVERLOADED',
+        `Cannot start a trace: ${TRACES_MAX} traces are open, which is the limit; delete one, or wait until one expires`,
+      )
+    }
+    const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
+    const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])
+    const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now() })
+    const report = (event: BrokerEvent) => trace.report({ ...event, timeMs: clock.now() })
+    const unlisten = events.add({ name: trace.name, types: trace.types, report })
+    let cancel = clock.after(leftMs, () => {
+      unlisten()
+      cancel = clock.after(KEPT_MS, () => this.#running.delete(id))
+    })
+    const stop = () => {
+      unlisten()
+      cancel()
+    }
+    this.#running.set(id, { tenant: owner, info, trace, stop })
+    return true
+  }
+
+  /**
+   * Makes room for a new trace by deleting the earliest-ending trace of the tenant with the most traces. Returns false
+   * if that tenant is the requester.
+   */
+  #evictFor(owner: TenantId): boolean {
+    const owners = [...this.#running.values()].map(({ tenant }) => tenant)
+    const most = chooseOwnerToEvict(owners, owner)
+    if (most === null) return false
+    const [first] = this.list(most).sort((a, b) => (a.until < b.until ? -1 : 1))
+    return this.end(most, first!.id)
+  }
+
+  /** Returns the events after sequence number `after`. */
+  read(tenant: TenantId, id: string, after: number, limit: number): NodeEvents {
+    const running = this.#running.get(id)
+    if (running === undefined || running.tenant !== tenant) return { info: null, events: [], lost: 0 }
+    return { info: running.info, ...running.trace.read(after, limit) }
+  }
+
+  end(tenant: string, id: string): boolean {
+    const running = this.#running.get(id)
+    if (running === undefined || running.tenant !== tenant) return false
+    running.stop()
+    return this.#running.delete(id)
+  }
+
+  list(tenant: string): TraceInfo[] {
+    return [...this.#running.values()].filter((running) => running.tenant === tenant).map(({ info }) => info)
+  }
+}

@@ -1,0 +1,143 @@
+import { BrokerError } from '../base/errors.ts'
+import type { NodeId, TenantId } from '../base/ids.ts'
+import type { Member } from '../cluster/member-list.ts'
+import type { AdminRpc } from '../rpc/admin-rpc.ts'
+import type {
+  ListLocalTenantsResponse,
+  ListSubscriptionsResponse,
+  MqttRpc,
+  PublishResponse,
+  Subscribers,
+} from '../rpc/generated/mqtt.ts'
+import type { BroadcastResult, ServiceClient, ServiceHost, Stub, UnreachableNode } from '../rpc/index.ts'
+import { fromClient, fromSample, toSubscribeRequest } from './conversions.ts'
+import { legacyMqttAdapter } from './legacy.ts'
+import type { OpenPage, OpenSession, RedirectTarget } from './lifecycle/open-sessions.ts'
+import { type BatchPublishResult, fromMessageJson, type MessageInput, publishJsonBatch } from './message-json.ts'
+import type { Busy } from './metrics/top-clients.ts'
+import { CLIENT_NODE_DEADLINE_MS, MQTT_SERVICE, SAMPLE_MS } from './service.ts'
+import type { AdminSubscription } from './session/subscriptions.ts'
+
+/** The result of an operation on a connected client. `result` is null if no node that responded has the client. */
+export interface ClientResult<Result> {
+  result: Result | null
+  silent: UnreachableNode[]
+}
+
+interface Page {
+  after: string
+  limit: number
+}
+
+/** Calls the Mqtt service from a node with any roles. It finds the node that a client is connected to. */
+export class MqttServiceClient {
+  readonly #client: ServiceClient<MqttRpc>
+
+  /** @param control the channel to nodes that predate the service */
+  constructor(host: ServiceHost, control: Pick<AdminRpc, 'request'>) {
+    this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
+  }
+
+  /** Finds a client's connection. Two nodes may both report a client that is moving; the newer connection wins. */
+  async find(tenant: TenantId, clientId: string): Promise<ClientResult<{ node: Member; session: OpenSession }>> {
+    const { answers, silent } = await this.#client.all((stub) => stub.getLocalClient({ tenant, clientId }))
+    const found = answers.flatMap(({ node, answer: { client } }) =>
+      client ? [{ node, session: fromClient(client) }] : [],
+    )
+    found.sort((a, b) => b.session.connectedAtMs - a.session.connectedAtMs)
+    return { result: found[0] ?? null, silent }
+  }
+
+  /** Returns a page of a tenant's clients from each node, or from the node `only`. */
+  pages(tenant: TenantId, query: Page & { prefix: string }, only: NodeId | null): Promise<BroadcastResult<OpenPage>> {
+    const { after, prefix, limit } = query
+    const list = async (stub: Stub<MqttRpc>) => {
+      const { clients, until } = await stub.listLocalClients({ tenant, after, prefix, limit })
+      return { sessions: clients.map(fromClient), until }
+    }
+    return this.#client.all(list, { only })
+  }
+
+  /** Closes a client's connection. The result is false if the client left in the meantime. */
+  disconnect(tenant: TenantId, clientId: string, redirect: RedirectTarget | null): Promise<ClientResult<boolean>> {
+    return this.#onClientNode(tenant, clientId, async (stub) => {
+      return (await stub.disconnectLocalClient({ tenant, clientId, redirect })).ended
+    })
+  }
+
+  subscriptions(tenant: TenantId, clientId: string, page: Page): Promise<ClientResult<ListSubscriptionsResponse>> {
+    return this.#onClientNode(tenant, clientId, async (stub) => {
+      return (await stub.listLocalSubscriptions({ tenant, clientId, ...page })).page
+    })
+  }
+
+  /** Subscribes a connected client. The result is the SUBACK reason code. */
+  subscribe(tenant: TenantId, clientId: string, subscription: AdminSubscription): Promise<ClientResult<number>> {
+    return this.#onClientNode(tenant, clientId, async (stub) => {
+      return (await stub.subscribeLocal(toSubscribeRequest(tenant, clientId, subscription))).reasonCode
+    })
+  }
+
+  /** Unsubscribes a connected client. The result is whether the subscription existed. */
+  unsubscribe(tenant: TenantId, clientId: string, filter: string): Promise<ClientResult<boolean>> {
+    return this.#onClientNode(tenant, clientId, async (stub) => {
+      return (await stub.unsubscribeLocal({ tenant, clientId, filter })).existed
+    })
+  }
+
+  /** Returns one node's clean sessions for each filter, or null if the node did not respond. */
+  async subscribers(
+    node: NodeId,
+    tenant: TenantId,
+    filters: readonly string[],
+    limit: number,
+  ): Promise<{ subscribers: readonly Subscribers[] | null; silent: UnreachableNode[] }> {
+    const request = { tenant, filters, limit }
+    const { answers, silent } = await this.#client.all((stub) => stub.listLocalSubscribers(request), { only: node })
+    return { subscribers: answers[0]?.answer.subscribers ?? null, silent }
+  }
+
+  /** Returns a page of the tenants with connected clients from each node. */
+  tenants(page: Page): Promise<BroadcastResult<ListLocalTenantsResponse>> {
+    return this.#client.all((stub) => stub.listLocalTenants(page))
+  }
+
+  /** Samples the traffic of one tenant, or of all if `tenant` is null, on all nodes at the same time. */
+  sample(tenant: TenantId | null, limit: number): Promise<BroadcastResult<Busy>> {
+    const sample = async (stub: Stub<MqttRpc>) => fromSample(await stub.sampleLocalTraffic({ tenant, limit }))
+    return this.#client.all(sample, { deadlineMs: SAMPLE_MS + 2_000 })
+  }
+
+  async publish(tenant: TenantId, message: MessageInput): Promise<PublishResponse> {
+    return await this.#publisher().publish({ tenant, message: fromMessageJson(message) })
+  }
+
+  /** Publishes messages in order. A failed message does not stop the others. */
+  publishAll(tenant: TenantId, given: readonly MessageInput[]): Promise<BatchPublishResult[]> {
+    return publishJsonBatch(given, (messages) => this.#publisher().publishBatch({ tenant, messages }))
+  }
+
+  #publisher(): Stub<MqttRpc> {
+    if (this.#client.alive().length > 0) return this.#client.any
+    throw new BrokerError('UNAVAILABLE', 'Cannot publish: no live node has the role "mqtt" in node.roles; start one')
+  }
+
+  async #onClientNode<Result>(
+    tenant: TenantId,
+    clientId: string,
+    call: (stub: Stub<MqttRpc>) => Promise<Result | null>,
+  ): Promise<ClientResult<Result>> {
+    const { result: found, silent } = await this.find(tenant, clientId)
+    if (found === null) return { result: null, silent }
+    const { id, name } = found.node
+    const { answers, silent: failed } = await this.#client.all(call, { only: id, deadlineMs: CLIENT_NODE_DEADLINE_MS })
+    if (failed.length === 0) return { result: answers[0]?.answer ?? null, silent }
+    const text = `The request to node ${name}, where client "${clientId}" is connected, failed and may still take effect: ${failed[0]!.error}`
+    throw new BrokerError('UNAVAILABLE', text)
+  }
+}
+
+/** Returns a suffix for a "not found" message that names the nodes that did not respond. */
+export function noResponseSuffix(silent: readonly UnreachableNode[]): string {
+  return silent.length === 0 ? '' : ` (no response from ${silent.map(({ node }) => node).join(', ')})`
+}

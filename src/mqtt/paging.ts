@@ -1,0 +1,34 @@
+import { compareUtf8 } from '../base/top-k.ts'
+import type { ListSubscriptionsResponse } from '../rpc/generated/mqtt.ts'
+import type { Subscribed } from './subscriptions/subscriptions.ts'
+
+/** Maximum clients, subscriptions or tenants per page. */
+export const PAGE_MAX = 1_000
+export const PAGE_DEFAULT = 100
+/** A page ends once its strings reach this size, because a client id or a filter can have 65,535 bytes. */
+const PAGE_BYTES = 1024 * 1024
+
+/** Returns the first items that fit a page, by count and by the size of `textOf`. */
+export function firstPage<Item>(items: readonly Item[], limit: number, textOf: (item: Item) => string): Item[] {
+  const page: Item[] = []
+  let bytes = 0
+  for (const item of items) {
+    if (page.length === limit || bytes >= PAGE_BYTES) break
+    page.push(item)
+    bytes += Buffer.byteLength(textOf(item))
+  }
+  return page
+}
+
+/** Returns one page of a client's subscriptions, sorted by filter. */
+export function pageOfFilters(all: readonly Subscribed[], after: string, limit: number): ListSubscriptionsResponse {
+  const remaining = all.filter(({ filter }) => compareUtf8(filter, after) > 0)
+  remaining.sort((a, b) => compareUtf8(a.filter, b.filter))
+  const page = firstPage(remaining, limit, ({ filter }) => filter)
+  return {
+    subscriptions: page.map(({ filter, options: { qos, noLocal, retainAsPublished, subscriptionId } }) => {
+      return { filter, qos, noLocal, retainAsPublished, subscriptionId }
+    }),
+    next: page.length < remaining.length ? page.at(-1)!.filter : null,
+  }
+}

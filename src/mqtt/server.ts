@@ -1,0 +1,174 @@
+import { BrokerError } from '../base/errors.ts'
+import type { TenantId } from '../base/ids.ts'
+import { compareUtf8 } from '../base/top-k.ts'
+import type { Message } from '../rpc/generated/message.ts'
+import type * as rpc from '../rpc/generated/mqtt.ts'
+import type { UnreachableNode } from '../rpc/index.ts'
+import { invalidField } from '../rpc/services/validate.ts'
+import { type MqttServiceClient, noResponseSuffix } from './client.ts'
+import { toClient, toSample } from './conversions.ts'
+import type { OpenSessions } from './lifecycle/open-sessions.ts'
+import { failedOutcome } from './message-json.ts'
+import { firstPage, PAGE_MAX, pageOfFilters } from './paging.ts'
+import { BATCH_MAX, SAMPLE_MS } from './service.ts'
+import type { AdminSubscription } from './session/subscriptions.ts'
+import {
+  checkClientId,
+  checkFilter,
+  checkLimit,
+  checkMessage,
+  checkPage,
+  checkRedirect,
+  checkString,
+  checkSubscription,
+  checkTenant,
+} from './validation.ts'
+
+/** Manages the subscriptions of any session in the cluster, online or offline. */
+export interface ClusterSubscriptions {
+  list(tenant: TenantId, client: string, page: { after: string; limit: number }): Promise<rpc.ListSubscriptionsResponse>
+  add(tenant: TenantId, client: string, subscription: AdminSubscription): Promise<rpc.Subscription>
+  remove(tenant: TenantId, client: string, filter: string): Promise<unknown>
+}
+
+export interface MqttServiceParts {
+  /** The clients that are connected to this node. */
+  sessions: OpenSessions
+  cluster: MqttServiceClient
+  subscriptions: ClusterSubscriptions
+  /** Publishes on this node, under the tenant's settings and quotas. */
+  publisher: { publish(tenant: TenantId, message: Message): Promise<rpc.PublishResponse> }
+}
+
+/** Serves flockmq.mqtt.v1.Mqtt. The cluster-wide methods call the `Local` methods of the nodes through the client. */
+export class MqttServiceServer implements rpc.MqttRpc {
+  readonly #parts: MqttServiceParts
+
+  constructor(parts: MqttServiceParts) {
+    this.#parts = parts
+  }
+
+  async getClient(request: rpc.GetClientRequest): Promise<rpc.Client> {
+    const { result, silent } = await this.#parts.cluster.find(...clientOf(request))
+    if (result === null) throw notConnected(request.clientId, silent)
+    return toClient(result.session, result.node.name)
+  }
+
+  /** The page ends where the shortest incomplete page of any node ends, so that no client is skipped. */
+  async listClients(request: rpc.ListClientsRequest): Promise<rpc.ListClientsResponse> {
+    const query = queryOf(request)
+    const { answers, silent } = await this.#parts.cluster.pages(checkTenant(request.tenant), query, null)
+    const until = answers.flatMap(({ answer }) => answer.until ?? []).sort(compareUtf8)[0] ?? null
+    const merged = answers
+      .flatMap(({ node, answer }) => answer.sessions.map((session) => toClient(session, node.name)))
+      .filter(({ clientId }) => until === null || compareUtf8(clientId, until) <= 0)
+      .sort((a, b) => compareUtf8(a.clientId, b.clientId) || b.connectedAtMs - a.connectedAtMs)
+      // Two nodes may both report a client that is moving between them. Keep the newer connection.
+      .filter(({ clientId }, index, all) => clientId !== all[index - 1]?.clientId)
+    const { clients, until: next } = pageOfClients(merged, query.limit, until)
+    return { clients, next, silent }
+  }
+
+  async disconnectClient(request: rpc.DisconnectClientRequest): Promise<rpc.DisconnectClientResponse> {
+    const { result, silent } = await this.#parts.cluster.disconnect(
+      ...clientOf(request),
+      checkRedirect(request.redirect),
+    )
+    if (result !== true) throw notConnected(request.clientId, silent)
+    return {}
+  }
+
+  async listSubscriptions(request: rpc.ListSubscriptionsRequest): Promise<rpc.ListSubscriptionsResponse> {
+    return await this.#parts.subscriptions.list(...clientOf(request), checkPage(request))
+  }
+
+  async subscribe(request: rpc.SubscribeRequest): Promise<rpc.Subscription> {
+    return await this.#parts.subscriptions.add(...clientOf(request), checkSubscription(request))
+  }
+
+  async unsubscribe(request: rpc.UnsubscribeRequest): Promise<rpc.UnsubscribeResponse> {
+    await this.#parts.subscriptions.remove(...clientOf(request), checkFilter('filter', request.filter))
+    return {}
+  }
+
+  async publish({ tenant, message }: rpc.PublishRequest): Promise<rpc.PublishResponse> {
+    return await this.#parts.publisher.publish(checkTenant(tenant), checkMessage(message))
+  }
+
+  async publishBatch({ tenant, messages }: rpc.PublishBatchRequest): Promise<rpc.PublishBatchResponse> {
+    const owner = checkTenant(tenant)
+    if (messages.length === 0 || messages.length > BATCH_MAX)
+      throw invalidField('messages', `1 to ${BATCH_MAX} messages`)
+    const succeeded = (response: rpc.PublishResponse) => ({ ...response, error: null, code: null })
+    const publish = (message: Message) => this.#parts.publisher.publish(owner, message).then(succeeded, failedOutcome)
+    return { outcomes: await Promise.all(messages.map(checkMessage).map(publish)) }
+  }
+
+  async getLocalClient({ tenant, clientId }: rpc.GetClientRequest): Promise<rpc.GetLocalClientResponse> {
+    const session = this.#parts.sessions.find(checkTenant(tenant), checkString('client_id', clientId))
+    return { client: session === null ? null : toClient(session) }
+  }
+
+  async listLocalClients(request: rpc.ListClientsRequest): Promise<rpc.ListLocalClientsResponse> {
+    const query = queryOf(request)
+    const { sessions, until } = await this.#parts.sessions.page(checkTenant(request.tenant), query)
+    const clients = sessions.map((session) => toClient(session))
+    return pageOfClients(clients, query.limit, until)
+  }
+
+  async disconnectLocalClient(request: rpc.DisconnectClientRequest): Promise<rpc.DisconnectLocalClientResponse> {
+    return { ended: await this.#parts.sessions.end(...clientOf(request), request.redirect) }
+  }
+
+  async listLocalSubscriptions(request: rpc.ListSubscriptionsRequest): Promise<rpc.ListLocalSubscriptionsResponse> {
+    const { after, limit } = checkPage(request)
+    const subscriptions = this.#parts.sessions.subscriptions(...clientOf(request))
+    return { page: subscriptions === null ? null : pageOfFilters(subscriptions, after, limit) }
+  }
+
+  async subscribeLocal(request: rpc.SubscribeRequest): Promise<rpc.SubscribeLocalResponse> {
+    return { reasonCode: await this.#parts.sessions.subscribe(...clientOf(request), checkSubscription(request)) }
+  }
+
+  async unsubscribeLocal(request: rpc.UnsubscribeRequest): Promise<rpc.UnsubscribeLocalResponse> {
+    return {
+      existed: await this.#parts.sessions.unsubscribe(...clientOf(request), checkFilter('filter', request.filter)),
+    }
+  }
+
+  async listLocalSubscribers(request: rpc.ListLocalSubscribersRequest): Promise<rpc.ListLocalSubscribersResponse> {
+    const [tenant, limit] = [checkTenant(request.tenant), checkLimit(request.limit)]
+    if (request.filters.length > PAGE_MAX) throw invalidField('filters', `at most ${PAGE_MAX} filters`)
+    const { sessions } = this.#parts
+    return {
+      subscribers: request.filters.map((filter) => sessions.subscribers(tenant, checkString('filters', filter), limit)),
+    }
+  }
+
+  async listLocalTenants(request: rpc.ListLocalTenantsRequest): Promise<rpc.ListLocalTenantsResponse> {
+    return this.#parts.sessions.tenants(checkPage(request))
+  }
+
+  async sampleLocalTraffic({ tenant, limit }: rpc.SampleLocalTrafficRequest): Promise<rpc.SampleLocalTrafficResponse> {
+    const query = { tenant: tenant === null ? null : checkTenant(tenant), limit: checkLimit(limit), ms: SAMPLE_MS }
+    return toSample(await this.#parts.sessions.busiest(query))
+  }
+}
+
+function clientOf({ tenant, clientId }: rpc.GetClientRequest): [tenant: TenantId, clientId: string] {
+  return [checkTenant(tenant), checkClientId(clientId)]
+}
+
+function queryOf(request: rpc.ListClientsRequest): { after: string; prefix: string; limit: number } {
+  return { ...checkPage(request), prefix: checkString('prefix', request.prefix) }
+}
+
+/** @param until the cursor to return if all clients fit the page */
+function pageOfClients(all: readonly rpc.Client[], limit: number, until: string | null): rpc.ListLocalClientsResponse {
+  const clients = firstPage(all, limit, ({ clientId, user }) => clientId + user)
+  return { clients, until: clients.length < all.length ? clients.at(-1)!.clientId : until }
+}
+
+function notConnected(clientId: string, silent: readonly UnreachableNode[]): BrokerError {
+  return new BrokerError('NOT_FOUND', `Client "${clientId}" is not connected${noResponseSuffix(silent)}`)
+}

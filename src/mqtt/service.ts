@@ -1,0 +1,55 @@
+import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
+import type { ServiceDefinition } from '../rpc/index.ts'
+
+/** The deadline of a call to a client's node, in ms. That node may itself wait for ranges and unresponsive nodes. */
+export const CLIENT_NODE_DEADLINE_MS = 12_000
+/** The deadline of a call that finds a client's node and then calls it, in ms. */
+const CLUSTER_DEADLINE_MS = 15_000
+/** The deadline of a publish, in ms. It is longer than the time that a publish waits for a quorum. */
+const PUBLISH_DEADLINE_MS = 15_000
+/** The length of a traffic sample, in ms. */
+export const SAMPLE_MS = 1_000
+/** Maximum messages in one batch. */
+export const BATCH_MAX = 1_000
+
+const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const
+// A change is not repeated on another instance: it would disconnect a client that has reconnected, or send the retained
+// messages twice.
+const OPERATE = {
+  access: 'operate',
+  tenantField: 'tenant',
+  idempotent: false,
+  deadlineMs: CLUSTER_DEADLINE_MS,
+} as const
+const PUBLISH = {
+  access: 'publish',
+  tenantField: 'tenant',
+  idempotent: false,
+  deadlineMs: PUBLISH_DEADLINE_MS,
+} as const
+const LOCAL_READ = { access: 'node', idempotent: true } as const
+const LOCAL_CHANGE = { access: 'node', idempotent: false, deadlineMs: CLIENT_NODE_DEADLINE_MS } as const
+
+export const MQTT_SERVICE: ServiceDefinition<MqttRpc> = {
+  proto: MQTT_PROTO,
+  role: 'mqtt',
+  methods: {
+    getClient: READ,
+    listClients: READ,
+    disconnectClient: OPERATE,
+    listSubscriptions: { ...READ, deadlineMs: CLUSTER_DEADLINE_MS },
+    subscribe: OPERATE,
+    unsubscribe: OPERATE,
+    publish: PUBLISH,
+    publishBatch: PUBLISH,
+    getLocalClient: LOCAL_READ,
+    listLocalClients: LOCAL_READ,
+    disconnectLocalClient: LOCAL_CHANGE,
+    listLocalSubscriptions: LOCAL_READ,
+    subscribeLocal: LOCAL_CHANGE,
+    unsubscribeLocal: LOCAL_CHANGE,
+    listLocalSubscribers: LOCAL_READ,
+    listLocalTenants: LOCAL_READ,
+    sampleLocalTraffic: LOCAL_READ,
+  },
+}
