@@ -1,16 +1,13 @@
-import { createHash, timingSafeEqual } from 'node:crypto'
+import { ANONYMOUS, type ApiToken, bearerTokenOf, checkRole, TokenTable } from '../base/api-access.ts'
+import { AuthThrottle } from '../base/auth-throttle.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { isLoopback } from '../base/io/loopback.ts'
 import type { Logger } from '../base/logging.ts'
-import { AuthThrottle } from './auth-throttle.ts'
 import { HttpError } from './problems.ts'
-import { API_ROLES, type ApiCaller, type ApiRequest, type ApiRoute } from './routes.ts'
+import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 
-/** An API token with the permissions that it grants. */
-export interface ApiToken extends ApiCaller {
-  token: string
-}
+export type { ApiToken }
 
 /** The parts of a request that authentication uses: the peer address and raw headers. */
 export interface RequestCredentials {
@@ -20,29 +17,24 @@ export interface RequestCredentials {
   origin: string | undefined
 }
 
-/** The identity that every API request gets when no tokens are configured. */
-const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
-
 /** Authenticates API requests by their bearer token. */
 export class ApiAuthenticator {
-  readonly #tokens: readonly { digest: Buffer; caller: ApiCaller }[]
+  readonly #tokens: TokenTable
   readonly #throttle: AuthThrottle
   readonly #log: Logger
 
   /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */
   constructor(tokens: readonly ApiToken[], clock: Clock, log: Logger) {
-    this.#tokens = tokens.map(({ token, name, role, tenant }) => {
-      return { digest: digestOf(token), caller: { name, role, tenant } }
-    })
+    this.#tokens = new TokenTable(tokens)
     this.#throttle = new AuthThrottle(clock)
     this.#log = log
   }
 
   /** Returns the API caller that the request's bearer token identifies, or throws if authentication fails. */
   identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
-    if (this.#tokens.length === 0) return anonymousCaller(host, origin)
-    const given = /^Bearer +(\S+) *$/i.exec(authorization ?? '')?.[1]
-    if (given === undefined) {
+    if (this.#tokens.isEmpty) return anonymousCaller(host, origin)
+    const given = bearerTokenOf(authorization)
+    if (given === null) {
       throw new HttpError(
         'TOKEN_NEEDED',
         'Missing token: send the header "Authorization: Bearer TOKEN" (see api.token and api.tokens)',
@@ -51,7 +43,7 @@ export class ApiAuthenticator {
     if (this.#throttle.tooMany(address)) {
       throw new HttpError('TOO_MANY_GUESSES', `Too many invalid tokens from ${address}: retry in a second`)
     }
-    const caller = this.#find(given)
+    const caller = this.#tokens.find(given)
     if (caller !== null) return caller
     if (this.#throttle.count(address))
       this.#log.warn({ address }, 'HTTP API authentication failed repeatedly: throttling the address')
@@ -59,17 +51,6 @@ export class ApiAuthenticator {
       'TOKEN_NEEDED',
       'Invalid token: it matches neither api.token nor any of api.tokens on this node',
     )
-  }
-
-  /**
-   * Finds the caller that a bearer token belongs to. It always compares with every configured token, so that the
-   * response time reveals nothing about them.
-   */
-  #find(token: string): ApiCaller | null {
-    const digest = digestOf(token)
-    let found: ApiCaller | null = null
-    for (const known of this.#tokens) if (timingSafeEqual(digest, known.digest)) found = known.caller
-    return found
   }
 }
 
@@ -91,11 +72,7 @@ export function checkAllowed(
       `This operation requires a cluster-wide token, but "${name}" is restricted to tenant "${tenant}"`,
     )
   }
-  if (API_ROLES.indexOf(caller.role) < API_ROLES.indexOf(role)) {
-    throw notAuthorized(
-      `This operation requires the role "${role}", but the token "${name}" has the role "${caller.role}"`,
-    )
-  }
+  checkRole(caller, role)
 }
 
 /**
@@ -117,9 +94,4 @@ function anonymousCaller(host = '', origin: string | undefined): ApiCaller {
 
 function notAuthorized(message: string): BrokerError {
   return new BrokerError('NOT_AUTHORIZED', message)
-}
-
-/** Hashes a token. Digests all have the same length, so comparing them does not leak the length of a token. */
-function digestOf(token: string): Buffer {
-  return createHash('sha256').update(token).digest()
 }

@@ -17,11 +17,11 @@ import { AdminRpc } from '../rpc/admin-rpc.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { watchAlive } from '../rpc/live-members.ts'
 import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
+import { EVERY_NODE } from '../rpc/services/client.ts'
 import { ServiceHub } from '../rpc/services/hub.ts'
-import { LegacyNodeError } from '../rpc/services/transport.ts'
 import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
-import { type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
+import { disconnectLostMembers, type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
 
 /** How long a stopping node waits for RPC messages in flight. */
 const DRAIN_MS_MAX = 1_000
@@ -51,7 +51,7 @@ export class ClusterNode {
   readonly #rpc: NodeRpc
   readonly #incarnation: number
   readonly #setup: ClusterSetup
-  readonly #stopPeerSync: () => void
+  readonly #stopPeerSync: (() => void)[]
   readonly #waiting: () => Waiting | null
   #isLeaving = false
 
@@ -67,19 +67,15 @@ export class ClusterNode {
     this.#rpc = rpc
     this.#setup = setup
     this.control = new AdminRpc(rpc.peers)
-    this.#stopPeerSync = syncPeersWithMembership(underlay, rpc.peers)
+    this.#stopPeerSync = [syncPeersWithMembership(underlay, rpc.peers), disconnectLostMembers(underlay, rpc)]
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)
     this.memberList = new MemberDirectory(underlay, clock.system, config.cluster.name)
     this.services = new ServiceHub({
       members: () => this.memberList.list().members,
       registry: this.registry,
-      transport: {
-        unary: () => Promise.reject(new LegacyNodeError()),
-        stream: () => {
-          throw new LegacyNodeError()
-        },
-      },
+      transport: rpc.transport,
+      expose: rpc.expose,
       clock: clock.system,
       random,
     })
@@ -202,7 +198,7 @@ export class ClusterNode {
     this.#rpc.setServing(!draining)
     const { config, context } = this.#setup
     const { id: node, generation } = this.underlay.self
-    for (const service of servicesOf(config.node.roles)) {
+    for (const service of [...servicesOf(config.node.roles), EVERY_NODE]) {
       this.registry.announce({
         service,
         node,
@@ -216,6 +212,11 @@ export class ClusterNode {
         reference: service === 'mqtt' ? config.mqtt.rebalance.reference : null,
       })
     }
+  }
+
+  /** Refuses further gRPC service calls from outside this process, and ends their streams. */
+  stopServices(): void {
+    this.#rpc.stopServices()
   }
 
   /** The cluster section of this node's status. */
@@ -259,7 +260,7 @@ export class ClusterNode {
    */
   async stop(): Promise<void> {
     await this.#rpc.drain(DRAIN_MS_MAX)
-    this.#stopPeerSync()
+    for (const stop of this.#stopPeerSync) stop()
     this.#rpc.close()
     this.registry.stop()
     this.overlay.stop()

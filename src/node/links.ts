@@ -7,6 +7,9 @@ import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials } from '../mqtt/listener/certificates.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
+import { apiTokens } from './options.ts'
+
+const REQUEST_MARGIN_BYTES = 2 * 1024 * 1024
 
 type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
   /** Interval between checks for changed certificate files. Default 10 s. */
@@ -28,6 +31,9 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     host,
     port,
     secrets: config.cluster.secret,
+    tokens: apiTokens(config),
+    // A request must hold as much as the largest body of an HTTP publish, which is less than two packets.
+    requestBytesMax: 2 * config.mqtt.limits.packetBytesMax + REQUEST_MARGIN_BYTES,
     tls: certificates && tlsOptionsOf(certificates.current),
     handshakeLog: rateLimitedLogger(log, clock),
   }).catch((error: unknown) => {
@@ -59,6 +65,19 @@ export function syncPeersWithMembership(underlay: UnderlayPort, peers: Peers): (
   return () => {
     for (const end of ends) end()
   }
+}
+
+/** Fails the service calls to a node as soon as gossip reports it dead, gone or restarted. Returns a function that stops. */
+export function disconnectLostMembers(underlay: UnderlayPort, rpc: Pick<Rpc, 'disconnect'>): () => void {
+  return underlay.on((notice) => {
+    switch (notice.type) {
+      case 'dead':
+      case 'left':
+      case 'forgotten':
+      case 'restarted':
+        rpc.disconnect(notice.host.id)
+    }
+  })
 }
 
 function applyNotice(peers: Peers, notice: UnderlayNotice): void {

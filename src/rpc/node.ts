@@ -1,3 +1,4 @@
+import type { ApiToken } from '../base/api-access.ts'
 import type { Clock, Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { NodeId } from '../base/ids.ts'
@@ -7,6 +8,8 @@ import { openAuthenticator, secretAuthenticator } from './grpc/authenticator.ts'
 import type { TlsOptions } from './grpc/credentials.ts'
 import { LINK_OPTIONS } from './link/core/index.ts'
 import { LinkedPeers } from './peers/peers.ts'
+import type { Handler, Method } from './services/method.ts'
+import type { ServiceTransport } from './services/transport.ts'
 
 export interface RpcOptions {
   cluster: string
@@ -31,12 +34,24 @@ export interface RpcOptions {
   hasStopped?: ((node: NodeId) => boolean) | undefined
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger
+  /** The API tokens that may call the typed services. Default: none. */
+  tokens?: readonly ApiToken[]
+  /** Maximum size of a request to a typed service. Default: 4 MiB. */
+  requestBytesMax?: number
 }
 
 /** A node's RPC endpoint: its listener and its links to other nodes. */
 export interface Rpc {
   readonly peers: Peers
   readonly port: number
+  /** Carries calls to the typed services of other nodes. */
+  readonly transport: ServiceTransport
+  /** Serves a method of a typed service on the RPC port. */
+  expose(method: Method, handler: Handler): void
+  /** Refuses further calls to the typed services, and ends their streams. */
+  stopServices(): void
+  /** Fails the calls to a node's typed services, and closes the connection to them. */
+  disconnect(node: NodeId): void
   /** Sets whether the gRPC health service reports this node as serving. Initially it does not. */
   setServing(serving: boolean): void
   /** Replaces the certificates for new connections in both directions. Open links stay open. */
@@ -46,8 +61,13 @@ export interface Rpc {
   close(): void
 }
 
-/** The gRPC services defined in proto/. */
-export const SERVICES = ['flockmq.link.v1.Link', 'grpc.health.v1.Health', 'grpc.reflection.v1.ServerReflection']
+/** The gRPC services that are always served, with their files in proto/. */
+export const BASE_SERVICES: ReadonlyMap<string, string> = new Map([
+  ['flockmq.link.v1.Link', 'flockmq/link.proto'],
+  ['grpc.health.v1.Health', 'grpc/health/v1/health.proto'],
+  ['grpc.reflection.v1.ServerReflection', 'grpc/reflection/v1/reflection.proto'],
+])
+const REQUEST_BYTES_MAX = 4 * 1024 * 1024
 const DRAIN_STEP_MS = 10
 
 /** Opens the RPC port. gRPC is imported lazily here, so that CLI commands do not load it. */
@@ -55,9 +75,10 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const grpc = await import('./grpc/index.ts')
   const { secrets, tls, clock } = options
   const transport = new grpc.GrpcTransport(tls)
+  const authenticator = secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator
   const peers = new LinkedPeers({
     ...options,
-    authenticator: secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator,
+    authenticator,
     transport,
     defer: setImmediate,
     links: LINK_OPTIONS,
@@ -66,8 +87,13 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     unauthenticatedMax: 256,
     sessionsMax: 1_024,
   })
-  const { host, port } = options
-  const health = new grpc.HealthService(SERVICES)
+  const { host, port, cluster, node, tokens = [], requestBytesMax = REQUEST_BYTES_MAX } = options
+  const identity = { cluster, node, authenticator }
+  const callers = new grpc.CallAuthenticator({ ...options, identity, tokens, admits: (peer) => peers.admits(peer) })
+  const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax })
+  const connections = new grpc.ServiceConnections(identity, tls, clock)
+  const served = new Map(BASE_SERVICES)
+  const health = new grpc.HealthService(() => [...served.keys()])
   const server = await grpc.GrpcServer.listen({
     host,
     port,
@@ -76,30 +102,43 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     accept: (wire) => peers.accept(wire),
     methods: new Map([
       [grpc.HEALTH, health.methods],
-      [grpc.REFLECTION, grpc.reflectionMethods()],
+      [grpc.REFLECTION, grpc.reflectionMethods(() => served)],
     ]),
+    router: gateway,
     connectionsMax: 2_048,
     unauthenticatedMax: 1_024,
   })
   return {
     peers,
     port: server.port,
+    transport: connections,
+    expose(method, handler) {
+      served.set(method.service, method.file)
+      gateway.expose(method, handler)
+    },
+    stopServices: () => gateway.stop(),
+    disconnect: (peer) => connections.disconnect(peer),
     setServing: (serving) => {
+      gateway.markStarted()
       health.serving = serving
     },
     useTls(renewed) {
       server.useTls(renewed)
       transport.useTls(renewed)
+      connections.useTls(renewed)
     },
     async drain(msMax) {
       health.serving = false
+      gateway.stop()
       const endMs = clock.monotonic() + msMax
-      while (!peers.drain() && clock.monotonic() < endMs) {
+      while (!(peers.drain() && gateway.isIdle) && clock.monotonic() < endMs) {
         await new Promise<void>((resolve) => void clock.after(DRAIN_STEP_MS, resolve))
       }
     },
     close() {
       peers.close()
+      connections.close()
+      gateway.close()
       server.close()
     },
   }

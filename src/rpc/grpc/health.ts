@@ -6,12 +6,12 @@ import {
   status,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
-import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
+import { schemaOf } from '../services/schema.ts'
 import { bytesMethod } from './connect.ts'
 
-/** The values of `ServingStatus` in health.proto. */
-const STATUS = { SERVING: 1, NOT_SERVING: 2, SERVICE_UNKNOWN: 3 } as const
-type Status = keyof typeof STATUS
+type Status = 'SERVING' | 'NOT_SERVING' | 'SERVICE_UNKNOWN'
+
+const MALFORMED = { code: status.INVALID_ARGUMENT, details: 'The request is not a valid HealthCheckRequest' }
 
 type Watch = ServerWritableStream<Buffer, Buffer>
 
@@ -23,21 +23,22 @@ export const HEALTH: ServiceDefinition = {
 
 /** The standard gRPC health service. It reports on the whole process (empty service name) and on each gRPC service. */
 export class HealthService {
-  readonly #services: readonly string[]
+  readonly #services: () => readonly string[]
   /** The open gRPC health Watch calls, each with the serving status last sent to it. */
   readonly #watches = new Map<Watch, Status>()
   readonly #watchesMax: number
   #serving = false
 
-  constructor(services: readonly string[], watchesMax = 64) {
-    this.#services = ['', ...services]
+  constructor(services: () => readonly string[], watchesMax = 64) {
+    this.#services = services
     this.#watchesMax = watchesMax
   }
 
   readonly methods: UntypedServiceImplementation = {
     Check: (call: ServerUnaryCall<Buffer, Buffer>, answer: sendUnaryData<Buffer>) => {
       const found = this.#statusOf(call.request)
-      if (found !== 'SERVICE_UNKNOWN') answer(null, encodeStatus(found))
+      if (found === null) answer(MALFORMED)
+      else if (found !== 'SERVICE_UNKNOWN') answer(null, encodeStatus(found))
       else answer({ code: status.NOT_FOUND, details: 'Unknown service' })
     },
     Watch: (call: Watch) => {
@@ -49,6 +50,7 @@ export class HealthService {
         return
       }
       const found = this.#statusOf(call.request)
+      if (found === null) return void call.emit('error', MALFORMED)
       call.write(encodeStatus(found))
       if (found === 'SERVICE_UNKNOWN') return
       this.#watches.set(call, found)
@@ -66,15 +68,24 @@ export class HealthService {
     }
   }
 
-  #statusOf(request: Buffer): Status {
-    const reader = new FieldReader(request)
-    let service = ''
-    while (reader.next()) if (reader.field === 1) service = reader.bytes.toString()
-    if (!this.#services.includes(service)) return 'SERVICE_UNKNOWN'
+  /** Returns the status of the service that the request names, or null if the request is malformed. */
+  #statusOf(request: Buffer): Status | null {
+    let service: string
+    try {
+      service = (typeOf('HealthCheckRequest').decode(request) as unknown as { service: string }).service
+    } catch {
+      return null
+    }
+    if (service !== '' && !this.#services().includes(service)) return 'SERVICE_UNKNOWN'
     return this.#serving ? 'SERVING' : 'NOT_SERVING'
   }
 }
 
 function encodeStatus(status: Status): Buffer {
-  return new FieldWriter().varint(1, STATUS[status]).finish()
+  const type = typeOf('HealthCheckResponse')
+  return Buffer.from(type.encode(type.fromObject({ status })).finish())
+}
+
+function typeOf(name: string) {
+  return schemaOf('grpc/health/v1/health.proto').lookupType(name)
 }

@@ -1,4 +1,7 @@
+export { CallAuthenticator } from './call-authenticator.ts'
 export { HEALTH, HealthService } from './health.ts'
 export { REFLECTION, reflectionMethods } from './reflection.ts'
 export { GrpcServer } from './server.ts'
+export { ServiceConnections } from './service-connections.ts'
+export { ServiceGateway } from './service-gateway.ts'
 export { GrpcTransport } from './transport.ts'

@@ -4,7 +4,7 @@ import {
   status,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
-import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
+import { schemaOf } from '../services/schema.ts'
 import { bytesMethod } from './connect.ts'
 import type { ProtoFile } from './descriptors.ts'
 
@@ -13,10 +13,15 @@ import type { ProtoFile } from './descriptors.ts'
  */
 const UNREAD_RESPONSES_MAX = 64
 
-/** Field numbers of the oneof in ServerReflectionRequest. */
-const FILE_BY_FILENAME = 3
-const FILE_CONTAINING_SYMBOL = 4
-const LIST_SERVICES = 7
+/** The fields of ServerReflectionRequest that are supported. At most one is present. */
+interface ReflectionRequest {
+  fileByFilename?: string
+  fileContainingSymbol?: string
+  listServices?: string
+}
+
+/** Maps the full names of the services that a node serves to their files in proto/. */
+export type ServedServices = ReadonlyMap<string, string>
 
 /** The service defined in proto/grpc/reflection/v1/reflection.proto. */
 export const REFLECTION: ServiceDefinition = {
@@ -30,7 +35,7 @@ export const REFLECTION: ServiceDefinition = {
  * Implements the standard gRPC reflection service, for tools that have no .proto files. It needs no authentication, and
  * each call holds one of the connections that other nodes also need, so at most `callsMax` calls may be open.
  */
-export function reflectionMethods(callsMax = 64): UntypedServiceImplementation {
+export function reflectionMethods(served: () => ServedServices, callsMax = 64): UntypedServiceImplementation {
   let calls = 0
   return {
     ServerReflectionInfo: (call: ServerDuplexStream<Buffer, Buffer>) => {
@@ -43,22 +48,33 @@ export function reflectionMethods(callsMax = 64): UntypedServiceImplementation {
       }
       calls++
       call.on('close', () => calls--)
-      import('./descriptors.ts').then(
-        ({ PROTO_FILES }) => serveReflection(call, PROTO_FILES),
-        () =>
+      import('./descriptors.ts')
+        .then(({ describeFiles }) => serveReflection(call, [...served().keys()], describeFiles(served().values())))
+        .catch(() =>
           call.emit('error', {
             code: status.UNAVAILABLE,
             details: 'Cannot serve gRPC reflection: the .proto files in proto/ are unreadable',
           }),
-      )
+        )
     },
   }
 }
 
-function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readonly ProtoFile[]): void {
+function serveReflection(
+  call: ServerDuplexStream<Buffer, Buffer>,
+  services: readonly string[],
+  files: readonly ProtoFile[],
+): void {
   call.on('data', (request: Buffer) => {
     if (call.writableEnded) return
-    if (call.writableLength < UNREAD_RESPONSES_MAX) call.write(reflect(request, files))
+    const originalRequest = decodeRequest(request)
+    if (originalRequest === null) {
+      call.emit('error', {
+        code: status.INVALID_ARGUMENT,
+        details: 'The request is not a valid ServerReflectionRequest',
+      })
+    } else if (call.writableLength < UNREAD_RESPONSES_MAX)
+      call.write(encodeResponse({ originalRequest, ...reflect(originalRequest, services, files) }))
     else
       call.emit('error', {
         code: status.RESOURCE_EXHAUSTED,
@@ -68,24 +84,33 @@ function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readon
   call.on('end', () => call.end())
 }
 
-function reflect(request: Buffer, files: readonly ProtoFile[]): Buffer {
-  const answer = new FieldWriter().message(2, request)
-  const reader = new FieldReader(request)
-  let [requestField, name] = [0, '']
-  while (reader.next()) if (reader.field > 1) [requestField, name] = [reader.field, reader.bytes.toString()]
-  if (requestField === LIST_SERVICES)
-    return answer.message(6, listOf(files.flatMap(({ services }) => services))).finish()
-  const file = files.find((each) => {
-    if (requestField === FILE_BY_FILENAME) return each.name === name
-    return requestField === FILE_CONTAINING_SYMBOL && each.symbols.some((symbol) => `${name}.`.startsWith(`${symbol}.`))
-  })
-  if (file !== undefined) return answer.message(4, new FieldWriter().bytes(1, file.descriptor).finish()).finish()
-  const problem = new FieldWriter().varint(1, status.NOT_FOUND).text(2, `Unknown file or symbol "${name}"`)
-  return answer.message(7, problem.finish()).finish()
+function reflect(request: ReflectionRequest, services: readonly string[], files: readonly ProtoFile[]): object {
+  const { listServices, fileByFilename, fileContainingSymbol: symbol } = request
+  if (listServices !== undefined) return { listServicesResponse: { service: services.map((name) => ({ name })) } }
+  const file = files.find(({ name, symbols }) =>
+    symbol === undefined ? name === fileByFilename : symbols.some((each) => `${symbol}.`.startsWith(`${each}.`)),
+  )
+  if (file === undefined) {
+    const errorMessage = `Unknown file or symbol "${(symbol ?? fileByFilename ?? '').slice(0, 200)}"`
+    return { errorResponse: { errorCode: status.NOT_FOUND, errorMessage } }
+  }
+  const imported = files.filter(({ name }) => file.imports.includes(name))
+  return { fileDescriptorResponse: { fileDescriptorProto: [file, ...imported].map(({ descriptor }) => descriptor) } }
 }
 
-function listOf(services: readonly string[]): Buffer {
-  const list = new FieldWriter()
-  for (const name of services) list.message(1, new FieldWriter().text(1, name).finish())
-  return list.finish()
+function decodeRequest(bytes: Buffer): ReflectionRequest | null {
+  const type = typeOf('ServerReflectionRequest')
+  try {
+    return type.toObject(type.decode(bytes))
+  } catch {
+    return null
+  }
+}
+
+function encodeResponse(response: object): Buffer {
+  return Buffer.from(typeOf('ServerReflectionResponse').encode(response).finish())
+}
+
+function typeOf(name: string) {
+  return schemaOf('grpc/reflection/v1/reflection.proto').lookupType(name)
 }

@@ -1,8 +1,9 @@
-import type { Http2Server, ServerHttp2Session, ServerHttp2Stream, Settings } from 'node:http2'
+import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, Settings } from 'node:http2'
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net'
 import { createServer as createTlsServer, Server as TlsServer } from 'node:tls'
 import {
   type ChannelOptions,
+  type ConnectionInjector,
   logVerbosity,
   Server,
   ServerCredentials,
@@ -30,10 +31,19 @@ export interface GrpcServerOptions {
   accept: AcceptWire
   /** The gRPC services to serve in addition to the node-to-node links. */
   methods: ReadonlyMap<ServiceDefinition, UntypedServiceImplementation>
+  /** Handles the calls of the typed services, which have their own authentication and message size limit. */
+  router?: StreamRouter
   /** Maximum concurrent connections. Further ones are closed immediately. */
   connectionsMax: number
   /** Maximum unauthenticated RPC connections. Above it, an old one is closed. */
   unauthenticatedMax: number
+}
+
+/** Takes over HTTP/2 streams before any of their data is read. */
+export interface StreamRouter {
+  handles(path: string): boolean
+  /** Handles a stream, and returns true if its caller is authenticated. */
+  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean
 }
 
 const STREAMS_MAX = 64
@@ -84,8 +94,8 @@ export class GrpcServer {
       { Connect: (call: ServerDuplexStream<Buffer, Buffer>) => this.#acceptLink(call, accept) },
     )
     for (const [service, implementation] of methods) this.#server.addService(service, implementation)
-    const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
-    this.#tune(http2ServerOf(this.#server))
+    const { injector, http2 } = openInjector(this.#server)
+    this.#tune(http2, options.router)
     listener.maxConnections = connectionsMax
     listener.on('connection', (socket: Socket) => {
       const peer = peerOf(socket)
@@ -140,7 +150,7 @@ export class GrpcServer {
   }
 
   /** Configures the HTTP/2 behaviour that grpc-js has no options for. */
-  #tune(http2: Http2Server): void {
+  #tune(http2: Http2Server, router: StreamRouter | undefined): void {
     http2.updateSettings(SETTINGS)
     const streams = new WeakMap<ServerHttp2Session, number>()
     const count = (session: ServerHttp2Session, change: number) =>
@@ -158,14 +168,19 @@ export class GrpcServer {
     })
     const handlers = http2.listeners('stream')
     http2.removeAllListeners('stream')
-    http2.on('stream', (stream: ServerHttp2Stream, ...more: unknown[]) => {
+    http2.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, ...more: unknown[]) => {
       const { session } = stream
       stream.on('error', () => {})
       // The peer may already have reset the stream. grpc-js would try to respond to it and throw.
       if (session === undefined || stream.destroyed || stream.closed) return
       count(session as ServerHttp2Session, 1)
       stream.on('close', () => count(session as ServerHttp2Session, -1))
-      for (const handler of handlers) handler.call(http2, stream, ...more)
+      if (!router?.handles(headers[':path'] ?? '')) {
+        for (const handler of handlers) handler.call(http2, stream, headers, ...more)
+        return
+      }
+      const peer = peerOf(session.socket)
+      if (router.handle(stream, headers)) this.#unauthenticated.remove(peer)
     })
   }
 
@@ -212,10 +227,11 @@ function peerOf(socket: Pick<Socket, 'remoteAddress' | 'remotePort'>): string {
   return `${socket.remoteAddress}:${socket.remotePort}`
 }
 
-/** Returns the HTTP/2 server that the connection injector created. grpc-js only holds it in a private field. */
-function http2ServerOf(server: Server): Http2Server {
+/** Creates a connection injector, and returns it with its HTTP/2 server, which grpc-js only holds in a private field. */
+export function openInjector(server: Server): { injector: ConnectionInjector; http2: Http2Server } {
+  const injector = server.createConnectionInjector(ServerCredentials.createInsecure())
   const { http2Servers } = server as unknown as { http2Servers?: Map<Http2Server, unknown> }
   const http2 = http2Servers?.keys().next().value
   assert(http2 !== undefined, 'Unsupported version of @grpc/grpc-js: its HTTP/2 server was not found')
-  return http2
+  return { injector, http2 }
 }

@@ -8,7 +8,7 @@ import { channelCredentials, type TlsOptions } from './credentials.ts'
  * gRPC options that give each connection attempt its own TCP connection, so that Raft, delivery and bulk traffic never
  * share one. gRPC does not retry, because the link reconnects by itself.
  */
-const DIAL_OPTIONS: ChannelOptions = {
+export const DIAL_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
@@ -102,7 +102,7 @@ class ClientWire implements DialledWire {
  * Captures the channel's socket so that it can be destroyed. grpc-js only closes gracefully, so connections to a frozen
  * peer would accumulate.
  */
-function captureSocket(credentials: ChannelCredentials, onSocket: (socket: Socket) => void): void {
+export function captureSocket(credentials: ChannelCredentials, onSocket: (socket: Socket) => void): void {
   const create = credentials._createSecureConnector.bind(credentials)
   credentials._createSecureConnector = (...options) => {
     const connector = create(...options)

@@ -84,7 +84,7 @@ export class LinkedPeers implements Peers {
       unknown: () => counts.unknown++,
       unanswered: () => counts.unanswered++,
       draining: () => this.#draining,
-      admits: (node) => !this.#banned.has(node),
+      admits: (node) => this.admits(node),
     }
     this.#incoming = new IncomingLinks(this.#context)
     const { node, clock, defer } = options
@@ -114,6 +114,11 @@ export class LinkedPeers implements Peers {
   ban(node: NodeId): void {
     this.#banned.add(node)
     this.forget(node)
+  }
+
+  /** Tests whether a node may connect, which it may unless it was removed from the cluster. */
+  admits(node: NodeId): boolean {
+    return !this.#banned.has(node)
   }
 
   restarted(node: NodeId, lastIncarnation: number): void {

@@ -44,14 +44,14 @@ export async function* invokeStream(invocation: Invocation): AsyncGenerator<obje
 }
 
 /** Enforces the deadline and the cancellation of one call. */
-class RunningCall {
+export class RunningCall {
   readonly context: CallContext
   readonly #aborter = new AbortController()
   readonly #release: () => void
   readonly #name: string
   #interrupt: (error: unknown) => void = () => {}
 
-  constructor({ method, caller, deadlineMs, signal, clock }: Invocation) {
+  constructor({ method, caller, deadlineMs, signal, clock }: Omit<Invocation, 'handler' | 'request'>) {
     this.#name = method.name
     this.context = { caller, deadlineMs, signal: this.#aborter.signal }
     const cancel = () => this.#abort(cancellationOf(method, signal!))

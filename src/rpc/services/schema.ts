@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import protobuf from 'protobufjs'
+import { BrokerError } from '../../base/errors.ts'
 import { protoDirectory } from '../proto-directory.ts'
 import type { Method } from './method.ts'
 
@@ -30,14 +31,24 @@ export function typesOf({ file, service, name }: Method): { request: protobuf.Ty
  * Returns a copy of a message in which every field is present, as the generated types promise. A missing field is null
  * if it is `optional` or part of a oneof, and otherwise has its protobuf default.
  */
-export function withDefaults(type: protobuf.Type, message: object): object {
+export function withDefaults(type: protobuf.Type, message: object, unknownEnums: UnknownEnums = 'reject'): object {
   const given = message as Record<string, unknown>
-  return Object.fromEntries(type.fieldsArray.map((field) => [field.name, fieldValue(field, given[field.name])]))
+  return Object.fromEntries(
+    type.fieldsArray.map((field) => [field.name, fieldValue(field, given[field.name], unknownEnums)]),
+  )
 }
 
-function fieldValue(field: protobuf.Field, value: unknown): unknown {
+/** An unknown enum value is an error in a request. In a response from a newer node, it reads as the enum's default. */
+type UnknownEnums = 'reject' | 'default'
+
+function fieldValue(field: protobuf.Field, value: unknown, unknownEnums: UnknownEnums): unknown {
   const type = field.resolvedType
-  const complete = (each: unknown) => (type instanceof protobuf.Type ? withDefaults(type, each as object) : each)
+  const complete = (each: unknown) => {
+    if (type instanceof protobuf.Type) return withDefaults(type, each as object, unknownEnums)
+    if (type === null || Object.hasOwn(type.values, each as string)) return each
+    if (unknownEnums === 'default') return type.valuesById[0]
+    throw new BrokerError('INVALID_ARGUMENT', `${field.name} must be one of ${Object.keys(type.values).join(', ')}`)
+  }
   if (field.map) return Object.fromEntries(Object.entries(value ?? {}).map(([key, each]) => [key, complete(each)]))
   if (field.repeated) return ((value ?? []) as unknown[]).map(complete)
   if (value !== undefined && value !== null) return complete(value)
@@ -46,4 +57,14 @@ function fieldValue(field: protobuf.Field, value: unknown): unknown {
   if (type !== null) return complete({})
   if (field.bytes) return Buffer.alloc(0)
   return field.long ? 0 : field.typeDefault
+}
+
+/** Returns the messages, enums and services below a namespace, including nested ones. */
+export function definitionsOf(namespace: protobuf.NamespaceBase): protobuf.ReflectionObject[] {
+  return namespace.nestedArray.flatMap((each) => [
+    ...(each instanceof protobuf.Type || each instanceof protobuf.Enum || each instanceof protobuf.Service
+      ? [each]
+      : []),
+    ...(each instanceof protobuf.Namespace ? definitionsOf(each) : []),
+  ])
 }

@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { CHANNEL } from '../../../src/rpc/channels.ts'
-import { PROTO_FILES } from '../../../src/rpc/grpc/descriptors.ts'
-import { SERVICES } from '../../../src/rpc/node.ts'
+import { describeFiles } from '../../../src/rpc/grpc/descriptors.ts'
+import { BASE_SERVICES } from '../../../src/rpc/node.ts'
 import { TYPE } from '../../../src/rpc/peers/message.ts'
 
 /** These tests keep link.proto, which people and tools read, consistent with the code. */
@@ -49,8 +49,10 @@ test("each channel's comment matches its declaration: call style, link kind and 
 })
 
 test('gRPC reflection serves the enums', () => {
-  expect(PROTO_FILES.flatMap(({ services }) => services)).toEqual(SERVICES)
-  const link = PROTO_FILES.find(({ services }) => services.includes('flockmq.link.v1.Link'))!
+  const files = describeFiles(BASE_SERVICES.values())
+  const services = [...BASE_SERVICES.keys()]
+  expect(files.flatMap(({ symbols }) => symbols.filter((symbol) => services.includes(symbol)))).toEqual(services)
+  const link = files.find(({ symbols }) => symbols.includes('flockmq.link.v1.Link'))!
   expect(link.symbols).toEqual(expect.arrayContaining(['flockmq.link.v1.Channel', 'flockmq.link.v1.Type']))
   expect(link.descriptor.includes('CHANNEL_INBOX_FEED')).toBe(true)
 })

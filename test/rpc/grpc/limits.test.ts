@@ -9,6 +9,7 @@ import { REFLECTION, reflectionMethods } from '../../../src/rpc/grpc/reflection.
 import { GrpcServer } from '../../../src/rpc/grpc/server.ts'
 import { GrpcTransport } from '../../../src/rpc/grpc/transport.ts'
 import type { WireEvents } from '../../../src/rpc/link/transport.ts'
+import { BASE_SERVICES } from '../../../src/rpc/node.ts'
 import { until } from '../rig.ts'
 
 const closers: (() => void)[] = []
@@ -28,7 +29,7 @@ async function listen(connectionsMax = 64): Promise<{ server: GrpcServer; packet
     port: 0,
     tls: null,
     accept: () => events,
-    methods: new Map([[REFLECTION, reflectionMethods(3)]]),
+    methods: new Map([[REFLECTION, reflectionMethods(() => BASE_SERVICES, 3)]]),
     connectionsMax,
     unauthenticatedMax: connectionsMax,
   })

@@ -118,7 +118,7 @@ test('reflection: services and files', async () => {
   call.on('error', () => {})
   call.write({ listServices: '' })
   call.write({ fileContainingSymbol: 'flockmq.link.v1.Link.Connect' })
-  call.write({ fileByFilename: 'grpc_health_v1.proto' })
+  call.write({ fileByFilename: 'grpc/health/v1/health.proto' })
   call.write({ fileContainingSymbol: 'no.such.Thing' })
   await until(() => answers.length === 4, 'all answers')
   expect(answers[0]!.listServicesResponse.service.map((each) => each.name)).toEqual([

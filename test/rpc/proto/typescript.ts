@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { basename, join, relative } from 'node:path'
 import protobuf from 'protobufjs'
-import { parseProto } from '../../../src/rpc/services/schema.ts'
+import { definitionsOf, parseProto } from '../../../src/rpc/services/schema.ts'
 
 const REPOSITORY = join(import.meta.dirname, '../../..')
 const SCALARS: Record<string, string> = { string: 'string', bool: 'boolean', bytes: 'Uint8Array' }
@@ -19,14 +19,6 @@ export function protoFiles(directory: string): string[] {
 /** Returns the name of the module that is generated from a .proto file. */
 export function moduleOf(file: string): string {
   return `${basename(file, '.proto').replaceAll('_', '-')}.ts`
-}
-
-/** Returns the messages, enums and services below a namespace, including nested ones. */
-export function definitionsOf(namespace: protobuf.NamespaceBase): protobuf.ReflectionObject[] {
-  return namespace.nestedArray.flatMap((each) => [
-    each,
-    ...(each instanceof protobuf.Namespace ? definitionsOf(each) : []),
-  ])
 }
 
 /**

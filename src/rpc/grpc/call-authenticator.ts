@@ -1,0 +1,108 @@
+import type { Http2Session, IncomingHttpHeaders } from 'node:http2'
+import { status } from '@grpc/grpc-js'
+import { ANONYMOUS, type ApiCaller, type ApiToken, bearerTokenOf, TokenTable } from '../../base/api-access.ts'
+import { AuthThrottle } from '../../base/auth-throttle.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { NodeId } from '../../base/ids.ts'
+import { isLoopback } from '../../base/io/loopback.ts'
+import type { Logger } from '../../base/logging.ts'
+import { Refusal } from './call-status.ts'
+import type { TlsOptions } from './credentials.ts'
+import { NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
+
+export interface CallAuthenticatorOptions {
+  identity: NodeIdentity
+  /** The address that the RPC port is bound to. */
+  host: string
+  secrets: readonly string[]
+  tokens: readonly ApiToken[]
+  tls: TlsOptions | null
+  /** Returns false for a node that was removed from the cluster. */
+  admits: (node: NodeId) => boolean
+  clock: Clock
+  log: Logger
+}
+
+const CERTIFICATE_HOLDER: ApiCaller = { name: 'rpc.tls', role: 'admin', tenant: null }
+
+/** Identifies the caller of a typed service from the call's metadata. */
+export class CallAuthenticator {
+  readonly #options: CallAuthenticatorOptions
+  readonly #tokens: TokenTable
+  readonly #throttle: AuthThrottle
+  /** The identity of a caller who sends no token, or null if a token is required. */
+  readonly #withoutToken: ApiCaller | null = null
+  readonly #challenges = new WeakMap<Http2Session, string>()
+
+  constructor(options: CallAuthenticatorOptions) {
+    const { secrets, tokens, tls, host, clock } = options
+    this.#options = options
+    const secretTokens = secrets.map(
+      (token): ApiToken => ({ token, name: 'cluster.secret', role: 'admin', tenant: null }),
+    )
+    this.#tokens = new TokenTable([...tokens, ...secretTokens])
+    this.#throttle = new AuthThrottle(clock)
+    // Without a secret, a certificate is all that a node needs, so its holder already has full access.
+    if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
+    else if (this.#tokens.isEmpty && isLoopback(host)) this.#withoutToken = ANONYMOUS
+  }
+
+  /** Returns the operator who makes the call, or null for a node. Throws a {@link Refusal} if it is neither. */
+  identify(session: Http2Session, headers: IncomingHttpHeaders): ApiCaller | null {
+    if (headers[NODE_AUTH.node] === undefined) return this.#operator(session.socket.remoteAddress ?? '', headers)
+    this.#checkNode(session, headers)
+    return null
+  }
+
+  #operator(address: string, { authorization }: IncomingHttpHeaders): ApiCaller {
+    const given = this.#tokens.isEmpty ? null : bearerTokenOf(authorization)
+    if (given === null) {
+      if (this.#withoutToken !== null && (authorization === undefined || this.#tokens.isEmpty))
+        return this.#withoutToken
+      const message =
+        'Missing token: send the metadata "authorization: Bearer TOKEN" with an API token or cluster.secret'
+      throw new Refusal(status.UNAUTHENTICATED, message)
+    }
+    if (this.#throttle.tooMany(address)) {
+      throw new Refusal(status.RESOURCE_EXHAUSTED, `Too many invalid tokens from ${address}: retry in a second`)
+    }
+    const caller = this.#tokens.find(given)
+    if (caller !== null) return caller
+    if (this.#throttle.count(address)) {
+      this.#options.log.warn({ address }, 'gRPC authentication failed repeatedly: throttling the address')
+    }
+    throw new Refusal(
+      status.UNAUTHENTICATED,
+      'Invalid token: it matches neither an API token nor cluster.secret on this node',
+    )
+  }
+
+  /** Verifies the proof of a node. The two steps of the handshake end here too, as refusals that carry the reply. */
+  #checkNode(session: Http2Session, headers: IncomingHttpHeaders): void {
+    const { identity, admits } = this.#options
+    const read = (key: string) => String(headers[key] ?? '')
+    const challenge = this.#challenges.get(session) ?? newNonce(identity)
+    this.#challenges.set(session, challenge)
+    if (read(NODE_AUTH.challenge) !== challenge) {
+      throw new Refusal(status.UNAUTHENTICATED, 'the connection is not authenticated', {
+        [NODE_AUTH.challenge]: challenge,
+      })
+    }
+    const claim = { caller: read(NODE_AUTH.node), target: identity.node, challenge }
+    if (!verify(identity, { ...claim, signer: 'caller', subject: read(':path') }, read(NODE_AUTH.proof))) {
+      throw new Refusal(
+        status.UNAUTHENTICATED,
+        'cluster.secret or cluster.name differs, or another node has taken its address',
+      )
+    }
+    if (!admits(claim.caller as NodeId)) {
+      throw new Refusal(status.PERMISSION_DENIED, 'the calling node was removed from the cluster')
+    }
+    const nonce = read(NODE_AUTH.nonce)
+    if (nonce === '') return
+    const proof = prove(identity, { ...claim, signer: 'target', subject: nonce })
+    throw new Refusal(status.ABORTED, 'the handshake is complete', {
+      [NODE_AUTH.proof]: `${identity.node} ${proof}`.trimEnd(),
+    })
+  }
+}

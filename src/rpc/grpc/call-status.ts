@@ -1,0 +1,64 @@
+import { Metadata, type StatusObject, status } from '@grpc/grpc-js'
+import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
+import { errorCodec } from '../peers/error-codec.ts'
+import { NotExecutedError } from '../services/transport.ts'
+
+/** Maximum size of one response of a typed service. */
+export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
+const DETAILS_CHARS_MAX = 2_000
+
+/** The trailer with the code of a BrokerError, which is more specific than the gRPC status. */
+const CODE = 'flockmq-error-code'
+/** The trailer with the whole BrokerError as JSON, including its hint. */
+const ERROR = 'flockmq-error-bin'
+/** The trailer that marks a call as refused before its request was read. */
+export const REFUSED = 'flockmq-refused'
+
+/** The error codes for the statuses that grpc-js or a refusal produces. Any other status means UNAVAILABLE. */
+const CODES: Partial<Record<status, ErrorCode>> = {
+  [status.CANCELLED]: 'CANCELLED',
+  [status.DEADLINE_EXCEEDED]: 'TIMEOUT',
+  [status.INVALID_ARGUMENT]: 'INVALID_ARGUMENT',
+  [status.PERMISSION_DENIED]: 'NOT_AUTHORIZED',
+  [status.RESOURCE_EXHAUSTED]: 'QUOTA_EXCEEDED',
+}
+
+/** Ends a call on its headers alone, before its request is read. */
+export class Refusal extends Error {
+  readonly code: status
+  readonly trailers: Readonly<Record<string, string>>
+
+  constructor(code: status, message: string, trailers: Record<string, string> = {}) {
+    super(message)
+    this.code = code
+    this.trailers = trailers
+  }
+}
+
+/** Converts the failure of a method to its gRPC status. */
+export function statusOf(error: unknown): StatusObject {
+  const metadata = new Metadata()
+  if (!(error instanceof BrokerError)) return { code: status.INTERNAL, details: detailsOf(String(error)), metadata }
+  const encoded = Buffer.alloc(errorCodec.bytes(error))
+  errorCodec.write(encoded, 0, error)
+  metadata.set(CODE, error.code)
+  metadata.set(ERROR, encoded)
+  return { code: ERRORS[error.code].grpc, details: detailsOf(error.message), metadata }
+}
+
+/** Converts the status of a failed call to the node `name` back to a BrokerError. */
+export function errorOf({ code, details, metadata }: StatusObject, name: string): BrokerError {
+  const [encoded] = metadata.get(ERROR)
+  if (encoded instanceof Buffer) return errorCodec.read(encoded)
+  if (isRefusal(metadata)) return new NotExecutedError(`Node ${name} refused the call: ${details}`)
+  return new BrokerError(CODES[code] ?? 'UNAVAILABLE', `The call to node ${name} failed: ${details}`)
+}
+
+export function isRefusal(metadata: Metadata): boolean {
+  return metadata.get(REFUSED).length > 0
+}
+
+/** Shortens a status message, and replaces lone surrogates, on which its percent-encoding would throw. */
+export function detailsOf(message: string): string {
+  return Buffer.from(message.slice(0, DETAILS_CHARS_MAX)).toString()
+}

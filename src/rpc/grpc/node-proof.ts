@@ -1,0 +1,44 @@
+import type { NodeId } from '../../base/ids.ts'
+import type { Authenticator } from '../link/core/index.ts'
+
+/** The metadata keys with which nodes authenticate their service calls. The README draws the exchange. */
+export const NODE_AUTH = {
+  node: 'flockmq-node',
+  challenge: 'flockmq-challenge',
+  nonce: 'flockmq-nonce',
+  proof: 'flockmq-proof',
+} as const
+
+/** The local node, and its means to prove that it belongs to the cluster. */
+export interface NodeIdentity {
+  cluster: string
+  node: NodeId
+  authenticator: Authenticator
+}
+
+/** What a MAC vouches for. It is useless for another connection, direction, pair of nodes or method. */
+export interface Claim {
+  signer: 'caller' | 'target'
+  caller: string
+  target: string
+  /** The random value that the target chose for the connection. */
+  challenge: string
+  /** The method's path if the caller signs, and the caller's nonce if the target signs. */
+  subject: string
+}
+
+export function prove({ cluster, authenticator }: NodeIdentity, claim: Claim): string {
+  return Buffer.from(authenticator.prove(transcriptOf(cluster, claim))).toString('hex')
+}
+
+export function verify({ cluster, authenticator }: NodeIdentity, claim: Claim, proof: string): boolean {
+  return authenticator.verify(transcriptOf(cluster, claim), Buffer.from(proof, 'hex'))
+}
+
+export function newNonce({ authenticator }: NodeIdentity): string {
+  return Buffer.from(authenticator.nonce()).toString('hex')
+}
+
+function transcriptOf(cluster: string, { signer, caller, target, challenge, subject }: Claim): Buffer {
+  return Buffer.from(JSON.stringify(['flockmq service call', cluster, signer, caller, target, challenge, subject]))
+}

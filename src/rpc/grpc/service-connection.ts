@@ -1,0 +1,147 @@
+import type { Socket } from 'node:net'
+import { type ChannelOptions, Client, Metadata, type StatusObject, status } from '@grpc/grpc-js'
+import type { Clock } from '../../base/clock.ts'
+import type { Member } from '../../cluster/member-list.ts'
+import { LegacyNodeError, NotExecutedError } from '../services/transport.ts'
+import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'
+import { channelCredentials, type TlsOptions } from './credentials.ts'
+import { type Claim, NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
+import { captureSocket, DIAL_OPTIONS } from './transport.ts'
+
+const OPTIONS: ChannelOptions = {
+  ...DIAL_OPTIONS,
+  'grpc.max_receive_message_length': RESPONSE_BYTES_MAX,
+  // The called node enforces its own limit on requests.
+  'grpc.max_send_message_length': -1,
+}
+const HANDSHAKE_MS_MAX = 5_000
+/** An unused connection is closed after this long, before the server's 15 s, so that no call races with its closing. */
+const IDLE_MS = 12_000
+
+export interface ConnectionParts {
+  identity: NodeIdentity
+  tls: TlsOptions | null
+  clock: Clock
+  closed: () => void
+}
+
+/** One authenticated HTTP/2 connection to the typed services of a node. It never reconnects: it is replaced. */
+export class ServiceConnection {
+  readonly client: Client
+  readonly node: Member
+  /** The calls that are using the connection or waiting for its handshake. */
+  calls = 0
+  /** True if the connection accepts no more calls. It closes after the last one. */
+  retired = false
+  /** Why the connection was closed, or null while it is open. */
+  closedBecause: string | null = null
+  readonly #parts: ConnectionParts
+  #socket: Socket | null = null
+  #handshake: Promise<void> | null = null
+  #challenge = ''
+  #cancelIdle: () => void = () => {}
+
+  constructor(node: Member, parts: ConnectionParts) {
+    this.node = node
+    this.#parts = parts
+    const credentials = channelCredentials(parts.tls)
+    captureSocket(credentials, (socket) => {
+      if (this.closedBecause !== null || this.#socket !== null) return void socket.destroy()
+      this.#socket = socket
+      socket.once('close', () => this.retire())
+    })
+    // Force the dns scheme, so that a peer's address cannot name a Unix socket.
+    this.client = new Client(`dns:///${node.rpc}`, credentials, OPTIONS)
+  }
+
+  acquire(): void {
+    this.calls++
+    this.#cancelIdle()
+  }
+
+  release(): void {
+    if (--this.calls > 0 || this.closedBecause !== null) return
+    if (this.retired) this.close('the connection was replaced')
+    else this.#cancelIdle = this.#parts.clock.after(IDLE_MS, () => this.close('the connection was idle'))
+  }
+
+  /** Resolves once both nodes have proven their identity. The handshake uses the path of the first method called. */
+  ready(path: string): Promise<void> {
+    this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
+      // The connection to an older node is kept, so that its version is not probed on every call.
+      if (!(error instanceof LegacyNodeError)) this.retire()
+      throw error
+    })
+    return this.#handshake
+  }
+
+  /** Returns the metadata that authenticates a call of the method on this connection. */
+  metadataFor(path: string): Metadata {
+    const { identity } = this.#parts
+    const metadata = new Metadata()
+    metadata.set(NODE_AUTH.node, identity.node)
+    if (this.#challenge === '') return metadata
+    metadata.set(NODE_AUTH.challenge, this.#challenge)
+    metadata.set(NODE_AUTH.proof, prove(identity, this.#claim('caller', path)))
+    return metadata
+  }
+
+  retire(): void {
+    this.retired = true
+    if (this.calls === 0) this.close('the connection was replaced')
+  }
+
+  /** Closes the connection, which fails its calls. */
+  close(reason: string): void {
+    if (this.closedBecause !== null) return
+    this.closedBecause = reason
+    this.retired = true
+    this.#cancelIdle()
+    this.client.close()
+    this.#socket?.destroy()
+    this.#parts.closed()
+  }
+
+  async #authenticate(path: string): Promise<void> {
+    const { identity } = this.#parts
+    this.#challenge = await this.#exchange(path, this.metadataFor(path), NODE_AUTH.challenge)
+    const nonce = newNonce(identity)
+    const metadata = this.metadataFor(path)
+    metadata.set(NODE_AUTH.nonce, nonce)
+    const proof = await this.#exchange(path, metadata, NODE_AUTH.proof)
+    const [node, mac = ''] = proof.split(' ')
+    if (node !== this.node.id || !verify(identity, this.#claim('target', nonce), mac)) {
+      throw new NotExecutedError(`The process at ${this.node.rpc} did not prove that it is node ${this.node.name}`)
+    }
+  }
+
+  /** Makes a call without a request, which the node refuses, and returns one of the trailers. */
+  async #exchange(path: string, metadata: Metadata, trailer: string): Promise<string> {
+    const bytes = (value: Buffer) => value
+    const options = { deadline: Date.now() + HANDSHAKE_MS_MAX }
+    const result = await new Promise<StatusObject>((resolve) => {
+      if (this.closedBecause !== null) throw this.unreachable(this.closedBecause)
+      this.client
+        .makeUnaryRequest(path, bytes, bytes, Buffer.alloc(0), metadata, options, () => {})
+        .on('status', resolve)
+    })
+    const [value] = result.metadata.get(trailer)
+    if (value !== undefined) return String(value)
+    if (isRefusal(result.metadata)) throw errorOf(result, this.node.name)
+    if (result.code === status.UNIMPLEMENTED) throw new LegacyNodeError()
+    throw this.unreachable(this.closedBecause ?? `cannot connect to ${this.node.rpc} (${causeOf(result)})`)
+  }
+
+  unreachable(reason: string): NotExecutedError {
+    return new NotExecutedError(`Node ${this.node.name} is unreachable: ${reason}`)
+  }
+
+  #claim(signer: Claim['signer'], subject: string): Claim {
+    return { signer, caller: this.#parts.identity.node, target: this.node.id, challenge: this.#challenge, subject }
+  }
+}
+
+/** Extracts the socket error from the long status message of grpc-js. */
+function causeOf({ details }: StatusObject): string {
+  return /\bE[A-Z]{4,}\b/.exec(details)?.[0] ?? details
+}

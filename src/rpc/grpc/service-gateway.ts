@@ -1,0 +1,201 @@
+import { once } from 'node:events'
+import type { Http2Server, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
+import { Server, type ServerUnaryCall, type ServerWritableStream, type sendUnaryData, status } from '@grpc/grpc-js'
+import { type ApiCaller, checkRole } from '../../base/api-access.ts'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError, ERRORS } from '../../base/errors.ts'
+import { type Invocation, invokeStream, invokeUnary } from '../services/invoke.ts'
+import type { Handler, Method } from '../services/method.ts'
+import type { CallAuthenticator } from './call-authenticator.ts'
+import { detailsOf, REFUSED, RESPONSE_BYTES_MAX, Refusal, statusOf } from './call-status.ts'
+import { CONNECT } from './connect.ts'
+import { openInjector, type StreamRouter } from './server.ts'
+
+export interface GatewayOptions {
+  callers: CallAuthenticator
+  clock: Clock
+  requestBytesMax: number
+}
+
+/** Maximum concurrent calls. Operators are counted apart, so that they cannot lock out other nodes. */
+const CALLS_MAX = { nodes: 1_024, operators: 128 }
+/** The deadline of a unary call whose caller sets none, unless the method's own is longer. */
+const DEADLINE_MS = 30_000
+/** Passes the authenticated caller through grpc-js to the handler. It overwrites anything that the peer sent. */
+const CALLER = 'flockmq-caller'
+const STOPPING = 'the node is stopping'
+
+type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffer, Buffer>
+
+/**
+ * Serves the typed services on the RPC port.
+ *
+ * grpc-js has one message size limit per server, so these services have a server of their own, which gets an HTTP/2
+ * stream only after its headers were authenticated. An unauthenticated peer cannot make the node buffer a request.
+ */
+export class ServiceGateway implements StreamRouter {
+  readonly #options: GatewayOptions
+  readonly #server: Server
+  readonly #http2: Http2Server
+  readonly #methods = new Map<string, Method>()
+  readonly #calls = { nodes: 0, operators: 0 }
+  /** The response streams that are open, which are ended when the node stops. */
+  readonly #streams = new Set<AbortController>()
+  #state: 'starting' | 'serving' | 'stopping' = 'starting'
+
+  constructor(options: GatewayOptions) {
+    this.#options = options
+    this.#server = new Server({
+      'grpc.max_receive_message_length': options.requestBytesMax,
+      'grpc.max_send_message_length': RESPONSE_BYTES_MAX,
+      'grpc.enable_channelz': 0,
+    })
+    this.#http2 = openInjector(this.#server).http2
+  }
+
+  expose(method: Method, handler: Handler): void {
+    const { path, kind } = method
+    const bytes = (value: Buffer) => value
+    const unary = (call: ServerUnaryCall<Buffer, Buffer>, respond: sendUnaryData<Buffer>) => {
+      this.#unary(method, handler, call).then(
+        (response) => respond(null, response),
+        (error: unknown) => respond(statusOf(error)),
+      )
+    }
+    const stream = (call: ServerWritableStream<Buffer, Buffer>) => {
+      this.#stream(method, handler, call).then(
+        () => call.end(),
+        (error: unknown) => call.emit('error', statusOf(error)),
+      )
+    }
+    this.#methods.set(path, method)
+    if (kind === 'unary') this.#server.register(path, unary, bytes, bytes, 'unary')
+    else this.#server.register(path, stream, bytes, bytes, 'serverStream')
+  }
+
+  /** Records that all services are exposed. From now on, an unknown method is UNIMPLEMENTED rather than UNAVAILABLE. */
+  markStarted(): void {
+    if (this.#state === 'starting') this.#state = 'serving'
+  }
+
+  /** Refuses new calls and ends the response streams. Unary calls in flight may finish. */
+  stop(): void {
+    this.#state = 'stopping'
+    for (const stream of this.#streams) stream.abort(new BrokerError('UNAVAILABLE', `The stream ended: ${STOPPING}`))
+  }
+
+  get isIdle(): boolean {
+    return this.#calls.nodes + this.#calls.operators === 0
+  }
+
+  close(): void {
+    this.stop()
+    this.#server.forceShutdown()
+  }
+
+  handles(path: string): boolean {
+    return path.startsWith('/flockmq.') && path !== CONNECT.path
+  }
+
+  handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
+    let caller: ApiCaller | null | undefined
+    try {
+      caller = this.#options.callers.identify(stream.session!, headers)
+      this.#admit(stream, headers, caller)
+    } catch (error) {
+      refuse(stream, error)
+    }
+    return caller !== undefined
+  }
+
+  /** Passes an authenticated call to grpc-js, or throws if it must be refused. */
+  #admit(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, caller: ApiCaller | null): void {
+    const path = headers[':path']!
+    const method = this.#methods.get(path)
+    if (this.#state === 'stopping') throw new Refusal(status.UNAVAILABLE, STOPPING)
+    if (method === undefined) {
+      if (this.#state === 'starting') throw new Refusal(status.UNAVAILABLE, 'the node is starting')
+      throw new Refusal(status.UNIMPLEMENTED, `${path.slice(1)} is not served here: check the node's roles and version`)
+    }
+    if (caller !== null) checkAccess(caller, method)
+    const group = caller === null ? 'nodes' : 'operators'
+    if (this.#calls[group] >= CALLS_MAX[group]) {
+      throw new Refusal(status.RESOURCE_EXHAUSTED, `more than ${CALLS_MAX[group]} calls are in flight: retry later`)
+    }
+    this.#calls[group]++
+    stream.once('close', () => this.#calls[group]--)
+    if (method.kind === 'unary') headers['grpc-timeout'] ??= `${Math.max(DEADLINE_MS, method.deadlineMs)}m`
+    headers[CALLER] = Buffer.from(JSON.stringify(caller)).toString('hex')
+    this.#http2.emit('stream', stream, headers)
+  }
+
+  async #unary(method: Method, handler: Handler, call: IncomingCall): Promise<Buffer> {
+    const { invocation, encode } = await this.#prepare(method, handler, call, new AbortController())
+    return encode(await invokeUnary(invocation))
+  }
+
+  async #stream(method: Method, handler: Handler, call: ServerWritableStream<Buffer, Buffer>): Promise<void> {
+    if (this.#state === 'stopping') throw new BrokerError('UNAVAILABLE', `The stream ended: ${STOPPING}`)
+    const aborter = new AbortController()
+    const { signal } = aborter
+    this.#streams.add(aborter)
+    try {
+      const { invocation, encode } = await this.#prepare(method, handler, call, aborter)
+      for await (const response of invokeStream(invocation)) {
+        // If the wait is aborted, the next iteration throws the reason.
+        if (!call.write(encode(response))) await once(call, 'drain', { signal }).catch(() => {})
+      }
+    } finally {
+      this.#streams.delete(aborter)
+    }
+  }
+
+  /** Decodes the request and checks its tenant. grpc-js enforces the deadline, by cancelling the call. */
+  async #prepare(method: Method, handler: Handler, call: IncomingCall, aborter: AbortController) {
+    call.on('cancelled', () => aborter.abort())
+    const codec = (await import('./message-codec.ts')).codecOf(method)
+    const request = codec.decodeRequest(call.request)
+    const caller: ApiCaller | null = JSON.parse(Buffer.from(String(call.metadata.get(CALLER)[0]), 'hex').toString())
+    if (caller !== null) checkTenant(caller, method, request)
+    const deadlineMs = Math.max(1, Number(call.getDeadline()) - Date.now())
+    const { clock } = this.#options
+    const invocation: Invocation = { method, handler, request, caller, deadlineMs, signal: aborter.signal, clock }
+    return { invocation, encode: codec.encodeResponse }
+  }
+}
+
+/** Throws NOT_AUTHORIZED unless the operator may call the method for at least one tenant. */
+function checkAccess(caller: ApiCaller, { name, access, tenantField }: Method): void {
+  if (access === 'node')
+    throw new BrokerError('NOT_AUTHORIZED', `${name} can only be called by the nodes of the cluster`)
+  if (caller.tenant !== null && tenantField === undefined) {
+    const message = `This operation requires a cluster-wide token, but "${caller.name}" is restricted to tenant "${caller.tenant}"`
+    throw new BrokerError('NOT_AUTHORIZED', message)
+  }
+  checkRole(caller, access)
+}
+
+function checkTenant({ name, tenant }: ApiCaller, { tenantField }: Method, request: object): void {
+  if (tenant === null || (request as Record<string, unknown>)[tenantField!] === tenant) return
+  const message = `The token "${name}" is restricted to tenant "${tenant}": set ${tenantField} to "${tenant}"`
+  throw new BrokerError('NOT_AUTHORIZED', message)
+}
+
+/** Sends a gRPC response that has only a status, and discards the request as it arrives. */
+function refuse(stream: ServerHttp2Stream, error: unknown): void {
+  if (stream.headersSent || stream.destroyed) return void stream.destroy()
+  const refusal =
+    error instanceof Refusal
+      ? error
+      : new Refusal(error instanceof BrokerError ? ERRORS[error.code].grpc : status.INTERNAL, (error as Error).message)
+  const headers = {
+    ':status': 200,
+    'content-type': 'application/grpc+proto',
+    'grpc-status': refusal.code,
+    'grpc-message': encodeURI(detailsOf(refusal.message)),
+    [REFUSED]: 'true',
+    ...refusal.trailers,
+  }
+  stream.respond(headers, { endStream: true })
+  stream.resume()
+}
