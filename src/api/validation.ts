@@ -1,5 +1,5 @@
 import type { Ajv2020, ErrorObject, ValidateFunction } from 'ajv/dist/2020.js'
-import { isTenantName } from '../auth/identity.ts'
+import { validateTenant } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { ApiRequest, ApiRoute, Schema } from './routes.ts'
 
@@ -62,10 +62,7 @@ const NAME_BYTES_MAX = 65_535
  */
 function checkNames(params: ApiRequest['params']): void {
   const { tenant } = params
-  if (tenant !== undefined && !isTenantName(tenant)) {
-    const message = `"${tenant.slice(0, 100)}" is not a valid tenant name: it must be 1 to 64 letters, digits and _ . : @ -`
-    throw new BrokerError('INVALID_ARGUMENT', message)
-  }
+  if (tenant !== undefined) validateTenant(tenant)
   for (const [name, value] of Object.entries(params)) {
     if (!value.includes('\0') && Buffer.byteLength(value) <= NAME_BYTES_MAX) continue
     throw new BrokerError(

@@ -1,3 +1,4 @@
+import { BrokerError } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { AuthRequest } from '../plugin/contract.ts'
 
@@ -27,6 +28,13 @@ const TENANT = /^[\p{L}\p{N}_.:@-]{1,64}$/u
 /** A tenant name has up to 64 letters, digits and `_ . : @ -`, which are safe in keys, labels, paths and user names. */
 export function isTenantName(name: string): boolean {
   return TENANT.test(name)
+}
+
+/** Throws INVALID_ARGUMENT unless the tenant in an operator's request is a valid name. */
+export function validateTenant(tenant: string): void {
+  if (isTenantName(tenant)) return
+  const message = `"${tenant.slice(0, 100)}" is not a valid tenant name: it must be 1 to 64 letters, digits and _ . : @ -`
+  throw new BrokerError('INVALID_ARGUMENT', message)
 }
 
 /** `acme/alice` is user `alice` of tenant `acme`; a name without `/` belongs to the default tenant. */

@@ -1,3 +1,4 @@
+import { validateTenant } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { rpcAddressOf } from '../cluster/member-metadata.ts'
@@ -32,6 +33,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     port,
     secrets: config.cluster.secret,
     tokens: apiTokens(config),
+    validateTenant,
     // A request must hold as much as the largest body of an HTTP publish, which is less than two packets.
     requestBytesMax: 2 * config.mqtt.limits.packetBytesMax + REQUEST_MARGIN_BYTES,
     tls: certificates && tlsOptionsOf(certificates.current),

@@ -38,6 +38,8 @@ export interface RpcOptions {
   tokens?: readonly ApiToken[]
   /** Maximum size of a request to a typed service. Default: 4 MiB. */
   requestBytesMax?: number
+  /** Throws INVALID_ARGUMENT if the tenant in an operator's request is not a valid name. */
+  validateTenant?: (tenant: string) => void
 }
 
 /** A node's RPC endpoint: its listener and its links to other nodes. */
@@ -90,7 +92,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const { host, port, cluster, node, tokens = [], requestBytesMax = REQUEST_BYTES_MAX } = options
   const identity = { cluster, node, authenticator }
   const callers = new grpc.CallAuthenticator({ ...options, identity, tokens, admits: (peer) => peers.admits(peer) })
-  const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax })
+  const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax, validateTenant: options.validateTenant })
   const connections = new grpc.ServiceConnections(identity, tls, clock)
   const served = new Map(BASE_SERVICES)
   const health = new grpc.HealthService(() => [...served.keys()])

@@ -15,6 +15,8 @@ export interface GatewayOptions {
   callers: CallAuthenticator
   clock: Clock
   requestBytesMax: number
+  /** Throws INVALID_ARGUMENT if the tenant in an operator's request is not a valid name. */
+  validateTenant: ((tenant: string) => void) | undefined
 }
 
 /** Maximum concurrent calls. Operators are counted apart, so that they cannot lock out other nodes. */
@@ -156,7 +158,11 @@ export class ServiceGateway implements StreamRouter {
     const codec = (await import('./message-codec.ts')).codecOf(method)
     const request = codec.decodeRequest(call.request)
     const caller: ApiCaller | null = JSON.parse(Buffer.from(String(call.metadata.get(CALLER)[0]), 'hex').toString())
-    if (caller !== null) checkTenant(caller, method, request)
+    if (caller !== null && method.tenantField !== undefined) {
+      const tenant = (request as Record<string, string | null>)[method.tenantField]!
+      checkTenant(caller, method.tenantField, tenant)
+      if (tenant !== null) this.#options.validateTenant?.(tenant)
+    }
     const deadlineMs = Math.max(1, Number(call.getDeadline()) - Date.now())
     const { clock } = this.#options
     const invocation: Invocation = { method, handler, request, caller, deadlineMs, signal: aborter.signal, clock }
@@ -175,8 +181,8 @@ function checkAccess(caller: ApiCaller, { name, access, tenantField }: Method): 
   checkRole(caller, access)
 }
 
-function checkTenant({ name, tenant }: ApiCaller, { tenantField }: Method, request: object): void {
-  if (tenant === null || (request as Record<string, unknown>)[tenantField!] === tenant) return
+function checkTenant({ name, tenant }: ApiCaller, tenantField: string, requested: string | null): void {
+  if (tenant === null || requested === tenant) return
   const message = `The token "${name}" is restricted to tenant "${tenant}": set ${tenantField} to "${tenant}"`
   throw new BrokerError('NOT_AUTHORIZED', message)
 }
