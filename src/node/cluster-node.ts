@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import type { ClusterSummary } from '../admin/node-service/status.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
@@ -220,7 +221,7 @@ export class ClusterNode {
   }
 
   /** The cluster section of this node's status. */
-  summary(): object {
+  summary(): ClusterSummary {
     const { cluster, members } = this.memberList.list()
     const alive = members.filter(({ state }) => state === 'alive').length
     return { ...cluster, members: members.length, alive, stopped: members.filter(({ stopped }) => stopped).length }

@@ -1,6 +1,7 @@
 import { NodeNames } from '../admin/node-names.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
+import { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
@@ -25,7 +26,7 @@ import type { startPlugins } from './plugins.ts'
 import { RangeNode } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
-import { maintenanceApiRoutes } from './wiring/maintenance.ts'
+import { serveNodeService } from './wiring/node-service.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { nodeRoutes } from './wiring/routes.ts'
@@ -136,6 +137,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     listeners,
     health: health(),
     tolerance: ranges.readiness.tolerance(),
+    balancing: ranges.balanceController.progress(),
   })
   cluster.control.serve(status)
   const { left, depart } = leaveSignalOf(cluster)
@@ -144,12 +146,12 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   // The last shutdown step below stops it earlier. This one covers a start that fails before that step is added.
   stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
-  const maintenanceRoutes = maintenanceApiRoutes({ ...parts, redirectTargetsFor: rebalance.redirectTargetsFor })
+  const maintenanceRoutes = serveNodeService({ ...parts, rebalance, status })
   const routes = withNodeNamesInErrors(
     [
       ...clusterRoutes(cluster, status),
       ...nodeRoutes(parts),
-      ...rebalance.routes,
+      ...rebalanceRoutes(rebalance),
       ...trafficRoutes,
       ...maintenanceRoutes,
     ],
@@ -230,7 +232,7 @@ function startNodeServices(
 
 /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
 async function startHttp(
-  { config, context, plugins, cluster, clock }: NodeCore,
+  { config, context, cluster, clock }: NodeCore,
   { services, health, routes, metrics, clientsLog }: HttpParts,
   stops: Assembly['stops'],
 ): Promise<Api> {
@@ -244,7 +246,6 @@ async function startHttp(
     version,
     cluster,
     services,
-    events: plugins.events,
     health,
     sources: [...metrics],
     clock,

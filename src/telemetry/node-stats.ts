@@ -31,6 +31,11 @@ export interface NodeStats {
   dropped: number
 }
 
+export interface StatisticsReport extends NodeStats {
+  /** Whether the node has the `$SYS` topics enabled. */
+  publishes: boolean
+}
+
 export interface NodeStatsSources {
   traffic: TenantTraffic
   stored(): StoredTotals

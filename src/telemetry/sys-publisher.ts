@@ -1,12 +1,11 @@
 import type { Clock } from '../base/clock.ts'
 import type { HybridClock } from '../base/hlc.ts'
-import type { TenantId } from '../base/ids.ts'
+import type { NodeId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { NO_BYTES } from '../base/message.ts'
 import type { Member } from '../cluster/member-list.ts'
 import type { Router } from '../mqtt/index.ts'
-import type { AdminRpc } from '../rpc/admin-rpc.ts'
-import { type NodeStats, parseNodeStats } from './node-stats.ts'
+import type { NodeStats, StatisticsReport } from './node-stats.ts'
 import { SysTopics, trafficTopics } from './sys-topics.ts'
 
 export interface SysOptions {
@@ -18,16 +17,14 @@ export interface SysOptions {
 export interface SysParts {
   options: SysOptions
   version: string
-  localStats(): NodeStats
   members(): readonly Member[]
-  control: AdminRpc
+  nodes: { statistics(node: NodeId): Promise<StatisticsReport> }
   router: Pick<Router, 'publishMessage'>
   hlc: HybridClock
   clock: Clock
   log: Logger
 }
 
-const STATS_REQUEST = 'figures'
 /** A retained `$SYS` value expires after this many periods without an update. */
 const PERIODS_KEPT = 3
 
@@ -44,8 +41,6 @@ export class SysPublisher {
 
   constructor(parts: SysParts) {
     this.#parts = parts
-    const { options, control, localStats } = parts
-    control.handle(STATS_REQUEST, () => ({ ...localStats(), publishes: options.enabled }))
   }
 
   start(): void {
@@ -95,7 +90,7 @@ export class SysPublisher {
     const later: Member[] = []
     const self = alive.find((member) => member.self)
     for (const member of alive.toSorted((a, b) => (a.id < b.id ? -1 : 1))) {
-      if (member.self) stats.set(member.id, this.#parts.localStats())
+      if (member.self) await this.#queryNode(member, stats)
       else if (self !== undefined && member.id > self.id) later.push(member)
       else if (await this.#queryNode(member, stats)) return null
     }
@@ -106,9 +101,9 @@ export class SysPublisher {
   /** Adds a node's statistics to the map. Returns true if that node has `$SYS` enabled. */
   async #queryNode({ id }: Member, stats: Map<string, NodeStats>): Promise<boolean> {
     try {
-      const response = await this.#parts.control.request(id, { ask: STATS_REQUEST })
-      stats.set(id, parseNodeStats(response))
-      return 'publishes' in response && response.publishes === true
+      const report = await this.#parts.nodes.statistics(id)
+      stats.set(id, report)
+      return report.publishes
     } catch {
       return false
     }

@@ -3,7 +3,6 @@ import { HybridClock } from '../../src/base/hlc.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Message } from '../../src/base/message.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../src/rpc/admin-rpc.ts'
 import { parseNodeStats } from '../../src/telemetry/node-stats.ts'
 import { SysPublisher } from '../../src/telemetry/sys-publisher.ts'
 import { World } from '../sim/world.ts'
@@ -11,16 +10,12 @@ import { World } from '../sim/world.ts'
 /** Nodes `a`, `b`, ... that respond to each other immediately. Those in `enabled` have `$SYS` enabled. */
 function clusterOf(names: string, enabled: string) {
   const world = new World({ seed: 1 })
-  const answerers = new Map<string, AdminHandler>()
   const dead = new Set<string>()
   const published: { by: string; tenant: string; message: Message }[] = []
   for (const id of names) {
-    const control = {
-      handle: (_ask: string, answerer: AdminHandler) => void answerers.set(id, answerer),
-      request: async (node: string, question: AdminRequest) => {
-        if (dead.has(node)) throw new Error('It is gone')
-        return answerers.get(node)!(question)
-      },
+    const statistics = async (node: string) => {
+      if (dead.has(node)) throw new Error('It is gone')
+      return { ...parseNodeStats({ connections: 1 }), publishes: enabled.includes(node) }
     }
     const members = () =>
       [...names].map(
@@ -29,10 +24,8 @@ function clusterOf(names: string, enabled: string) {
     const publisher = new SysPublisher({
       options: { enabled: enabled.includes(id), periodSeconds: 10, tenant: 'ops' },
       version: '1',
-      localStats: () => parseNodeStats({ connections: 1 }),
-
       members,
-      control: control as unknown as AdminRpc,
+      nodes: { statistics },
       clock: world.clock,
       hlc: new HybridClock(),
       log: silentLogger,

@@ -3,7 +3,6 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { BalanceController } from '../../kv/controller/balance-controller.ts'
 import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
-import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface DrainInfo {
@@ -18,11 +17,16 @@ export interface DrainInfo {
    * The ids of up to 10 ranges that would lose their quorum if this node and all other drained nodes stopped. Nodes of
    * older releases omit this field.
    */
-  quorumAtRisk?: string[] | undefined
+  quorumAtRisk?: readonly string[] | undefined
 }
 
+export type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
+
+/** An order starts a drain, null cancels it, and undefined only reads its status. */
+export type DrainAction = { perSecond: number | null; to: RedirectRequest['to'] } | null | undefined
+
 export interface DrainOptions {
-  control: AdminRpc
+  nodes: { updateDrain(node: NodeId, action: DrainAction): Promise<DrainStatus> }
   names: NodeNames
   balanceController: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
@@ -41,14 +45,12 @@ export interface DrainOptions {
   log: Logger
 }
 
-const DRAIN_REQUEST = 'drain'
 const PER_SECOND_MAX = 100_000
 /**
  * How long a drain tries to transfer the node's Raft leaderships, in ms. The balancers move any that remain afterwards.
  */
 const HAND_OVER_MS_MAX = 10_000
 
-type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
 type Order = Pick<RedirectRequest, 'perSecond' | 'to'>
 
 /**
@@ -60,44 +62,38 @@ export class Drain {
 
   constructor(options: DrainOptions) {
     this.#options = options
-    options.control.handle(DRAIN_REQUEST, (request) => this.#handleRequest(request))
   }
 
   info(node: string): Promise<DrainInfo> {
-    return this.#request(node, {})
+    return this.#request(node, undefined)
   }
 
   /** @param perSecond clients to disconnect per second, or null for the configured rate */
   async begin(node: string, perSecond: number | null): Promise<DrainInfo> {
     const { names, redirectTargetsFor } = this.#options
     const id = names.find(node)
+    if (perSecond !== null) checkRate(perSecond)
     const to = await redirectTargetsFor(id)
     if (to === null) {
       const why = 'no other node is ready to serve its clients'
       throw new BrokerError('CONFLICT', `Cannot drain ${names.of(id)}: ${why}`)
     }
-    return await this.#request(node, { order: { perSecond, to } })
+    return await this.#request(node, { perSecond, to })
   }
 
   /** Ends the drain. The node accepts clients again, and the balancers may give it leaderships. */
   cancel(node: string): Promise<DrainInfo> {
-    return this.#request(node, { order: null })
+    return this.#request(node, null)
   }
 
-  /**
-   * Sends a drain request to a node. An `order` starts the drain, null cancels it, and no `order` only reads the
-   * status.
-   */
-  async #request(node: string, more: { order?: object | null }): Promise<DrainInfo> {
-    const { names, control } = this.#options
+  async #request(node: string, action: DrainAction): Promise<DrainInfo> {
+    const { names, nodes } = this.#options
     const id = names.find(node)
-    const status = (await control.request(id, { ask: DRAIN_REQUEST, ...more })) as DrainStatus
-    return { node: names.of(id), id, ...status }
+    return { node: names.of(id), id, ...(await nodes.updateDrain(id, action)) }
   }
 
-  // --- Request handler on the drained node
-
-  #handleRequest({ order }: AdminRequest): DrainStatus {
+  /** Starts, cancels or reads the drain of this node. */
+  updateLocal(order: DrainAction): DrainStatus {
     const { balanceController, redirector, connections, quorumAtRisk, announce, log } = this.#options
     if (order === null && balanceController.draining) {
       balanceController.endDrain()
@@ -126,13 +122,15 @@ export class Drain {
   #parseOrder(order: unknown): Order {
     const { perSecond, to } = order as { perSecond: unknown; to: unknown }
     const rate = perSecond ?? this.#options.perSecond
-    const known = Number.isInteger(rate) && (rate as number) > 0 && (rate as number) <= PER_SECOND_MAX
-    if (known && Array.isArray(to) && to.every(isTarget)) return { perSecond: rate as number, to }
-    throw new BrokerError(
-      'INVALID_ARGUMENT',
-      `Cannot drain: "perSecond" must be an integer from 1 to ${PER_SECOND_MAX}`,
-    )
+    checkRate(rate)
+    if (Array.isArray(to) && to.every(isTarget)) return { perSecond: rate, to }
+    throw new BrokerError('INVALID_ARGUMENT', 'Cannot drain: the list of target nodes is invalid')
   }
+}
+
+function checkRate(rate: unknown): asserts rate is number {
+  if (typeof rate === 'number' && Number.isInteger(rate) && rate > 0 && rate <= PER_SECOND_MAX) return
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot drain: "perSecond" must be an integer from 1 to ${PER_SECOND_MAX}`)
 }
 
 function isTarget(target: unknown): target is RedirectRequest['to'][number] {

@@ -1,12 +1,16 @@
-import { BrokerError } from '../../base/errors.ts'
-import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
-import type { AdminRpc } from '../../rpc/admin-rpc.ts'
-import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { LogLevel } from '../../base/logging.ts'
+import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { NodeNames } from '../node-names.ts'
 
+export interface NodeLogLevel {
+  level: LogLevel
+  configured: LogLevel
+}
+
 export interface LogLevelList {
-  nodes: { node: string; level: LogLevel; configured: LogLevel }[]
+  nodes: ({ node: string } & NodeLogLevel)[]
   silent: UnreachableNode[]
 }
 
@@ -18,8 +22,9 @@ export interface LogLevelChange {
 }
 
 export interface LogLevelOptions {
-  control: AdminRpc
-  broadcast: ClusterBroadcast
+  nodes: {
+    updateLogLevels(level: LogLevel | null | undefined, only: NodeId | null): Promise<BroadcastResult<NodeLogLevel>>
+  }
   names: NodeNames
   log: LeveledLogger
   configured: LogLevel
@@ -27,30 +32,26 @@ export interface LogLevelOptions {
   changed(level: LogLevel): void
 }
 
-const LOG_LEVEL_REQUEST = 'log-level'
-
 /** Reads and changes the log levels of running nodes. A restart restores the configured level. */
 export class LogLevels {
   readonly #options: LogLevelOptions
 
   constructor(options: LogLevelOptions) {
     this.#options = options
-    options.control.handle(LOG_LEVEL_REQUEST, ({ set }) => this.#handleRequest(set))
   }
 
   list(): Promise<LogLevelList> {
-    return this.#request({}, null)
+    return this.#request(undefined, null)
   }
 
   set({ level, node }: LogLevelChange): Promise<LogLevelList> {
-    return this.#request({ set: level }, node)
+    return this.#request(level, node)
   }
 
-  async #request(more: { set?: LogLevel | null }, node: string | null): Promise<LogLevelList> {
-    const { broadcast, names } = this.#options
+  async #request(set: LogLevel | null | undefined, node: string | null): Promise<LogLevelList> {
+    const { names } = this.#options
     const only = node === null ? null : names.find(node)
-    const request = { ask: LOG_LEVEL_REQUEST, ...more }
-    const { answers, silent } = await broadcast.request<{ level: LogLevel; configured: LogLevel }>(request, { only })
+    const { answers, silent } = await this.#options.nodes.updateLogLevels(set, only)
     const nodes = answers.map(({ node: { id }, answer: { level, configured } }) => ({
       node: names.of(id),
       level,
@@ -63,15 +64,10 @@ export class LogLevels {
    * Changes or reads this node's log level.
    * @param set the new level, null for the configured one, or undefined to only read it
    */
-  #handleRequest(set: unknown): object {
+  updateLocal(set: LogLevel | null | undefined): NodeLogLevel {
     const { log, configured, changed } = this.#options
     if (set !== undefined) {
-      const level = set === null ? configured : LOG_LEVELS.find((each) => each === set)
-      if (level === undefined)
-        throw new BrokerError(
-          'INVALID_ARGUMENT',
-          'Cannot change the log level: this node does not support that level; see `flockmq log-level --help`',
-        )
+      const level = set ?? configured
       if (level !== log.level) {
         // A log level change is logged as an error, so that it appears in the log at every level.
         log.error({ from: log.level, to: level }, 'Log level changed by an operator')
@@ -79,6 +75,6 @@ export class LogLevels {
         changed(level)
       }
     }
-    return { level: log.level, configured }
+    return { level: log.level as LogLevel, configured }
   }
 }

@@ -6,12 +6,11 @@ import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import type { Store } from '../../kv/store/store.ts'
-import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
 import type { NodeNames } from '../node-names.ts'
 import type { RangeCollector } from './range-collector.ts'
 
 export interface RangeAdminOptions {
-  control: AdminRpc
+  nodes: { changeRange(leader: NodeId, range: string, act: RangeOperation): Promise<RangeOperationResult> }
   collector: RangeCollector
   names: NodeNames
   store: Pick<Store, 'ranges' | 'split' | 'transfer' | 'change' | 'merge'>
@@ -52,8 +51,6 @@ export interface RangeOperationResult {
   message: string
 }
 
-const OPERATION_REQUEST = 'act'
-const DEADLINE_MS = 60_000
 /** A replica move that takes longer than this continues in the background, and the caller gets `done: false`. */
 const MOVE_WAIT_MS_MAX = 20_000
 const POLL_MS = 100
@@ -71,7 +68,6 @@ export class RangeAdmin {
 
   constructor(options: RangeAdminOptions) {
     this.#options = options
-    options.control.handle(OPERATION_REQUEST, (request) => this.#perform(...parseOperation(request)))
   }
 
   /**
@@ -79,14 +75,14 @@ export class RangeAdmin {
    * another node.
    */
   async act(range: string, act: RangeOperation): Promise<RangeOperationResult> {
-    const { collector, control, self } = this.#options
+    const { collector, nodes, self } = this.#options
     const { range: found } = await collector.range(range)
     if (found.leader === null)
       throw new BrokerError('NO_QUORUM', `Range "${range}" has no leader: retry once it has a quorum`)
     if (act.type === 'move') await this.#checkTarget(range, act.to)
     const leader = found.leader.id as NodeId
-    if (leader === self) return await this.#perform(range, act)
-    return (await control.request(leader, { ask: OPERATION_REQUEST, range, act }, DEADLINE_MS)) as RangeOperationResult
+    if (leader === self) return await this.actLocally(range, act)
+    return await nodes.changeRange(leader, range, act)
   }
 
   /**
@@ -101,7 +97,8 @@ export class RangeAdmin {
     if ((await unreachable?.())?.includes(to)) throw refuse('the node does not respond')
   }
 
-  async #perform(id: string, act: RangeOperation): Promise<RangeOperationResult> {
+  /** Runs an operation on a range that this node leads. */
+  async actLocally(id: string, act: RangeOperation): Promise<RangeOperationResult> {
     const { names, store } = this.#options
     const { descriptor } = this.#leaderStats(id)
     switch (act.type) {
@@ -238,20 +235,6 @@ export class RangeAdmin {
 function successorOf({ descriptor, lag, leads }: RangeStats): string | null {
   const voters = descriptor.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
   return leads ? (voters.find((store) => (lag[store] ?? Number.POSITIVE_INFINITY) <= CAUGHT_UP) ?? null) : null
-}
-
-/** Validates a range operation received from another node. */
-function parseOperation({ range, act }: AdminRequest): [string, RangeOperation] {
-  const { type, key, to, from } = (act ?? {}) as Record<string, unknown>
-  const isText = (value: unknown) => typeof value === 'string'
-  const valid =
-    (type === 'split' && (key === null || isText(key))) ||
-    (type === 'transfer' && isText(to)) ||
-    (type === 'move' && isText(to) && isText(from)) ||
-    type === 'merge'
-  if (!isText(range) || !valid)
-    throw invalidArgument("This node's version does not support the range operation: upgrade the node")
-  return [range as string, act as RangeOperation]
 }
 
 function invalidArgument(message: string): BrokerError {

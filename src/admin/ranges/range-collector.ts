@@ -6,7 +6,6 @@ import { shownState } from '../../cluster/underlay/index.ts'
 import { type ClusterState, explain, type Rules } from '../../kv/balance/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
-import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
 import type { NodeNames } from '../node-names.ts'
 import {
   mergePages,
@@ -20,7 +19,7 @@ import {
 } from './views.ts'
 
 export interface RangeCollectorOptions {
-  control: AdminRpc
+  nodes: { replicas(node: NodeId, query: RangeQuery): Promise<ReplicaReportPage> }
   members(): readonly Member[]
   names: NodeNames
   /** Returns the statistics of this store's replicas. */
@@ -38,17 +37,15 @@ export interface RangeExplanation {
   sentences: string[]
 }
 
-const RANGES_REQUEST = 'ranges'
 /** Maximum ranges per page. */
 export const PAGE_MAX = 1_000
 
-/** Collects range state from all nodes over the admin RPC channel. Results name the nodes that did not respond. */
+/** Collects range state from all nodes. Results name the nodes that did not respond. */
 export class RangeCollector {
   readonly #options: RangeCollectorOptions
 
   constructor(options: RangeCollectorOptions) {
     this.#options = options
-    options.control.handle(RANGES_REQUEST, (request) => pageOf(options.ranges(), queryOf(request)))
   }
 
   async list(query: RangeQuery): Promise<RangeList> {
@@ -81,35 +78,23 @@ export class RangeCollector {
     return { range, nodes, sentences: sentences.map((sentence) => names.replaceIds(sentence)) }
   }
 
+  /** Returns one page of this node's replicas. A page size that is out of bounds means the maximum. */
+  localReplicas(query: RangeQuery): ReplicaReportPage {
+    const limit = query.limit >= 1 ? Math.min(PAGE_MAX, Math.floor(query.limit)) : PAGE_MAX
+    return pageOf(this.#options.ranges(), { ...query, limit })
+  }
+
   async #queryNode(member: Member, query: RangeQuery, pages: Map<string, ReplicaReportPage>): Promise<QueriedNode> {
-    const { id, state, self } = member
+    const { id, state } = member
     const name = this.#options.names.of(id)
     const outcome = (error: string | null): QueriedNode => ({ name, id, state, error })
     if (state === 'dead') return outcome(`it is ${shownState(member)}`)
     try {
-      const page = self ? pageOf(this.#options.ranges(), query) : await this.#queryRemote(id, query)
-      pages.set(id, page)
+      pages.set(id, await this.#options.nodes.replicas(id, query))
       return outcome(null)
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       return outcome(this.#options.names.replaceIds(error.message))
     }
   }
-
-  async #queryRemote(id: NodeId, query: RangeQuery): Promise<ReplicaReportPage> {
-    const page = (await this.#options.control.request(id, {
-      ask: RANGES_REQUEST,
-      ...query,
-    })) as Partial<ReplicaReportPage>
-    if (!Array.isArray(page.ranges))
-      throw new BrokerError('UNAVAILABLE', 'A node sent an invalid response to a query about its ranges')
-    return page as ReplicaReportPage
-  }
-}
-
-/** Parses another node's query and clamps its page size. */
-function queryOf({ service, id, after, limit }: AdminRequest): RangeQuery {
-  const text = (value: unknown) => (typeof value === 'string' ? value : null)
-  const most = typeof limit === 'number' && limit >= 1 ? Math.min(PAGE_MAX, Math.floor(limit)) : PAGE_MAX
-  return { service: text(service), id: text(id), after: text(after) ?? '', limit: most }
 }

@@ -14,7 +14,7 @@ export interface RangeQuery {
   limit: number
 }
 
-/** A store's report on one of its replicas, sent over the admin RPC channel. */
+/** A store's report on one of its replicas. */
 export interface ReplicaReport {
   id: string
   service: string

@@ -5,11 +5,13 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
-import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
 import { type Move, type NodeLoad, nextCheckMs, planDrainTargets, planMoves, REBALANCE_CHECK_MS } from './plan.ts'
 
 export interface RebalanceOptions {
-  control: AdminRpc
+  nodes: {
+    load(node: NodeId): Promise<LoadReport>
+    moveConnections(node: NodeId, order: RedirectRequest): Promise<MoveProgress>
+  }
   members(): readonly Member[]
   connections(): number
   health(): Health
@@ -28,20 +30,25 @@ export interface RebalanceSettings {
   reference: string | null
 }
 
+export interface MoveProgress {
+  left: number
+  moved: number
+}
+
 /** A node's report on its connections. */
-interface LoadReport {
+export interface LoadReport {
   connections: number
   reference: string | null
   /** Why the node cannot take part in a rebalance, or null if it can. */
   unready: string | null
-  moving: { left: number; moved: number }
+  moving: MoveProgress
 }
 
 export interface RebalanceNode extends Pick<Member, 'name' | 'id'> {
   /** The node's number of client connections, or null if it did not respond. */
   connections: number | null
   /** How many connections the node has moved in the current rebalance, and how many remain. */
-  moving: { left: number; moved: number }
+  moving: MoveProgress
   /** The number of connections that the rebalance plan moves off this node. */
   excess: number
   /** Why the node does not take part in the rebalance, or null if it does. */
@@ -61,8 +68,6 @@ export interface RebalanceParameters {
   perSecond: number | null
 }
 
-const LOAD_REQUEST = 'connections'
-const MOVE_REQUEST = 'move-connections'
 const PERCENT_MAX = 10_000
 const PER_SECOND_MAX = 100_000
 const REFERENCES_MAX = 256
@@ -79,8 +84,6 @@ export class Rebalance {
 
   constructor(options: RebalanceOptions) {
     this.#options = options
-    options.control.handle(LOAD_REQUEST, () => this.#localReport())
-    options.control.handle(MOVE_REQUEST, (request) => this.#handleMove(request))
   }
 
   /** Starts the periodic check if automatic rebalancing is enabled. */
@@ -171,15 +174,13 @@ export class Rebalance {
     name,
     state,
     stopped,
-    self,
   }: Member): Promise<LoadReport | (Omit<LoadReport, 'connections'> & { connections: null })> {
     const silent = (unready: string) => {
       return { connections: null, reference: null, unready, moving: NOTHING_MOVES } as const
     }
-    if (self) return this.#localReport()
     if (state === 'dead') return silent(stopped ? 'it is stopped' : 'it is dead')
     try {
-      const report = await this.#options.control.request(id, { ask: LOAD_REQUEST })
+      const report = await this.#options.nodes.load(id)
       return isLoadReport(report) ? report : silent('it sent an invalid response')
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
@@ -187,15 +188,9 @@ export class Rebalance {
     }
   }
 
-  async #order(
-    { from, ...order }: Move,
-    perSecond: number,
-  ): Promise<{ moving: LoadReport['moving']; error: string | null }> {
-    const request = { ask: MOVE_REQUEST, order: { ...order, perSecond } }
+  async #order({ from, ...order }: Move, perSecond: number): Promise<{ moving: MoveProgress; error: string | null }> {
     try {
-      const self = this.#options.members().some(({ id, self }) => self && id === from)
-      const response = self ? this.#handleMove(request) : await this.#options.control.request(from, request)
-      return { moving: (response as Pick<LoadReport, 'moving'>).moving, error: null }
+      return { moving: await this.#options.nodes.moveConnections(from, { ...order, perSecond }), error: null }
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       return { moving: NOTHING_MOVES, error: error.message }
@@ -204,7 +199,7 @@ export class Rebalance {
 
   // --- Request handlers and automatic rebalancing on this node
 
-  #localReport(): LoadReport {
+  localLoad(): LoadReport {
     const { connections, health, redirector, settings } = this.#options
     const { ready, reasons } = health()
     return {
@@ -215,7 +210,8 @@ export class Rebalance {
     }
   }
 
-  #handleMove({ order }: AdminRequest): Pick<LoadReport, 'moving'> {
+  /** Validates an order and starts it on this node. A count of 0 stops the current one. */
+  moveLocal(order: RedirectRequest): MoveProgress {
     const { redirector, log } = this.#options
     const given = parseOrder(order)
     if (redirector === null)
@@ -228,7 +224,7 @@ export class Rebalance {
         'Rebalancing: moving connections to less loaded nodes',
       )
     }
-    return { moving: redirector.progress }
+    return redirector.progress
   }
 
   #scheduleCheck(): void {

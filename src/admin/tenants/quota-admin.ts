@@ -2,8 +2,7 @@ import { isTenantName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Retain } from '../../retain/index.ts'
-import type { AdminRpc } from '../../rpc/admin-rpc.ts'
-import type { ClusterBroadcast, UnreachableNode } from '../../rpc/broadcast.ts'
+import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
 import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'
 
 /** A tenant's cluster-wide use of one resource: the current total, or the rate over the last second. */
@@ -27,19 +26,19 @@ export interface QuotaList {
 }
 
 export interface QuotaAdminOptions {
-  broadcast: ClusterBroadcast
+  nodes: { usage(tenant: TenantId): Promise<BroadcastResult<Usage>> }
+  quotas: Pick<Quotas, 'usage'>
   settings: Pick<SettingsSource, 'of'>
   retain: Pick<Retain, 'usage'>
 }
 
-type Usage = Record<Resource, number>
+/** A tenant's usage on one node, by resource. A node of another version may know other resources. */
+export type Usage = Readonly<Record<string, number>>
 
-/** Registers the handler that reports a tenant's usage on this node. */
-export function handleQuotaRequests(control: Pick<AdminRpc, 'handle'>, quotas: Pick<Quotas, 'usage'>): void {
-  control.handle('quotas', ({ tenant }) => {
-    if (typeof tenant === 'string' && isTenantName(tenant)) return quotas.usage(tenant as TenantId)
-    throw new BrokerError('INVALID_ARGUMENT', 'Cannot report quota usage: the request has no valid tenant name')
-  })
+/** Validates the tenant name of a request for quota usage. */
+export function parseTenant(tenant: unknown): TenantId {
+  if (typeof tenant === 'string' && isTenantName(tenant)) return tenant as TenantId
+  throw new BrokerError('INVALID_ARGUMENT', 'Cannot report quota usage: the request has no valid tenant name')
 }
 
 /** Reports a tenant's cluster-wide quota usage. */
@@ -50,10 +49,14 @@ export class QuotaAdmin {
     this.#options = options
   }
 
+  localUsage(tenant: TenantId): Usage {
+    return this.#options.quotas.usage(tenant)
+  }
+
   async list(tenant: TenantId): Promise<QuotaList> {
-    const { broadcast, settings, retain } = this.#options
+    const { nodes, settings, retain } = this.#options
     const [{ answers, silent }, retained] = await Promise.all([
-      broadcast.request<Usage>({ ask: 'quotas', tenant }),
+      nodes.usage(tenant),
       retain.usage(tenant).catch(unknownUsage),
     ])
     const limits = settings.of(tenant)

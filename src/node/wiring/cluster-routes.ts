@@ -2,6 +2,7 @@ import type { ApiRoute, Schema } from '../../api/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { ROLES, servicesOf } from '../../cluster/roles.ts'
 import type { ClusterNode } from '../cluster-node.ts'
+import { nodeClientOf } from './node-client.ts'
 
 const member: Schema = {
   type: 'object',
@@ -19,7 +20,9 @@ const member: Schema = {
 }
 
 /** API routes for members and services. `status` returns the status of this node. */
-export function clusterRoutes({ memberList, registry, control }: ClusterNode, status: () => object): ApiRoute[] {
+export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRoute[] {
+  const { memberList, registry } = cluster
+  const nodes = nodeClientOf(cluster)
   const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
   return [
     {
@@ -45,7 +48,7 @@ export function clusterRoutes({ memberList, registry, control }: ClusterNode, st
       handle: async ({ params }) => {
         const found = memberList.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
-        return { ...found, status: await control.statusOf(found.id) }
+        return { ...found, status: await nodes.status(found.id) }
       },
     },
     {

@@ -1,16 +1,14 @@
 import { Drain } from '../../admin/maintenance/drain.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { NodeNames } from '../../admin/node-names.ts'
-import type { ApiRoute } from '../../api/index.ts'
-import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Config } from '../../config/index.ts'
 import type { MqttServer, RedirectRequest } from '../../mqtt/index.ts'
-import { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import { eventLevel, type LeveledLogger } from '../../telemetry/logging.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Plugins } from '../plugins.ts'
 import type { RangeNode } from '../range-node.ts'
+import { nodeClientOf } from './node-client.ts'
 
 export interface MaintenanceParts {
   config: Config
@@ -23,8 +21,8 @@ export interface MaintenanceParts {
   log: LeveledLogger
 }
 
-/** Wires draining and log level changes for this node, and returns their API routes. */
-export function maintenanceApiRoutes({
+/** Wires draining and log level changes for this node. */
+export function createMaintenance({
   config,
   cluster,
   ranges,
@@ -32,21 +30,19 @@ export function maintenanceApiRoutes({
   plugins,
   redirectTargetsFor,
   log,
-}: MaintenanceParts): ApiRoute[] {
-  const { control } = cluster
+}: MaintenanceParts): { logLevels: LogLevels; drain: Drain } {
+  const nodes = nodeClientOf(cluster)
   const members = () => cluster.memberList.list().members
-  const broadcast = new ClusterBroadcast(control, members, null)
   const names = new NodeNames(members)
-  const levels = new LogLevels({
-    control,
-    broadcast,
+  const logLevels = new LogLevels({
+    nodes,
     names,
     log,
     configured: config.log.level,
     changed: (level) => plugins.logEvents(eventLevel(level)),
   })
   const drain = new Drain({
-    control,
+    nodes,
     names,
     redirectTargetsFor,
     log,
@@ -57,5 +53,5 @@ export function maintenanceApiRoutes({
     connections: () => mqtt?.connections ?? 0,
     perSecond: config.mqtt.rebalance.perSecond,
   })
-  return maintenanceRoutes(levels, drain)
+  return { logLevels, drain }
 }

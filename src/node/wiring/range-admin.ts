@@ -11,6 +11,7 @@ import type { Logger } from '../../base/logging.ts'
 import { isWanted } from '../../kv/balance/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { RangeNode } from '../range-node.ts'
+import { nodeClientOf } from './node-client.ts'
 
 export interface RangeAdminWiringOptions {
   clock: Clock
@@ -27,8 +28,9 @@ export function createRangeAdminServices(
 ): RangeAdminServices {
   const members = () => cluster.memberList.list().members
   const names = new NodeNames(members)
+  const nodes = nodeClientOf(cluster)
   const collector = new RangeCollector({
-    control: cluster.control,
+    nodes,
     members,
     names,
     clock,
@@ -51,7 +53,7 @@ export function createRangeAdminServices(
     now: () => clock.now(),
   })
   const byHand = new RangeAdmin({
-    control: cluster.control,
+    nodes,
     collector,
     names,
     store: ranges.store,

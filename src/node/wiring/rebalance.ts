@@ -1,11 +1,10 @@
 import { Rebalance, type RebalanceSettings } from '../../admin/rebalance/rebalance.ts'
-import type { ApiRoute } from '../../api/index.ts'
-import { rebalanceRoutes } from '../../api/v1/rebalance.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Health } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MqttServer } from '../../mqtt/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
+import { nodeClientOf } from './node-client.ts'
 
 export interface RebalanceParts {
   cluster: ClusterNode
@@ -18,12 +17,10 @@ export interface RebalanceParts {
 }
 
 /** Starts connection rebalancing on this node. It is triggered by the API, by other nodes, or automatically. */
-export function startRebalance(
-  parts: RebalanceParts,
-): Pick<Rebalance, 'redirectTargetsFor'> & { routes: ApiRoute[]; stop(): void } {
+export function startRebalance(parts: RebalanceParts): Rebalance {
   const { cluster, mqtt, health, settings, clock, log } = parts
   const rebalance = new Rebalance({
-    control: cluster.control,
+    nodes: nodeClientOf(cluster),
     redirector: mqtt?.redirector ?? null,
     health,
     settings,
@@ -33,9 +30,5 @@ export function startRebalance(
     connections: () => mqtt?.connections ?? 0,
   })
   rebalance.start()
-  return {
-    routes: rebalanceRoutes(rebalance),
-    redirectTargetsFor: (node) => rebalance.redirectTargetsFor(node),
-    stop: () => rebalance.stop(),
-  }
+  return rebalance
 }

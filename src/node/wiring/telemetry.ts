@@ -3,22 +3,20 @@ import type { Health } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Config } from '../../config/index.ts'
-import type { EventBus } from '../../events/index.ts'
 import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
 import { InfluxPush } from '../../telemetry/influx.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
-import { collectNodeStats } from '../../telemetry/node-stats.ts'
 import { SysPublisher } from '../../telemetry/sys-publisher.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
 import type { Services } from '../services.ts'
+import { nodeClientOf } from './node-client.ts'
 
 export interface MetricsParts {
   config: Config
   version: string
   cluster: ClusterNode
   services: Services
-  events: EventBus
   health(): Health
   /** The metric sources of /metrics. */
   sources: readonly MetricSource[]
@@ -29,19 +27,11 @@ export interface MetricsParts {
 /** Starts publishing to `$SYS` and InfluxDB. Returns the source of the node-level metrics. */
 export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void } {
   const { config, version, cluster, services, clock, log } = parts
-  const { router, hlc, traffic } = services.parts
-  const startedMs = clock.monotonic()
-  const localStats = () => {
-    return collectNodeStats(
-      { traffic, stored: services.stored, events: parts.events },
-      (clock.monotonic() - startedMs) / 1_000,
-    )
-  }
+  const { router, hlc } = services.parts
   const sys = new SysPublisher({
     options: config.mqtt.sys,
     version,
-    localStats,
-    control: cluster.control,
+    nodes: nodeClientOf(cluster),
     router,
     hlc,
     clock,

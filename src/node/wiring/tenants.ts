@@ -1,14 +1,14 @@
-import { handleQuotaRequests, QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
+import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Retain } from '../../retain/index.ts'
-import { ClusterBroadcast } from '../../rpc/broadcast.ts'
 import type { Quotas, SettingsSource } from '../../tenant/index.ts'
 import type { NodeLimits } from '../../tenant/settings-warnings.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { RangeNode } from '../range-node.ts'
+import { nodeClientOf } from './node-client.ts'
 
 export { followRecords } from '../../admin/tenants/records.ts'
 
@@ -17,7 +17,7 @@ export interface TenantParts {
   settings: SettingsSource
   quotas: Quotas
   retain: Retain
-  cluster: Pick<ClusterNode, 'control' | 'memberList'>
+  cluster: Pick<ClusterNode, 'control' | 'services'>
   limits: NodeLimits
   log: Logger
 }
@@ -25,11 +25,8 @@ export interface TenantParts {
 /** Wires the admin services for tenant settings and quotas, and returns their API routes. */
 export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits, log }: TenantParts): ApiRoute[] {
   const { metaRanges: meta, meta: observer } = ranges
-  const { control, memberList } = cluster
-  handleQuotaRequests(control, quotas)
-  const broadcast = new ClusterBroadcast(control, () => memberList.list().members, null)
   return [
     ...settingsRoutes(new SettingsAdmin({ meta, state: () => observer.state, settings, limits, log })),
-    quotaRoute(new QuotaAdmin({ broadcast, settings, retain })),
+    quotaRoute(new QuotaAdmin({ nodes: nodeClientOf(cluster), quotas, settings, retain })),
   ]
 }

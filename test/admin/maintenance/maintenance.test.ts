@@ -2,33 +2,28 @@ import { expect, test } from 'vitest'
 import { Drain } from '../../../src/admin/maintenance/drain.ts'
 import { LogLevels } from '../../../src/admin/maintenance/log-levels.ts'
 import { NodeNames } from '../../../src/admin/node-names.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
-import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
+import type { AdminHandler } from '../../../src/rpc/admin-rpc.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
+import { InProcessServices } from '../../rpc/service-rig.ts'
+import { clientWithLegacy, legacyHandler, serveNode } from '../node-service-rig.ts'
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
   return { name, id: `id-${name}`, state: i === 2 ? 'dead' : 'alive', self: i === 0, roles: ['dist'] }
 }) as unknown as Member[]
 
-/** Two live nodes that can send admin requests to each other. */
-function flock() {
-  const answerers = new Map<string, Map<string, AdminHandler>>()
+/** Two live nodes that call each other through the Node service, or through its adapter for the control channel. */
+function flock(channel: string) {
+  const services = new InProcessServices(() => MEMBERS)
+  const answerers = new Map<string, AdminHandler>()
   const names = new NodeNames(() => MEMBERS)
   return MEMBERS.slice(0, 2).map(({ id }) => {
-    const own = new Map<string, AdminHandler>()
-    answerers.set(id, own)
-    const control = {
-      handle: (ask: string, answerer: AdminHandler) => void own.set(ask, answerer),
-      request: async (to: NodeId, question: AdminRequest) => answerers.get(to)!.get(question.ask)!(question),
-    } as unknown as AdminRpc
+    const hub = (channel === 'service' ? services : new InProcessServices(() => MEMBERS)).hub(id)
+    const nodes = clientWithLegacy(hub, async (to, request) => answerers.get(to)!(JSON.parse(JSON.stringify(request))))
     const log = { ...recordingLogger(), level: 'info' }
-    const broadcast = new ClusterBroadcast(control, () => MEMBERS, null)
     const done: unknown[] = []
     const levels = new LogLevels({
-      control,
-      broadcast,
+      nodes,
       names,
       log,
       configured: 'info',
@@ -42,7 +37,7 @@ function flock() {
     }
     const redirector = { drain: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
     const drain = new Drain({
-      control,
+      nodes,
       names,
       balanceController,
       log,
@@ -52,30 +47,37 @@ function flock() {
       announce: (draining) => void done.push(draining ? 'away' : 'back'),
       redirectTargetsFor: async (node) => (node === 'id-n1' ? null : [{ reference: 'n1:1883', count: 5 }]),
     })
+    serveNode(hub, { logLevels: levels, drain })
+    if (channel === 'control') answerers.set(id, legacyHandler({ logLevels: levels, drain }))
     return { levels, log, drain, done }
   })
 }
 
-test('the log level can be set on one node or all, and reset to the configured one', async () => {
-  const [one, two] = flock()
-  const silent = [{ node: 'n3', error: 'it is dead' }]
-  expect(await one!.levels.set({ level: 'debug', node: 'n2' })).toEqual({
-    nodes: [{ node: 'n2', level: 'debug', configured: 'info' }],
-    silent: [],
-  })
-  expect([one!.log.level, two!.log.level]).toEqual(['info', 'debug'])
-  expect([one!.done, two!.done]).toEqual([[], ['debug']])
-  expect(two!.log.lines).toMatchObject([{ fields: { from: 'info', to: 'debug' } }])
-  expect(await one!.levels.set({ level: 'error', node: null })).toMatchObject({ silent })
-  expect([one!.log.level, two!.log.level]).toEqual(['error', 'error'])
-  await two!.levels.set({ level: null, node: null })
-  const both = ['n1', 'n2'].map((node) => ({ node, level: 'info', configured: 'info' }))
-  expect(await one!.levels.list()).toEqual({ nodes: both, silent })
-  await expect(one!.levels.set({ level: 'debug', node: 'n9' })).rejects.toThrow('Unknown node "n9"')
-})
+const CHANNELS = ['service', 'control']
 
-test('any node can drain the named node and cancel the drain', async () => {
-  const [one, two] = flock()
+test.each(CHANNELS)(
+  'the log level can be set on one node or all, and reset to the configured one (%s)',
+  async (channel) => {
+    const [one, two] = flock(channel)
+    const silent = [{ node: 'n3', error: 'it is dead' }]
+    expect(await one!.levels.set({ level: 'debug', node: 'n2' })).toEqual({
+      nodes: [{ node: 'n2', level: 'debug', configured: 'info' }],
+      silent: [],
+    })
+    expect([one!.log.level, two!.log.level]).toEqual(['info', 'debug'])
+    expect([one!.done, two!.done]).toEqual([[], ['debug']])
+    expect(two!.log.lines).toMatchObject([{ fields: { from: 'info', to: 'debug' } }])
+    expect(await one!.levels.set({ level: 'error', node: null })).toMatchObject({ silent })
+    expect([one!.log.level, two!.log.level]).toEqual(['error', 'error'])
+    await two!.levels.set({ level: null, node: null })
+    const both = ['n1', 'n2'].map((node) => ({ node, level: 'info', configured: 'info' }))
+    expect(await one!.levels.list()).toEqual({ nodes: both, silent })
+    await expect(one!.levels.set({ level: 'debug', node: 'n9' })).rejects.toThrow('Unknown node "n9"')
+  },
+)
+
+test.each(CHANNELS)('any node can drain the named node and cancel the drain (%s)', async (channel) => {
+  const [one, two] = flock(channel)
   const left = { connections: 5, leaders: 2 }
   expect(await one!.drain.begin('n2', 7)).toEqual({ node: 'n2', id: 'id-n2', draining: true, ...left })
   const to = [{ reference: 'n1:1883', count: 5 }]

@@ -5,7 +5,7 @@ import type { RangeCollector } from '../../../src/admin/ranges/range-collector.t
 import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import { legacyHandler } from '../node-service-rig.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as NodeId[] as [NodeId, NodeId, NodeId]
 
@@ -29,19 +29,14 @@ function world(leader: NodeId | null = A, needs: NodeId | null = null) {
     lag: { B: 0, C: 1 },
     lastIndex: 9,
   } as unknown as RangeStats
-  let answerer: AdminHandler | null = null
-  const control = {
-    handle: (_ask: string, given: AdminHandler) => {
-      answerer = given
-    },
-    request: async (to: NodeId, question: AdminRequest) => {
-      did.push(['ask', to, question.act])
-      return { done: true, message: 'told' }
-    },
-  } as unknown as AdminRpc
   const range = { leader: leader === null ? null : { node: `n${leader}`, id: leader } }
   const byHand = new RangeAdmin({
-    control,
+    nodes: {
+      changeRange: async (to, _range, act) => {
+        did.push(['ask', to, act])
+        return { done: true, message: 'told' }
+      },
+    },
     self: A,
     log: silentLogger,
     names: new NodeNames(() => []),
@@ -64,7 +59,7 @@ function world(leader: NodeId | null = A, needs: NodeId | null = null) {
     isLeaving: (node) => node === 'leaving',
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
-  return { byHand, did, asked: (question: AdminRequest) => answerer!(question) }
+  return { byHand, did, asked: legacyHandler({ rangeAdmin: byHand }) }
 }
 
 test("an operation runs on the range's leader, local or remote", async () => {

@@ -6,7 +6,8 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { RULES } from '../../../src/kv/balance/index.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import { InProcessServices } from '../../rpc/service-rig.ts'
+import { clientWithLegacy, legacyHandler, serveNode } from '../node-service-rig.ts'
 
 function member(name: string, given: Partial<Member> = {}): Member {
   return {
@@ -28,13 +29,9 @@ function member(name: string, given: Partial<Member> = {}): Member {
 const EMPTY: ReplicaReportPage = { ranges: [], more: false }
 
 function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
-  const answerers = new Map<string, AdminHandler>()
-  const control = {
-    handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
-    request: (to: NodeId) => answer(to),
-  } as unknown as AdminRpc
+  const hub = new InProcessServices(() => members).hub('id-n1')
   const collector = new RangeCollector({
-    control,
+    nodes: clientWithLegacy(hub, answer),
     members: () => members,
     names: new NodeNames(() => members),
     ranges: () => [],
@@ -43,10 +40,8 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
     rules: () => RULES,
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
-  return {
-    collector,
-    answered: (question: AdminRequest) => answerers.get(question.ask)!(question) as ReplicaReportPage,
-  }
+  serveNode(hub, { collector })
+  return { collector, answered: legacyHandler({ collector }) }
 }
 
 test('nodes that do not respond are listed by name, and the query still succeeds', async () => {

@@ -1,13 +1,14 @@
 import { expect, test } from 'vitest'
 import { Rebalance } from '../../../src/admin/rebalance/rebalance.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatRebalance } from '../../../src/cli/commands/rebalance.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { Redirector, RedirectRequest } from '../../../src/mqtt/index.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import type { AdminRequest } from '../../../src/rpc/admin-rpc.ts'
+import { InProcessServices } from '../../rpc/service-rig.ts'
 import { World } from '../../sim/world.ts'
+import { clientWithLegacy, legacyHandler, serveNode } from '../node-service-rig.ts'
 
 interface Node {
   rebalance: Rebalance
@@ -18,7 +19,7 @@ interface Node {
   answer(question: AdminRequest): unknown
 }
 
-/** Nodes that can send admin requests to each other. Their connections are only counts. */
+/** Nodes that call each other through the control channel, so that a test can replace their responses. Their connections are only counts. */
 function flock(
   counts: number[],
   options: { automatic?: boolean; states?: Member['state'][]; clientless?: number[] } = {},
@@ -29,28 +30,26 @@ function flock(
   const serves = (i: number) => options.clientless?.includes(i) !== true
   counts.forEach((connections, i) => {
     const own = `n${i}`
-    const answerers = new Map<string, AdminHandler>()
-    const control = {
-      handle: (ask: string, answerer: AdminHandler) => void answerers.set(ask, answerer),
-      request: async (to: NodeId, question: AdminRequest) => nodes.get(to)!.answer(question),
-    } as unknown as AdminRpc
+    const members = () => counts.map((_, j) => memberOf(`n${j}`, states[j] ?? 'alive', i === j, serves(j)))
+    const hub = new InProcessServices(members).hub(own)
     const orders: Node['orders'] = []
     const node: Node = {
       connections,
       ready: true,
       orders,
-      answer: (question) => answerers.get(question.ask)!(question),
+      answer: (question) => legacyHandler(node)(question),
       rebalance: new Rebalance({
-        control,
+        nodes: clientWithLegacy(hub, async (to, request) => nodes.get(to)!.answer(request) as object),
         clock: world.clock,
         log: silentLogger,
-        members: () => counts.map((_, j) => memberOf(`n${j}`, states[j] ?? 'alive', i === j, serves(j))),
+        members,
         connections: () => node.connections,
         health: () => ({ ready: node.ready, reasons: [] }),
         redirector: serves(i) ? moverOf(orders) : null,
         settings: { automatic: options.automatic ?? false, spreadPercent: 20, perSecond: 50, reference: `${own}:1883` },
       }),
     }
+    serveNode(hub, node)
     nodes.set(own, node)
   })
   return { world, nodes: [...nodes.values()] }

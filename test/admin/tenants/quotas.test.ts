@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { handleQuotaRequests, QuotaAdmin } from '../../../src/admin/tenants/quota-admin.ts'
+import { NodeClient } from '../../../src/admin/node-service/client.ts'
+import { QuotaAdmin } from '../../../src/admin/tenants/quota-admin.ts'
 import { decodeUsageMessage, encodeUsageMessages } from '../../../src/admin/tenants/quota-sync.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
@@ -7,10 +8,10 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import { formatQuotas } from '../../../src/cli/commands/quotas.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { EventBus } from '../../../src/events/index.ts'
-import type { AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
-import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
 import { Quotas, SettingsSource } from '../../../src/tenant/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
+import { InProcessServices } from '../../rpc/service-rig.ts'
+import { serveNode } from '../node-service-rig.ts'
 
 const acme = 'acme' as TenantId
 
@@ -21,24 +22,19 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
     plugin: null,
     logger: silentLogger,
   })
-  const nodes = new Map(
-    ['n1', 'n2'].map((id, i) => {
-      const quotas = new Quotas({ clock, settings, events: new EventBus({ clock, logger: silentLogger }) })
-      quotas.of(acme).totals.connections.setOwn(20 + i)
-      quotas.of(acme).totals.sessionMemoryBytes.setOwn(1024)
-      let answer: (question: AdminRequest) => object = () => ({})
-      handleQuotaRequests({ handle: (_ask, answerer) => void (answer = answerer as typeof answer) }, quotas)
-      return [id, (question: AdminRequest) => answer(question)] as const
-    }),
-  )
-  const control = {
-    request: async (node: string, question: AdminRequest) => nodes.get(node)!(question),
-  } as unknown as AdminRpc
   const member = (id: string, state: string) => ({ id, name: id, state, roles: [] }) as unknown as Member
   const members = [member('n1', 'alive'), member('n2', 'alive'), member('n3', 'dead')]
-  const broadcast = new ClusterBroadcast(control, () => members, null)
+  const services = new InProcessServices(() => members)
   let usage = async () => ({ topics: 7, bytes: 70 })
-  const desk = new QuotaAdmin({ broadcast, settings, retain: { usage: () => usage() } })
+  const desk = ['n1', 'n2'].map((id, i) => {
+    const quotas = new Quotas({ clock, settings, events: new EventBus({ clock, logger: silentLogger }) })
+    quotas.of(acme).totals.connections.setOwn(20 + i)
+    quotas.of(acme).totals.sessionMemoryBytes.setOwn(1024)
+    const hub = services.hub(id)
+    const admin = new QuotaAdmin({ nodes: new NodeClient(hub), quotas, settings, retain: { usage: () => usage() } })
+    serveNode(hub, { quotas: admin })
+    return admin
+  })[0]!
   const list = await desk.list(acme)
   expect(list.quotas).toHaveLength(22)
   const used = list.quotas.filter((quota) => quota.used !== 0)

@@ -1,0 +1,73 @@
+import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { LogLevel } from '../../base/logging.ts'
+import type { RedirectRequest } from '../../mqtt/index.ts'
+import type { NodeRpc } from '../../rpc/generated/node.ts'
+import type { BroadcastResult, LegacyAdapter, ServiceClient, ServiceHost } from '../../rpc/index.ts'
+import type { StatisticsReport } from '../../telemetry/node-stats.ts'
+import type { DrainAction, DrainStatus } from '../maintenance/drain.ts'
+import type { NodeLogLevel } from '../maintenance/log-levels.ts'
+import type { RangeOperation, RangeOperationResult } from '../ranges/range-admin.ts'
+import type { RangeQuery, ReplicaReportPage } from '../ranges/views.ts'
+import type { LoadReport, MoveProgress } from '../rebalance/rebalance.ts'
+import type { Usage } from '../tenants/quota-admin.ts'
+import {
+  drainActionToProto,
+  drainStatusFromProto,
+  levelToProto,
+  nodeLevelFromProto,
+  operationToProto,
+  replicasFromProto,
+  statusFromProto,
+} from './messages.ts'
+import { NODE_SERVICE } from './service.ts'
+import type { NodeStatus } from './status.ts'
+
+/** Calls the node-local methods of the Node service, from which the admin layer builds its cluster-wide results. */
+export class NodeClient {
+  readonly #nodes: ServiceClient<NodeRpc>
+
+  constructor(services: ServiceHost, legacy?: LegacyAdapter<NodeRpc>) {
+    this.#nodes = services.client(NODE_SERVICE, legacy)
+  }
+
+  get self(): NodeId {
+    return this.#nodes.self
+  }
+
+  async status(node: NodeId): Promise<NodeStatus> {
+    return statusFromProto(await this.#nodes.on(node).getStatus({}))
+  }
+
+  statistics(node: NodeId): Promise<StatisticsReport> {
+    return this.#nodes.on(node).getStatistics({})
+  }
+
+  async replicas(node: NodeId, query: RangeQuery): Promise<ReplicaReportPage> {
+    return replicasFromProto(await this.#nodes.on(node).listLocalReplicas(query))
+  }
+
+  changeRange(leader: NodeId, range: string, operation: RangeOperation): Promise<RangeOperationResult> {
+    return this.#nodes.on(leader).changeLocalRange(operationToProto(range, operation))
+  }
+
+  async updateDrain(node: NodeId, action: DrainAction): Promise<DrainStatus> {
+    return drainStatusFromProto(await this.#nodes.on(node).updateLocalDrain(drainActionToProto(action)))
+  }
+
+  updateLogLevels(level: LogLevel | null | undefined, only: NodeId | null): Promise<BroadcastResult<NodeLogLevel>> {
+    const request = { level: levelToProto(level) }
+    return this.#nodes.all(async (node) => nodeLevelFromProto(await node.updateLocalLogLevel(request)), { only })
+  }
+
+  load(node: NodeId): Promise<LoadReport> {
+    return this.#nodes.on(node).getLocalLoad({})
+  }
+
+  moveConnections(node: NodeId, order: RedirectRequest): Promise<MoveProgress> {
+    return this.#nodes.on(node).moveLocalConnections(order)
+  }
+
+  usage(tenant: TenantId): Promise<BroadcastResult<Usage>> {
+    return this.#nodes.all(async (node) => (await node.getLocalUsage({ tenant })).used)
+  }
+}

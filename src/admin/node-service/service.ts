@@ -1,0 +1,38 @@
+import { NODE_PROTO, type NodeRpc } from '../../rpc/generated/node.ts'
+import type { ServiceDefinition } from '../../rpc/index.ts'
+
+/** The deadline of a method that calls other nodes. It leaves time to report those that do not respond. */
+const FAN_OUT_MS = 10_000
+/** The deadline of a range operation on the range's leader. */
+const OPERATION_MS = 60_000
+
+const read = { access: 'read', idempotent: true, deadlineMs: FAN_OUT_MS } as const
+const operate = { access: 'operate', idempotent: false, deadlineMs: FAN_OUT_MS } as const
+
+export const NODE_SERVICE: ServiceDefinition<NodeRpc> = {
+  proto: NODE_PROTO,
+  role: null,
+  methods: {
+    getStatus: { access: 'read', idempotent: true },
+    getStatistics: { access: 'read', idempotent: true },
+    listRanges: read,
+    getRange: read,
+    changeRange: { access: 'admin', idempotent: false, deadlineMs: FAN_OUT_MS + OPERATION_MS },
+    getDrain: read,
+    startDrain: operate,
+    cancelDrain: operate,
+    listLogLevels: read,
+    setLogLevel: operate,
+    getRebalance: read,
+    startRebalance: operate,
+    cancelRebalance: operate,
+    listQuotas: { ...read, tenantField: 'tenant' },
+    listLocalReplicas: { access: 'node', idempotent: true },
+    changeLocalRange: { access: 'node', idempotent: false, deadlineMs: OPERATION_MS },
+    updateLocalDrain: { access: 'node', idempotent: false },
+    updateLocalLogLevel: { access: 'node', idempotent: true },
+    getLocalLoad: { access: 'node', idempotent: true },
+    moveLocalConnections: { access: 'node', idempotent: false },
+    getLocalUsage: { access: 'node', idempotent: true },
+  },
+}

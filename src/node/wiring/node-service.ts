@@ -1,0 +1,54 @@
+import { serveLegacyNodes } from '../../admin/node-service/legacy.ts'
+import { NodeServer, type NodeServerParts } from '../../admin/node-service/server.ts'
+import { NODE_SERVICE } from '../../admin/node-service/service.ts'
+import type { NodeStatus } from '../../admin/node-service/status.ts'
+import type { Rebalance } from '../../admin/rebalance/rebalance.ts'
+import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
+import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import type { Clock } from '../../base/clock.ts'
+import { collectNodeStats } from '../../telemetry/node-stats.ts'
+import type { Services } from '../services.ts'
+import { createMaintenance, type MaintenanceParts } from './maintenance.ts'
+import { nodeClientOf } from './node-client.ts'
+
+export interface NodeServiceParts extends Omit<MaintenanceParts, 'redirectTargetsFor'> {
+  services: Services
+  rangeAdmin: RangeAdminServices
+  rebalance: Rebalance
+  status(): NodeStatus
+  clock: Clock
+}
+
+/** Serves the Node service. Returns the API routes for draining and log levels, which share their state with it. */
+export function serveNodeService(parts: NodeServiceParts): ApiRoute[] {
+  const { config, cluster, services, plugins, rebalance, status, clock } = parts
+  const { collector, rangeAdmin, names } = parts.rangeAdmin
+  const { quotas, settings, events } = plugins
+  const { traffic, retain } = services.parts
+  const nodes = nodeClientOf(cluster)
+  const { logLevels, drain } = createMaintenance({
+    ...parts,
+    redirectTargetsFor: (node) => rebalance.redirectTargetsFor(node),
+  })
+  const startedMs = clock.monotonic()
+  const server: NodeServerParts = {
+    nodes,
+    names,
+    status,
+    collector,
+    rangeAdmin,
+    drain,
+    logLevels,
+    rebalance,
+    quotas: new QuotaAdmin({ nodes, quotas, settings, retain }),
+    statistics: () => ({
+      ...collectNodeStats({ traffic, stored: services.stored, events }, (clock.monotonic() - startedMs) / 1_000),
+      publishes: config.mqtt.sys.enabled,
+    }),
+  }
+  cluster.services.serve(NODE_SERVICE, new NodeServer(server))
+  serveLegacyNodes(cluster.control, server)
+  return maintenanceRoutes(logLevels, drain)
+}

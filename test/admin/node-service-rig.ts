@@ -1,0 +1,27 @@
+import { NodeClient } from '../../src/admin/node-service/client.ts'
+import { legacyNodeAdapter, serveLegacyNodes } from '../../src/admin/node-service/legacy.ts'
+import { NodeServer, type NodeServerParts } from '../../src/admin/node-service/server.ts'
+import { NODE_SERVICE } from '../../src/admin/node-service/service.ts'
+import type { NodeId } from '../../src/base/ids.ts'
+import type { AdminHandler, AdminRequest } from '../../src/rpc/admin-rpc.ts'
+import type { ServiceHost } from '../../src/rpc/index.ts'
+
+/** Serves the Node service with only the parts that a test needs. */
+export function serveNode(services: ServiceHost, parts: Partial<NodeServerParts>): void {
+  services.serve(NODE_SERVICE, new NodeServer(parts as NodeServerParts))
+}
+
+/** Returns a client whose calls to nodes without the Node service go to `request`, as JSON control requests. */
+export function clientWithLegacy(
+  services: ServiceHost,
+  request: (node: NodeId, request: AdminRequest) => Promise<object>,
+): NodeClient {
+  return new NodeClient(services, legacyNodeAdapter({ request }))
+}
+
+/** Returns a function that handles the JSON control request of an older node. */
+export function legacyHandler(parts: Partial<NodeServerParts>): AdminHandler {
+  const handlers = new Map<string, AdminHandler>()
+  serveLegacyNodes({ handle: (ask, handler) => void handlers.set(ask, handler) }, parts as NodeServerParts)
+  return (request) => handlers.get(request.ask)!(request)
+}
