@@ -7,7 +7,6 @@ const MAIN = resolve('build/main.js')
 const TYPES = resolve('build/types/plugin/contract.d.ts')
 const FLEET = resolve('build/dev/bench/kv/process.js')
 const MODULES = resolve('build/dev/src')
-const CLUSTER = resolve('build/dev/deploy/local/main.js')
 const LOCK = resolve('node_modules/.flockmq-build')
 const LOCK_MS_MAX = 60_000
 
@@ -33,12 +32,6 @@ export function builtFleet(): Promise<string> {
 export async function builtModules(): Promise<string> {
   await builtFleet()
   return MODULES
-}
-
-/** Builds the program and the script behind `npm run cluster`, and returns the script's path. */
-export async function builtCluster(): Promise<string> {
-  await builtMain()
-  return built(CLUSTER, compiler('deploy/local/tsconfig.json'), ['deploy/local'])
 }
 
 /** Returns the arguments that run tsc. It emits output despite type errors, which the type check reports separately. */

@@ -20,6 +20,7 @@ import { completionScript, SHELLS } from './completion.ts'
 import { startDaemon } from './daemon.ts'
 import { normalizeFlagValues } from './flag-values.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
+import { addLocalCluster } from './local-cluster/command.ts'
 
 const EXIT_CODES = `
 Exit codes:
@@ -58,6 +59,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addClients(program, finish)
   addMessages(program, finish)
   addBench(program, finish)
+  addLocalCluster(program, finish)
   addClusterCommands(program, finish)
   addSettings(program, finish)
   addQuotas(program, finish)

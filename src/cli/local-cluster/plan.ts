@@ -17,6 +17,8 @@ export interface NodePlan {
   ws: number
   api: number
   data: string
+  /** The node's configuration, as `key=value` pairs. */
+  settings: readonly string[]
   /** Arguments of the `flockmq` command that starts this node. */
   args: readonly string[]
 }
@@ -45,22 +47,14 @@ export function planNodes({ nodes, basePort, data, settings }: ClusterOptions): 
       `rpc.port=${FIRST.rpc + offset + 2 * i}`,
     ]
     const folder = join(data, name)
-    const sets = [...own, ...settings].flatMap((setting) => ['--set', setting])
-    return { name, ...ports, data: folder, args: ['start', '--data', folder, ...(i === 0 ? [] : seed), ...sets] }
+    const all = [...own, ...settings]
+    const args = ['start', '--data', folder, ...(i === 0 ? [] : seed), ...all.flatMap((setting) => ['--set', setting])]
+    return { name, ...ports, data: folder, settings: all, args }
   })
 }
 
-/** Every port that the nodes listen on. */
-export function portsOf(basePort: number, nodes: number): number[] {
-  const offset = basePort - MQTT_PORT
-  return Array.from({ length: nodes }, (_, i) => [
-    ...[basePort + i, FIRST.ws + offset + i, FIRST.api + offset + i],
-    ...[FIRST.gossip + offset + 2 * i, FIRST.rpc + offset + 2 * i],
-  ]).flat()
-}
-
 /** The addresses and example commands that are printed when the cluster is ready. */
-export function howToConnect(nodes: readonly NodePlan[]): string[] {
+export function howToConnect(nodes: readonly NodePlan[], command: string): string[] {
   const first = nodes[0]!
   const last = nodes.at(-1)!
   return [
@@ -68,8 +62,13 @@ export function howToConnect(nodes: readonly NodePlan[]): string[] {
       return `${name}: MQTT 127.0.0.1:${mqtt}, WebSocket ws://127.0.0.1:${ws}/mqtt, HTTP http://127.0.0.1:${api}`
     }),
     'Try it:',
-    `  mosquitto_sub -p ${last.mqtt} -t 'hello/#' &`,
-    `  mosquitto_pub -p ${first.mqtt} -t hello/world -m 'good morning'`,
-    `  build/main.js members --data ${first.data}`,
+    `  ${command} sub --data ${quoted(last.data)} -t 'hello/#' &`,
+    `  ${command} pub --data ${quoted(first.data)} -t hello/world -m 'good morning'`,
+    `  ${command} members --data ${quoted(first.data)}`,
   ]
+}
+
+/** Quotes a path for a POSIX shell, if it needs quotes. */
+function quoted(path: string): string {
+  return /^[\w@%+=:,./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
 }

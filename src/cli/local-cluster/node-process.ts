@@ -1,12 +1,8 @@
 /** Runs one node as a child process, and reports its output, readiness and exit. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
-import { fileURLToPath } from 'node:url'
-import { NODE_FLAGS } from '../node-flags.ts'
 import type { NodePlan } from './plan.ts'
 
-/** The built `flockmq` command, relative to this file's compiled location in build/dev/deploy/local. */
-const PROGRAM = fileURLToPath(new URL('../../../main.js', import.meta.url))
 const REQUEST_MS_MAX = 2_000
 
 export interface Ended {
@@ -25,7 +21,7 @@ export class NodeProcess {
   constructor(plan: NodePlan, line: (text: string) => void) {
     this.plan = plan
     // The node gets its own process group, so Ctrl-C reaches only the parent, which stops the nodes one at a time.
-    this.#child = spawn(process.execPath, [...NODE_FLAGS, PROGRAM, ...plan.args], {
+    this.#child = spawn(process.execPath, [...process.execArgv, process.argv[1]!, ...plan.args], {
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
     })
@@ -35,10 +31,6 @@ export class NodeProcess {
       this.#child.once('error', (error) => end(error.message, true))
       this.#child.once('close', (code, signal) => end(signal ?? `exit code ${code}`, code !== 0))
     })
-  }
-
-  get pid(): number | undefined {
-    return this.#child.pid
   }
 
   kill(signal: NodeJS.Signals): void {
