@@ -1,7 +1,8 @@
 /** Loads the example configurations in deploy/ for the tests. */
+import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
 import { type Config, loadConfig } from '../../src/config/index.ts'
 
@@ -27,12 +28,28 @@ export function guideSection(heading: string): string {
 export const yamlOf = (path: string): Document => parse(textOf(path), { merge: true })
 
 /** The Kubernetes manifests, keyed by `kind/name`. */
-export function manifests(): Map<string, Document> {
-  const documents = parseAllDocuments(textOf('kubernetes/flockmq.yml')).map((document): Document => {
+export function manifests(text = textOf('kubernetes/flockmq.yml')): Map<string, Document> {
+  const documents = parseAllDocuments(text).map((document): Document => {
     if (document.errors.length > 0) throw document.errors[0]
     return document.toJS()
   })
   return new Map(documents.map((document) => [`${document.kind}/${document.metadata.name}`, document]))
+}
+
+/** Type-checks the manifests against the Kubernetes API types, and returns the compiler's errors. */
+export function manifestErrors(documents: readonly Document[]): string {
+  const lines = documents.map((document, i) => {
+    const { apiVersion, kind } = document
+    const group = apiVersion.includes('/') ? apiVersion.replace('.k8s.io', '') : `core/${apiVersion}`
+    const types = JSON.stringify(resolve('node_modules/kubernetes-types', group))
+    return `export const document${i}: import(${types}).${kind} = ${JSON.stringify(document, null, 2)}`
+  })
+  writtenAs('manifests.ts', lines.join('\n'))
+  const compilerOptions = { strict: true, noEmit: true, types: [], module: 'preserve' }
+  const project = writtenAs('tsconfig.json', JSON.stringify({ compilerOptions, files: ['manifests.ts'] }))
+  const tsc = ['node_modules/typescript/bin/tsc', '-p', project]
+  const { stdout, stderr } = spawnSync(process.execPath, tsc, { encoding: 'utf8' })
+  return stdout + stderr
 }
 
 let folder = ''
@@ -51,13 +68,13 @@ export function removeWritten(): void {
 }
 
 /** Writes the configuration from the Kubernetes ConfigMap to a temporary file and returns its path. */
-export function kubernetesFile(): string {
-  return writtenAs('kubernetes.yml', manifests().get('ConfigMap/flockmq').data['flockmq.yml'])
+export function kubernetesFile(all = manifests()): string {
+  return writtenAs('kubernetes.yml', all.get('ConfigMap/flockmq').data['flockmq.yml'])
 }
 
 /** The environment of the StatefulSet's container. Values that Kubernetes would supply are taken from `filled`. */
-export function podEnvironment(filled: Environment): Environment {
-  const container = manifests().get('StatefulSet/flockmq').spec.template.spec.containers[0]
+export function podEnvironment(filled: Environment, all = manifests()): Environment {
+  const container = all.get('StatefulSet/flockmq').spec.template.spec.containers[0]
   const entries = (container.env as Document[]).map(({ name, value, valueFrom }): [string, string] => {
     const source = valueFrom?.fieldRef?.fieldPath ?? valueFrom?.secretKeyRef?.key
     return [name, value ?? filled[source]]

@@ -1,27 +1,10 @@
 /** Validates the Docker and Kubernetes files against their schemas. Each test also checks that a planted error is caught. */
 import { spawnSync } from 'node:child_process'
-import { resolve } from 'node:path'
 import { validate } from 'dockerfile-utils'
 import { afterAll, expect, test } from 'vitest'
-import { type Document, manifests, removeWritten, SECRETS, textOf, writtenAs } from './examples.ts'
+import { manifestErrors, manifests, removeWritten, SECRETS, textOf, writtenAs } from './examples.ts'
 
 afterAll(removeWritten)
-
-/** Type-checks the manifests against the Kubernetes API types, and returns the compiler's errors. */
-function manifestErrors(documents: readonly Document[]): string {
-  const lines = documents.map((document, i) => {
-    const { apiVersion, kind } = document
-    const group = apiVersion.includes('/') ? apiVersion.replace('.k8s.io', '') : `core/${apiVersion}`
-    const types = JSON.stringify(resolve('node_modules/kubernetes-types', group))
-    return `export const document${i}: import(${types}).${kind} = ${JSON.stringify(document, null, 2)}`
-  })
-  writtenAs('manifests.ts', lines.join('\n'))
-  const compilerOptions = { strict: true, noEmit: true, types: [], module: 'preserve' }
-  const project = writtenAs('tsconfig.json', JSON.stringify({ compilerOptions, files: ['manifests.ts'] }))
-  const tsc = ['node_modules/typescript/bin/tsc', '-p', project]
-  const { stdout, stderr } = spawnSync(process.execPath, tsc, { encoding: 'utf8' })
-  return stdout + stderr
-}
 
 test('the manifests have all required fields and no unknown ones', () => {
   const all = manifests()

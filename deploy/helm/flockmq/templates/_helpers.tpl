@@ -1,0 +1,86 @@
+{{/* The name of the resources. A StatefulSet's name has at most 52 characters. */}}
+{{- define "flockmq.name" -}}
+{{- $name := contains "flockmq" .Release.Name | ternary .Release.Name (printf "%s-flockmq" .Release.Name) -}}
+{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{- define "flockmq.secretName" -}}
+{{- .Values.auth.existingSecret | default (include "flockmq.name" .) -}}
+{{- end -}}
+
+{{- define "flockmq.selector" -}}
+{ app.kubernetes.io/name: flockmq, app.kubernetes.io/instance: {{ quote .Release.Name }} }
+{{- end -}}
+
+{{- define "flockmq.labels" -}}
+{{- $more := dict "app.kubernetes.io/managed-by" .Release.Service "app.kubernetes.io/version" .Chart.AppVersion -}}
+{{- include "flockmq.selector" . | fromYaml | merge $more | toJson -}}
+{{- end -}}
+
+{{/* The chart's broker configuration. The node's name, address and secrets come from the container's environment. */}}
+{{- define "flockmq.baseConfig" -}}
+{{- $tls := .Values.tls -}}
+{{- if and $tls.requireClientCert (not $tls.secretName) }}{{ fail "tls.requireClientCert needs tls.secretName" }}{{ end -}}
+{{- $plaintext := or (not $tls.secretName) $tls.keepPlaintext -}}
+cluster:
+  host: 0.0.0.0
+  port: 7946
+  seeds: [ "{{ include "flockmq.name" . }}-nodes:{{ dig "cluster" "port" 7946 .Values.config }}" ]
+  expect: {{ .Values.replicaCount }}
+rpc:
+  port: 7947
+  {{- if .Values.rpcTls.secretName }}
+  tls: { cert: /etc/flockmq/rpc-tls/tls.crt, key: /etc/flockmq/rpc-tls/tls.key, ca: /etc/flockmq/rpc-tls/ca.crt }
+  {{- end }}
+mqtt:
+  listeners:
+    tcp: { enabled: {{ $plaintext }}, host: 0.0.0.0, port: 1883 }
+    ws: { enabled: {{ $plaintext }}, host: 0.0.0.0, port: 8083 }
+    {{- if $tls.secretName }}
+    {{- range $type, $port := dict "tls" 8883 "wss" 8084 }}
+    {{ $type }}:
+      type: {{ $type }}
+      host: 0.0.0.0
+      port: {{ $port }}
+      tls:
+        cert: /etc/flockmq/tls/tls.crt
+        key: /etc/flockmq/tls/tls.key
+        {{- if $tls.requireClientCert }}
+        ca: /etc/flockmq/tls/ca.crt
+        requireClientCert: true
+        {{- end }}
+    {{- end }}
+    {{- end }}
+api:
+  host: 0.0.0.0
+  port: 8091
+{{- if eq (dig "plugins" "auth" "file" .Values.config) "file" }}
+plugins:
+  auth: file
+  authFile: { path: /etc/flockmq/secret/users.yml }
+{{- end }}
+node:
+  stopSecondsMax: 30
+log:
+  format: json
+{{- end -}}
+
+{{- define "flockmq.config" -}}
+{{- mergeOverwrite (include "flockmq.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml -}}
+{{- end -}}
+
+{{/* The ports of the enabled MQTT listeners, by port name. */}}
+{{- define "flockmq.clientPorts" -}}
+{{- $ports := dict -}}
+{{- range $name, $listener := (include "flockmq.config" . | fromYaml).mqtt.listeners -}}
+{{- if and (dig "enabled" true $listener) (ne (dig "type" "tcp" $listener) "unix") -}}
+{{- if not (and $listener.host $listener.port) -}}
+{{- fail (printf "config.mqtt.listeners.%s needs a port and a host, such as 0.0.0.0" $name) -}}
+{{- end -}}
+{{- $portName := get (dict "tcp" "mqtt" "ws" "ws" "tls" "mqtts" "wss" "wss") $name | default (printf "mqtt-%v" $listener.port) -}}
+{{- $_ := set $ports $portName $listener.port -}}
+{{- end -}}
+{{- end -}}
+{{- if not $ports }}{{ fail "config.mqtt.listeners has no enabled listener with a port" }}{{ end -}}
+{{- toYaml $ports -}}
+{{- end -}}

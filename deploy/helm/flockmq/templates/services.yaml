@@ -1,0 +1,47 @@
+{{- $name := include "flockmq.name" . }}
+{{- $config := include "flockmq.config" . | fromYaml }}
+# Nodes discover each other through this service. It includes unready pods, because a node must join before it is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-nodes
+  labels: {{ include "flockmq.labels" . }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "flockmq.selector" . }}
+  ports:
+    - { name: gossip-udp, port: {{ $config.cluster.port }}, targetPort: gossip-udp, protocol: UDP }
+    - { name: gossip-tcp, port: {{ $config.cluster.port }}, targetPort: gossip-tcp, protocol: TCP }
+    - { name: rpc, port: {{ $config.rpc.port }}, targetPort: rpc, protocol: TCP }
+---
+# Clients connect to ready nodes through this service.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{ include "flockmq.labels" . }}
+  {{- with .Values.service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  {{- if ne .Values.service.type "ClusterIP" }}
+  externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
+  {{- end }}
+  selector: {{ include "flockmq.selector" . }}
+  ports:
+    {{- range $portName, $port := include "flockmq.clientPorts" . | fromYaml }}
+    - { name: {{ $portName }}, port: {{ $port }}, targetPort: {{ $portName }}, protocol: TCP }
+    {{- end }}
+---
+# The HTTP API, for operators and monitoring. Any node answers for the whole cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-api
+  labels: {{ include "flockmq.labels" . }}
+spec:
+  selector: {{ include "flockmq.selector" . }}
+  ports:
+    - { name: api, port: {{ $config.api.port }}, targetPort: api, protocol: TCP }

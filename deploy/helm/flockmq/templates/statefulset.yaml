@@ -1,0 +1,170 @@
+{{- $name := include "flockmq.name" . }}
+{{- $secret := include "flockmq.secretName" . }}
+{{- $config := include "flockmq.config" . | fromYaml }}
+{{- $usersFile := eq $config.plugins.auth "file" }}
+{{- $tlsSecrets := dict "tls" .Values.tls.secretName "rpc-tls" .Values.rpcTls.secretName }}
+{{- $stopSeconds := int $config.node.stopSecondsMax }}
+{{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
+{{- /* cluster.expect matters only until the cluster has formed, so a change of replicaCount restarts no pod. */}}
+{{- $_ := unset $config.cluster "expect" }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{ include "flockmq.labels" . }}
+spec:
+  serviceName: {{ $name }}-nodes
+  replicas: {{ .Values.replicaCount }}
+  # Start all pods together, because none can become ready before it sees the others.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  # Gives a restarted node time to catch up before the next one is stopped.
+  minReadySeconds: 15
+  selector:
+    matchLabels: {{ include "flockmq.selector" . }}
+  template:
+    metadata:
+      labels: {{ include "flockmq.selector" . }}
+      annotations:
+        # A node reads its configuration at start-up, so a change to it must restart the pods.
+        checksum/config: {{ toYaml $config | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      # Service link variables would start with FLOCKMQ_, and the node would reject them as unknown settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      # Must exceed the preStop hook plus node.stopSecondsMax.
+      terminationGracePeriodSeconds: {{ add 5 .Values.drainSeconds $stopSeconds 5 }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- if $value }}
+      {{ $key }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          # One pod per machine. Otherwise a single machine failure could take two replicas, and with them the quorum.
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{ include "flockmq.selector" . }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{ include "flockmq.selector" . }}
+          {{- end }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{ include "flockmq.selector" . }}
+      containers:
+        - name: flockmq
+          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [ start, -c, /etc/flockmq/flockmq.yml ]
+          env:
+            - name: FLOCKMQ_NODE_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: FLOCKMQ_CLUSTER_ADVERTISE
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            - name: FLOCKMQ_NODE_DATA
+              value: /var/lib/flockmq/node
+            - name: FLOCKMQ_CLUSTER_SECRET
+              valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: cluster-secret } }
+            - name: FLOCKMQ_API_TOKEN
+              valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: api-token } }
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            {{- range $portName, $port := include "flockmq.clientPorts" . | fromYaml }}
+            - { name: {{ $portName }}, containerPort: {{ $port }}, protocol: TCP }
+            {{- end }}
+            - { name: api, containerPort: {{ $config.api.port }}, protocol: TCP }
+            - { name: gossip-tcp, containerPort: {{ $config.cluster.port }}, protocol: TCP }
+            - { name: gossip-udp, containerPort: {{ $config.cluster.port }}, protocol: UDP }
+            - { name: rpc, containerPort: {{ $config.rpc.port }}, protocol: TCP }
+          # Allows five minutes to start, because recovering the database after a crash can be slow.
+          startupProbe:
+            httpGet: { path: /healthz, port: api }
+            periodSeconds: 5
+            failureThreshold: 60
+          # Checks only that the process responds. Never use /readyz here: a restart cannot restore a lost quorum.
+          livenessProbe:
+            httpGet: { path: /healthz, port: api }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: api }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
+          lifecycle:
+            preStop:
+              # Waits for the services to remove the pod, then moves leaders and clients to other nodes at a limited rate. SIGTERM
+              # closes the remaining connections. A failed drain, as when all pods stop together, does not block termination.
+              exec: { command: [ sh, -c, "sleep 5; timeout {{ .Values.drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true" ] }
+          resources: {{ .Values.resources | default dict | toJson }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ ALL ] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/flockmq }
+            # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
+            - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
+            {{- if $usersFile }}
+            - { name: secret, mountPath: /etc/flockmq/secret, readOnly: true }
+            {{- end }}
+            {{- range $volume, $secretName := $tlsSecrets }}
+            {{- if $secretName }}
+            - { name: {{ $volume }}, mountPath: /etc/flockmq/{{ $volume }}, readOnly: true }
+            {{- end }}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: { name: {{ $name }} }
+        {{- if $usersFile }}
+        - name: secret
+          secret:
+            secretName: {{ quote $secret }}
+            items: [ { key: users.yml, path: users.yml } ]
+        {{- end }}
+        {{- range $volume, $secretName := $tlsSecrets }}
+        {{- if $secretName }}
+        - name: {{ $volume }}
+          secret: { secretName: {{ quote $secretName }} }
+        {{- end }}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ ReadWriteOnce ]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ .Values.persistence.size }} }

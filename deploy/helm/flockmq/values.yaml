@@ -1,0 +1,74 @@
+# Number of nodes. Decommission a node before you lower it: see docs/deployment.md.
+replicaCount: 3
+
+image:
+  # Build the image from deploy/docker/Dockerfile, and push it to your registry.
+  repository: flockmq
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+auth:
+  # Content of the users file: --set-file auth.users=users.yml. When empty, the Secret keeps the users that it has.
+  users: ""
+  # A Secret of your own, with the keys cluster-secret, api-token and (for plugins.auth: file) users.yml.
+  # When empty, the chart creates one, generates the first two values once, and keeps them across upgrades.
+  existingSecret: ""
+
+# MQTT over TLS on port 8883, and over secure WebSocket on 8084.
+tls:
+  # A Secret with the keys tls.crt and tls.key. Setting it enables both listeners.
+  secretName: ""
+  # Require client certificates signed by the Secret's ca.crt.
+  requireClientCert: false
+  # Keep the plaintext listeners on 1883 and 8083 open beside the TLS listeners.
+  keepPlaintext: false
+
+# Mutual TLS between nodes.
+rpcTls:
+  # A Secret with the keys tls.crt, tls.key and ca.crt. Use a CA that signs nothing else.
+  secretName: ""
+
+# Broker configuration, merged over the chart's own. See docs/configuration-reference.md.
+# It is stored in a ConfigMap, so pass secrets through extraEnv instead.
+config: {}
+
+# The service that clients connect to. It has a port for every enabled MQTT listener.
+service:
+  type: ClusterIP
+  annotations: {}
+  # For LoadBalancer and NodePort. Local preserves the clients' addresses.
+  externalTrafficPolicy: Cluster
+
+# Kubernetes does not allow an upgrade to change these.
+persistence:
+  size: 20Gi
+  # Defaults to the cluster's default storage class.
+  storageClass: ""
+
+resources:
+  requests: { cpu: "1", memory: 2Gi }
+  # The node refuses new connections above 75 % of this limit.
+  limits: { memory: 2Gi }
+
+# Time that a terminating pod has to move its leaders and clients to other nodes.
+drainSeconds: 20
+
+# required: one pod per machine. preferred: pods may share a machine, whose failure can then break a quorum.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+# Allows one evicted pod at a time.
+podDisruptionBudget:
+  enabled: true
+
+# Allows only the nodes to reach the gossip and RPC ports.
+networkPolicy:
+  enabled: true
+
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
