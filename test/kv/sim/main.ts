@@ -13,6 +13,9 @@ interface Given {
   seed?: number
   nodes?: number
   long?: true
+  pairs?: number
+  rate?: number
+  seconds?: number
   workers: number
 }
 
@@ -30,17 +33,32 @@ const integer = (text: string): number => {
 
 const command = new Command('sim')
   .description('Simulate stores or whole brokers under faults. Exits with 1 if a seed fails; replay it with --seed.')
-  .addArgument(new Argument('[world]', 'what to simulate').choices(['stores', 'broker']).default('stores'))
+  .addHelpText(
+    'after',
+    '\nThe world "scale" runs one seed without faults, and reports how a growing cluster spreads its writes.',
+  )
+  .addArgument(new Argument('[world]', 'what to simulate').choices(['stores', 'broker', 'scale']).default('stores'))
   .option('--seeds <count>', 'number of seeds to run', integer, 100)
   .option('--from <seed>', 'first seed', integer, 1)
   .option('--seed <seed>', 'run only this seed', integer)
-  .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed)', integer)
+  .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed; for scale, 32)', integer)
   .option('--long', 'broker only: keep nodes offline for longer than a node lease')
+  .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber (default: 600)', integer)
+  .option('--rate <count>', 'scale only: messages per simulated second (default: 2000)', integer)
+  .option('--seconds <count>', 'scale only: simulated time after the nodes are added (default: 180)', integer)
   .option('--workers <count>', 'processes', integer, WORKERS)
   .parse()
-const { seeds, from, seed, nodes, long, workers } = command.opts<Given>()
-const world = command.processedArgs[0] as Task['world']
+const { seeds, from, seed, nodes, long, workers, ...load } = command.opts<Given>()
+const world = command.processedArgs[0] as Task['world'] | 'scale'
 if (long && world !== 'broker') command.error('error: --long is for the world "broker"')
+if (world === 'scale') {
+  const { SCALE_DEFAULTS, simulateScale } = await import('../../world/scale.ts')
+  const given = { ...SCALE_DEFAULTS, ...load, ...(seed && { seed }), ...(nodes && { nodes }) }
+  const { text, passed } = await simulateScale(given, (line) => process.stderr.write(`${line}\n`))
+  await new Promise((resolve) => process.stdout.write(`${text}\n`, resolve))
+  process.exit(passed ? 0 : 1)
+}
+for (const name of Object.keys(load)) command.error(`error: --${name} is for the world "scale"`)
 
 const options = { ...(long && LONG), ...(nodes !== undefined && { stores: nodes, nodes }) }
 const todo = seed === undefined ? Array.from({ length: seeds }, (_, i) => from + i) : [seed]
@@ -62,7 +80,7 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
 }
 
 /** Runs seeds in one worker process until none is left, replacing the process after a timeout. */
-async function work(): Promise<void> {
+async function work(world: Task['world']): Promise<void> {
   let child: ChildProcess | null = null
   for (let at = todo.shift(); at !== undefined; at = todo.shift()) {
     child ??= fork(WORKER, { execArgv: ['--max-semi-space-size=32'] })
@@ -96,7 +114,7 @@ const progress = setInterval(() => {
   process.stderr.write(`${ended} of ${total} seeds, ${rate.toFixed(1)}/s, ${failed.length} failed\n`)
 }, PROGRESS_MS)
 
-await Promise.all(Array.from({ length: Math.min(workers, total) }, work))
+await Promise.all(Array.from({ length: Math.min(workers, total) }, () => work(world)))
 clearInterval(progress)
 for (const [name, sum] of [...sums].sort(([a], [b]) => (a < b ? -1 : 1))) process.stdout.write(`${name}: ${sum}\n`)
 const wallSeconds = (performance.now() - beganMs) / 1_000
