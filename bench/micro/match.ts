@@ -123,7 +123,9 @@ function table(filters: number, cached: number): void {
     receiver: { kind: 'inbox', inbox: inbox as InboxId, options: OPTIONS },
     incarnation: 1,
   })
+  const empty = usedBytes()
   for (let i = 0; i < filters; i++) apply(route(filterOf(i), `client${i}`))
+  const routeBytes = (usedBytes() - empty) / filters
   const keys = Array.from({ length: cached }, (_, i) => topicOf((i * 7_919) % filters))
   const before = usedBytes()
   const miss = nanoseconds(cached, () => {
@@ -146,7 +148,8 @@ function table(filters: number, cached: number): void {
   const hit = best(rounds, decodeAndMatch) - best(rounds, decode)
   const again = best(rounds, matchAgain)
   console.log(
-    `table ${filters} filters, ${estimate} topics cached: miss ${miss} ns, ${bytes.toFixed(0)} B/entry, ` +
+    `table ${filters} filters, ${routeBytes.toFixed(0)} B/route, ${estimate} topics cached: ` +
+      `miss ${miss} ns, ${bytes.toFixed(0)} B/entry, ` +
       `hit ${hit} ns (string of a new packet), ${again} ns (same string)`,
   )
   storm(routes, cached, 'own filter device/N/cmd/#', (i) => apply(route(`device/${i}/cmd/#`, `c${i}`)))
@@ -177,3 +180,4 @@ for (const filters of sizes.length > 0 ? sizes : [10_000, 100_000, 1_000_000]) t
 table(1_000, 1_000)
 table(100_000, 10_000)
 table(100_000, 100_000)
+table(1_000_000, 10_000)
