@@ -1,6 +1,6 @@
-import type { AdminRpc } from '../rpc/admin-rpc.ts'
 import type { DistRpc, MatchedGroup, MatchedPlugin, MatchResponse } from '../rpc/generated/dist.ts'
 import type { LegacyAdapter } from '../rpc/index.ts'
+import type { LegacyControl } from '../rpc/legacy-control.ts'
 
 /** The parts of an older node's response to `explain` that a match consists of. Nodes appear by display name. */
 interface Explained {
@@ -18,7 +18,7 @@ interface Explained {
  * Implements Match with the JSON request `explain`, for a node that predates the Dist service.
  * @param idOf returns the id of the node with a display name
  */
-export function legacyDist(control: AdminRpc, idOf: (name: string) => string): LegacyAdapter<DistRpc> {
+export function legacyDist(control: LegacyControl, idOf: (name: string) => string): LegacyAdapter<DistRpc> {
   return (node) => ({
     match: async ({ tenant, topic }, { deadlineMs }): Promise<MatchResponse> => {
       const response = await control.request(node, { ask: 'explain', tenant, topic }, deadlineMs)

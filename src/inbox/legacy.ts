@@ -1,14 +1,18 @@
 /** Offline subscriptions over the JSON control channel, to and from nodes that predate the Inbox service. */
-import type { AdminRpc } from '../rpc/admin-rpc.ts'
+
 import type { InboxRpc } from '../rpc/generated/inbox.ts'
 import type { CallContext, LegacyAdapter } from '../rpc/index.ts'
+import type { LegacyControl } from '../rpc/legacy-control.ts'
 import type { InboxHead } from './contract.ts'
 import type { SubscriptionEditor } from './server.ts'
 
 const SUBSCRIBE_REQUEST = 'stored-subscribe'
 
 /** @param reader reads the session, because the older node needs its incarnation */
-export function legacyInbox(control: AdminRpc, reader: () => Pick<InboxRpc, 'getSession'>): LegacyAdapter<InboxRpc> {
+export function legacyInbox(
+  control: LegacyControl,
+  reader: () => Pick<InboxRpc, 'getSession'>,
+): LegacyAdapter<InboxRpc> {
   return (node) => ({
     subscribe: async ({ tenant, clientId, subscription }, call: CallContext) => {
       const { incarnation } = await reader().getSession({ tenant, clientId }, call)
@@ -20,7 +24,7 @@ export function legacyInbox(control: AdminRpc, reader: () => Pick<InboxRpc, 'get
   })
 }
 
-export function serveLegacyInbox(control: AdminRpc, editor: SubscriptionEditor): void {
+export function serveLegacyInbox(control: LegacyControl, editor: SubscriptionEditor): void {
   control.handle(SUBSCRIBE_REQUEST, async ({ head, wish }) => {
     const subscription = wish as Parameters<SubscriptionEditor['subscribe']>[1]
     return { reasonCode: await editor.subscribe(head as InboxHead, subscription) }

@@ -1,7 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
-import type { AdminRpc } from '../rpc/admin-rpc.ts'
 import type {
   ListLocalTenantsResponse,
   ListSubscriptionsResponse,
@@ -10,6 +9,7 @@ import type {
   Subscribers,
 } from '../rpc/generated/mqtt.ts'
 import type { BroadcastResult, ServiceClient, ServiceHost, Stub, UnreachableNode } from '../rpc/index.ts'
+import type { LegacyControl } from '../rpc/legacy-control.ts'
 import { fromClient, fromSample, toSubscribeRequest } from './conversions.ts'
 import { legacyMqttAdapter } from './legacy.ts'
 import type { OpenPage, OpenSession, RedirectTarget } from './lifecycle/open-sessions.ts'
@@ -34,7 +34,7 @@ export class MqttServiceClient {
   readonly #client: ServiceClient<MqttRpc>
 
   /** @param control the channel to nodes that predate the service */
-  constructor(host: ServiceHost, control: Pick<AdminRpc, 'request'>) {
+  constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>) {
     this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
   }
 

@@ -4,10 +4,10 @@
  */
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
 import type { QoS } from '../base/message.ts'
-import type { AdminRequest, AdminRpc } from '../rpc/admin-rpc.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type { MqttRpc, Subscribers } from '../rpc/generated/mqtt.ts'
 import type { CallContext, LegacyAdapter, Stub } from '../rpc/index.ts'
+import type { ControlRequest, LegacyControl } from '../rpc/legacy-control.ts'
 import { fromClient, fromSample, toClient, toSample, toSubscribeRequest } from './conversions.ts'
 import type { OpenPage, OpenSession, RedirectTarget } from './lifecycle/open-sessions.ts'
 import { type BatchPublishResult, type MessageInput, publishJsonBatch, toMessageJson } from './message-json.ts'
@@ -44,7 +44,7 @@ interface Responses {
 }
 
 /** Calls an older node. */
-export function legacyMqttAdapter(control: Pick<AdminRpc, 'request'>): LegacyAdapter<MqttRpc> {
+export function legacyMqttAdapter(control: Pick<LegacyControl, 'request'>): LegacyAdapter<MqttRpc> {
   return (node) => {
     const send = <Name extends keyof Responses>(ask: Name, fields: object, call: CallContext) =>
       control.request(node, { ask, ...fields }, call.deadlineMs) as Promise<Responses[Name]>
@@ -88,9 +88,9 @@ export function legacyMqttAdapter(control: Pick<AdminRpc, 'request'>): LegacyAda
 }
 
 /** Serves the requests of older nodes from this node's instance, which validates them. */
-export function serveLegacyMqtt(control: Pick<AdminRpc, 'handle'>, local: Stub<MqttRpc>): void {
+export function serveLegacyMqtt(control: Pick<LegacyControl, 'handle'>, local: Stub<MqttRpc>): void {
   const on = <Name extends keyof Responses>(ask: Name, handler: (fields: Fields) => Promise<Responses[Name]>) =>
-    control.handle(ask, (request) => handler(request as AdminRequest & Fields))
+    control.handle(ask, (request) => handler(request as ControlRequest & Fields))
   on('session', async ({ tenant, client: clientId }) => {
     const { client } = await local.getLocalClient({ tenant, clientId })
     return { session: client === null ? null : fromClient(client) }

@@ -14,8 +14,8 @@ import { tagsOf } from '../cluster/tags.ts'
 import { UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
 import type { Config } from '../config/index.ts'
-import { AdminRpc } from '../rpc/admin-rpc.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
+import { LegacyControl } from '../rpc/legacy-control.ts'
 import { watchAlive } from '../rpc/live-members.ts'
 import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
 import { EVERY_NODE } from '../rpc/services/client.ts'
@@ -44,7 +44,7 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 export class ClusterNode {
   readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
-  readonly control: AdminRpc
+  readonly control: LegacyControl
   /** Serves this node's gRPC services and creates clients for those of the cluster. */
   readonly services: ServiceHub
   readonly underlay: UnderlayDriver
@@ -67,7 +67,7 @@ export class ClusterNode {
     this.underlay = underlay
     this.#rpc = rpc
     this.#setup = setup
-    this.control = new AdminRpc(rpc.peers)
+    this.control = new LegacyControl(rpc.peers)
     this.#stopPeerSync = [syncPeersWithMembership(underlay, rpc.peers), disconnectLostMembers(underlay, rpc)]
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)

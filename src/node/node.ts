@@ -139,7 +139,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     tolerance: ranges.readiness.tolerance(),
     balancing: ranges.balanceController.progress(),
   })
-  cluster.control.serve(status)
+  cluster.control.serving = true
   const { left, depart } = leaveSignalOf(cluster)
   const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
@@ -165,7 +165,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   stops.push(async () => {
     rangeAdmin.decommissioner.stop()
     rebalance.stop()
-    cluster.control.serve(null)
+    cluster.control.serving = false
+    cluster.stopServices()
     cluster.announce(true)
     await ranges.drain(DRAIN_MS_MAX)
   })

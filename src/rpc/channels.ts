@@ -41,7 +41,7 @@ export const CHANNEL = {
    * Raft leader of the session's queue, and the session's QoS 0 messages.
    */
   inboxWatch: 14,
-  /** Carries an administrative request to one node. */
+  /** Carries administrative requests to and from nodes that predate the gRPC services. */
   control: 13,
   /** Carries each tenant's quota usage on the sending node. */
   quotas: 15,

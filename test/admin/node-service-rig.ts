@@ -3,8 +3,8 @@ import { legacyNodeAdapter, serveLegacyNodes } from '../../src/admin/node-servic
 import { NodeServer, type NodeServerParts } from '../../src/admin/node-service/server.ts'
 import { NODE_SERVICE } from '../../src/admin/node-service/service.ts'
 import type { NodeId } from '../../src/base/ids.ts'
-import type { AdminHandler, AdminRequest } from '../../src/rpc/admin-rpc.ts'
 import type { ServiceHost } from '../../src/rpc/index.ts'
+import type { ControlHandler, ControlRequest } from '../../src/rpc/legacy-control.ts'
 
 /** Serves the Node service with only the parts that a test needs. */
 export function serveNode(services: ServiceHost, parts: Partial<NodeServerParts>): void {
@@ -14,14 +14,14 @@ export function serveNode(services: ServiceHost, parts: Partial<NodeServerParts>
 /** Returns a client whose calls to nodes without the Node service go to `request`, as JSON control requests. */
 export function clientWithLegacy(
   services: ServiceHost,
-  request: (node: NodeId, request: AdminRequest) => Promise<object>,
+  request: (node: NodeId, request: ControlRequest) => Promise<object>,
 ): NodeClient {
   return new NodeClient(services, legacyNodeAdapter({ request }))
 }
 
 /** Returns a function that handles the JSON control request of an older node. */
-export function legacyHandler(parts: Partial<NodeServerParts>): AdminHandler {
-  const handlers = new Map<string, AdminHandler>()
+export function legacyHandler(parts: Partial<NodeServerParts>): ControlHandler {
+  const handlers = new Map<string, ControlHandler>()
   serveLegacyNodes({ handle: (ask, handler) => void handlers.set(ask, handler) }, parts as NodeServerParts)
   return (request) => handlers.get(request.ask)!(request)
 }

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { NodeNames } from '../../src/admin/node-names.ts'
+import { NODE_SERVICE } from '../../src/admin/node-service/service.ts'
 import { withNodeNamesInErrors } from '../../src/api/error-names.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../src/api/index.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
-import type { AdminRpc } from '../../src/rpc/admin-rpc.ts'
-import { ClusterBroadcast } from '../../src/rpc/broadcast.ts'
+import { InProcessServices } from '../rpc/service-rig.ts'
 
 const members = [{ id: '3bfc5946-97a3', name: 'n3', state: 'alive', roles: [] }] as unknown as Member[]
 const fail = () => Promise.reject(new BrokerError('TIMEOUT', 'No answer from node "3bfc5946-97a3" in time'))
@@ -23,8 +23,6 @@ test('error messages show node names instead of ids', async () => {
   const problem = { code: 'TIMEOUT', message: 'No answer from node "n3" in time' }
   await expect(first.handle({} as ApiRequest)).rejects.toMatchObject(problem)
   await expect(second.stream({} as ApiRequest, {} as EventSink)).rejects.toMatchObject(problem)
-  const { silent } = await new ClusterBroadcast({ request: fail } as unknown as AdminRpc, () => members, null).request({
-    ask: 'x',
-  })
+  const { silent } = await new InProcessServices(() => members).hub('other').client(NODE_SERVICE).all(fail)
   expect(silent).toEqual([{ node: 'n3', error: problem.message }])
 })

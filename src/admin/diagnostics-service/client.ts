@@ -1,6 +1,6 @@
-import type { AdminRpc } from '../../rpc/admin-rpc.ts'
 import { DIAGNOSTICS_PROTO, type DiagnosticsRpc } from '../../rpc/generated/diagnostics.ts'
 import type { ServiceClient, ServiceDefinition, ServiceHost } from '../../rpc/index.ts'
+import type { LegacyControl } from '../../rpc/legacy-control.ts'
 import { legacyDiagnosticsAdapter } from './legacy.ts'
 
 const BETWEEN_NODES = { access: 'node', idempotent: true } as const
@@ -20,6 +20,6 @@ export const DIAGNOSTICS_SERVICE: ServiceDefinition<DiagnosticsRpc> = {
 export type DiagnosticsClient = ServiceClient<DiagnosticsRpc>
 
 /** @param control the channel to nodes that predate the service */
-export function diagnosticsClient(host: ServiceHost, control: Pick<AdminRpc, 'request'>): DiagnosticsClient {
+export function diagnosticsClient(host: ServiceHost, control: Pick<LegacyControl, 'request'>): DiagnosticsClient {
   return host.client(DIAGNOSTICS_SERVICE, legacyDiagnosticsAdapter(control))
 }

@@ -1,10 +1,10 @@
-/** The Node service over the JSON control channel, in both directions, for nodes of release a8d99db. */
+/** The Node service over the JSON control channel, in both directions, for nodes of release 0.1. */
 import { BrokerError } from '../../base/errors.ts'
 import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
-import type { AdminRequest, AdminRpc } from '../../rpc/admin-rpc.ts'
 import type { NodeRpc } from '../../rpc/generated/node.ts'
 import type { CallContext, LegacyAdapter } from '../../rpc/index.ts'
+import type { ControlRequest, LegacyControl } from '../../rpc/legacy-control.ts'
 import { parseNodeStats } from '../../telemetry/node-stats.ts'
 import type { DrainAction, DrainStatus } from '../maintenance/drain.ts'
 import type { NodeLogLevel } from '../maintenance/log-levels.ts'
@@ -25,9 +25,9 @@ import type { NodeServerParts } from './server.ts'
 import type { NodeStatus } from './status.ts'
 
 /** Calls the node-local methods on an older node. */
-export function legacyNodeAdapter(control: Pick<AdminRpc, 'request'>): LegacyAdapter<NodeRpc> {
+export function legacyNodeAdapter(control: Pick<LegacyControl, 'request'>): LegacyAdapter<NodeRpc> {
   return (node) => {
-    const send = async <Response>(request: AdminRequest, { deadlineMs }: CallContext) =>
+    const send = async <Response>(request: ControlRequest, { deadlineMs }: CallContext) =>
       (await control.request(node, request, deadlineMs)) as Response
     return {
       getStatus: async (_request, call) => statusToProto(await send<NodeStatus>({ ask: 'status' }, call)),
@@ -55,7 +55,7 @@ export function legacyNodeAdapter(control: Pick<AdminRpc, 'request'>): LegacyAda
 }
 
 /** Serves the requests of older nodes. The drain and rebalance services validate their orders themselves. */
-export function serveLegacyNodes(control: Pick<AdminRpc, 'handle'>, parts: NodeServerParts): void {
+export function serveLegacyNodes(control: Pick<LegacyControl, 'handle'>, parts: NodeServerParts): void {
   control.handle('status', () => parts.status())
   control.handle('figures', () => parts.statistics())
   control.handle('ranges', (request) => parts.collector.localReplicas(parseQuery(request)))
@@ -67,7 +67,7 @@ export function serveLegacyNodes(control: Pick<AdminRpc, 'handle'>, parts: NodeS
   control.handle('quotas', ({ tenant }) => parts.quotas.localUsage(parseTenant(tenant)))
 }
 
-function parseQuery({ service, id, after, limit }: AdminRequest): RangeQuery {
+function parseQuery({ service, id, after, limit }: ControlRequest): RangeQuery {
   const text = (value: unknown) => (typeof value === 'string' ? value : null)
   return {
     service: text(service),
@@ -77,7 +77,7 @@ function parseQuery({ service, id, after, limit }: AdminRequest): RangeQuery {
   }
 }
 
-function parseOperation({ range, act }: AdminRequest): [string, RangeOperation] {
+function parseOperation({ range, act }: ControlRequest): [string, RangeOperation] {
   const { type, key, to, from } = (act ?? {}) as Record<string, unknown>
   const isText = (value: unknown) => typeof value === 'string'
   const valid =

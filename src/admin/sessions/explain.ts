@@ -3,13 +3,13 @@ import { groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
-import type { AdminRpc } from '../../rpc/admin-rpc.ts'
 import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../rpc/generated/dist.ts'
 import type { Stub, UnreachableNode } from '../../rpc/index.ts'
+import type { LegacyControl } from '../../rpc/legacy-control.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface ExplainOptions {
-  control: AdminRpc
+  control: LegacyControl
   mqtt: Pick<MqttServiceClient, 'subscribers'>
   names: NodeNames
   dist: Pick<Stub<DistRpc>, 'match'>

@@ -3,7 +3,7 @@ import { Drain } from '../../../src/admin/maintenance/drain.ts'
 import { LogLevels } from '../../../src/admin/maintenance/log-levels.ts'
 import { NodeNames } from '../../../src/admin/node-names.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import type { AdminHandler } from '../../../src/rpc/admin-rpc.ts'
+import type { ControlHandler } from '../../../src/rpc/legacy-control.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 import { clientWithLegacy, legacyHandler, serveNode } from '../node-service-rig.ts'
@@ -15,7 +15,7 @@ const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
 /** Two live nodes that call each other through the Node service, or through its adapter for the control channel. */
 function flock(channel: string) {
   const services = new InProcessServices(() => MEMBERS)
-  const answerers = new Map<string, AdminHandler>()
+  const answerers = new Map<string, ControlHandler>()
   const names = new NodeNames(() => MEMBERS)
   return MEMBERS.slice(0, 2).map(({ id }) => {
     const hub = (channel === 'service' ? services : new InProcessServices(() => MEMBERS)).hub(id)

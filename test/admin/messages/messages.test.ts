@@ -8,7 +8,7 @@ import type { Member } from '../../../src/cluster/member-list.ts'
 import { MQTT_SERVICE, MqttServiceClient, type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/index.ts'
 import { messageRoutes } from '../../../src/node/wiring/messages.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
-import type { AdminRpc } from '../../../src/rpc/admin-rpc.ts'
+import type { LegacyControl } from '../../../src/rpc/legacy-control.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
 import { metricsOf } from '../../plugin/helpers.ts'
@@ -39,7 +39,7 @@ class TestNode {
     this.routes = messageRoutes({
       services: { table, traffic, retain: this.ranges.client },
       publisher,
-      mqttClient: new MqttServiceClient(hub, {} as AdminRpc),
+      mqttClient: new MqttServiceClient(hub, {} as LegacyControl),
       settings: this.harness.settings,
       events: this.harness.bus,
       clock,

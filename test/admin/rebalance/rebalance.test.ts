@@ -5,7 +5,7 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import { formatRebalance } from '../../../src/cli/commands/rebalance.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { Redirector, RedirectRequest } from '../../../src/mqtt/index.ts'
-import type { AdminRequest } from '../../../src/rpc/admin-rpc.ts'
+import type { ControlRequest } from '../../../src/rpc/legacy-control.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 import { World } from '../../sim/world.ts'
 import { clientWithLegacy, legacyHandler, serveNode } from '../node-service-rig.ts'
@@ -16,7 +16,7 @@ interface Node {
   ready: boolean
   /** The orders that the node received. */
   orders: (RedirectRequest | 'stop')[]
-  answer(question: AdminRequest): unknown
+  answer(question: ControlRequest): unknown
 }
 
 /** Nodes that call each other through the control channel, so that a test can replace their responses. Their connections are only counts. */

@@ -3,14 +3,12 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { MQTT_SERVICE, MqttServiceClient, type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/index.ts'
-import type { AdminHandler, AdminRequest, AdminRpc } from '../../../src/rpc/admin-rpc.ts'
-import { ClusterBroadcast } from '../../../src/rpc/broadcast.ts'
 import type { CallContext, ServiceHost } from '../../../src/rpc/index.ts'
+import type { ControlHandler, ControlRequest, LegacyControl } from '../../../src/rpc/legacy-control.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 
 export interface LocalAdminNode {
-  control: AdminRpc
-  broadcast: ClusterBroadcast
+  control: LegacyControl
   services: ServiceHost
   names: NodeNames
   roles: string[]
@@ -22,11 +20,11 @@ export interface LocalAdminNode {
 
 /** Creates nodes that exchange admin requests as JSON, and service calls without sockets. Node `n1` has the id `id-n1`. */
 export function localAdminCluster(...names: string[]): LocalAdminNode[] {
-  const nodes = new Map<string, { node: LocalAdminNode; answerers: Map<string, AdminHandler> }>()
-  const ask = async (to: NodeId, question: AdminRequest, deadlineMs = 3_000) => {
+  const nodes = new Map<string, { node: LocalAdminNode; answerers: Map<string, ControlHandler> }>()
+  const ask = async (to: NodeId, question: ControlRequest, deadlineMs = 3_000) => {
     const { node, answerers } = nodes.get(to)!
     checkResponds(node, question.ask, deadlineMs)
-    return asJson(await answerers.get(question.ask)!(asJson(question) as AdminRequest))
+    return asJson(await answerers.get(question.ask)!(asJson(question) as ControlRequest))
   }
   const members = (own?: string) =>
     names.map((name) => {
@@ -35,10 +33,9 @@ export function localAdminCluster(...names: string[]): LocalAdminNode[] {
   const network = new InProcessServices(members)
   for (const own of names) {
     const known = () => members(own)
-    const answerers = new Map<string, AdminHandler>()
-    const handle = (question: string, answerer: AdminHandler) => void answerers.set(question, answerer)
-    const control = { handle, request: ask } as unknown as AdminRpc
-    const broadcast = new ClusterBroadcast(control, known, 'mqtt')
+    const answerers = new Map<string, ControlHandler>()
+    const handle = (question: string, answerer: ControlHandler) => void answerers.set(question, answerer)
+    const control = { handle, request: ask } as unknown as LegacyControl
     const hub = network.hub(`id-${own}`)
     const services: ServiceHost = {
       serve: (service, server) => hub.serve(service, withOutages(node, server)),
@@ -46,7 +43,6 @@ export function localAdminCluster(...names: string[]): LocalAdminNode[] {
     }
     const node: LocalAdminNode = {
       control,
-      broadcast,
       services,
       roles: ['mqtt'],
       names: new NodeNames(known),

@@ -3,14 +3,14 @@ import type { NodeId } from '../base/ids.ts'
 import { CHANNEL, type IncomingCall, jsonCodec, type Peers, type RequestChannel } from './index.ts'
 
 /** An administrative request to one node. `ask` names the operation, and the other fields are its arguments. */
-export interface AdminRequest {
+export interface ControlRequest {
   ask: string
   readonly [more: string]: unknown
 }
 
-export type AdminHandler = (request: AdminRequest) => object | Promise<object>
+export type ControlHandler = (request: ControlRequest) => object | Promise<object>
 
-const CONTROL: RequestChannel<AdminRequest, object> = {
+const CONTROL: RequestChannel<ControlRequest, object> = {
   type: 'request',
   number: CHANNEL.control,
   name: 'control',
@@ -21,39 +21,26 @@ const CONTROL: RequestChannel<AdminRequest, object> = {
 const DEADLINE_MS = 3_000
 
 /**
- * Sends administrative requests to any node and dispatches incoming ones, so that an operator can use any node's API
- * for the whole cluster.
+ * The JSON control channel, which nodes of release 0.1 use instead of the gRPC services. Only the services' legacy
+ * adapters send on it, and only to such nodes.
  */
-export class AdminRpc {
+export class LegacyControl {
+  /** Whether requests are handled. False while the node is starting or stopping. */
+  serving = false
   readonly #peers: Peers
-  readonly #handlers = new Map<string, AdminHandler>()
-  /** Produces this node's status. Null while the node is starting or stopping. */
-  #status: (() => object) | null = null
+  readonly #handlers = new Map<string, ControlHandler>()
 
   constructor(peers: Peers) {
     this.#peers = peers
-    this.#handlers.set('status', () => this.#status!())
     peers.handleRequests(CONTROL, (request, call) => this.#dispatch(request, call))
   }
 
-  /**
-   * Starts serving administrative requests, with `status` as the source of this node's status report. Null stops
-   * serving them.
-   */
-  serve(status: (() => object) | null): void {
-    this.#status = status
-  }
-
   /** Registers the handler for an operation. */
-  handle(ask: string, handler: AdminHandler): void {
+  handle(ask: string, handler: ControlHandler): void {
     this.#handlers.set(ask, handler)
   }
 
-  statusOf(node: NodeId): Promise<object> {
-    return this.request(node, { ask: 'status' })
-  }
-
-  request(node: NodeId, request: AdminRequest, deadlineMs = DEADLINE_MS): Promise<object> {
+  request(node: NodeId, request: ControlRequest, deadlineMs = DEADLINE_MS): Promise<object> {
     return new Promise((resolve, reject) => {
       this.#peers.request(node, CONTROL, request, { deadlineMs }, (error, answer) => {
         if (error !== null) reject(error)
@@ -62,7 +49,7 @@ export class AdminRpc {
     })
   }
 
-  #dispatch(request: AdminRequest | null, call: IncomingCall<object>): void {
+  #dispatch(request: ControlRequest | null, call: IncomingCall<object>): void {
     const handler = this.#handlers.get(request?.ask ?? '')
     if (request === null || handler === undefined) {
       return call.fail(
@@ -72,7 +59,7 @@ export class AdminRpc {
         ),
       )
     }
-    if (this.#status === null) {
+    if (!this.serving) {
       return call.fail(
         new BrokerError('UNAVAILABLE', 'Cannot handle the admin request: the node is starting or stopping'),
       )
@@ -84,7 +71,7 @@ export class AdminRpc {
   }
 }
 
-async function runHandler(handler: AdminHandler, request: AdminRequest): Promise<object> {
+async function runHandler(handler: ControlHandler, request: ControlRequest): Promise<object> {
   return await handler(request)
 }
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { NodeId } from '../../src/base/ids.ts'
-import { AdminRpc } from '../../src/rpc/admin-rpc.ts'
 import type { IncomingCall, Peers, RequestHandler, ResponseCallback } from '../../src/rpc/index.ts'
+import { LegacyControl } from '../../src/rpc/legacy-control.ts'
 
 /** Fake peers that loop every request back to the same node. */
 function world() {
@@ -21,21 +21,22 @@ function world() {
     request: (_to: NodeId, _channel: unknown, request: object, _options: unknown, callback: ResponseCallback<object>) =>
       dispatch(request, callback),
   } as unknown as Peers
-  return { control: new AdminRpc(peers), dispatch }
+  return { control: new LegacyControl(peers), dispatch }
 }
 
 test('requests fail while the node is starting or stopping, and succeed in between', async () => {
   const { control } = world()
-  await expect(control.statusOf('n1' as NodeId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
-  control.serve(() => ({ name: 'n1' }))
-  expect(await control.statusOf('n1' as NodeId)).toEqual({ name: 'n1' })
-  control.serve(null)
-  await expect(control.statusOf('n1' as NodeId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+  control.handle('status', () => ({ name: 'n1' }))
+  await expect(control.request('n1' as NodeId, { ask: 'status' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+  control.serving = true
+  expect(await control.request('n1' as NodeId, { ask: 'status' })).toEqual({ name: 'n1' })
+  control.serving = false
+  await expect(control.request('n1' as NodeId, { ask: 'status' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
 
 test.each([[{ ask: 'the moon' }], [{}], [null]])('an unknown operation is refused: %j', (request) => {
   const { control, dispatch } = world()
-  control.serve(() => ({}))
+  control.serving = true
   let refused: BrokerError | null = null
   dispatch(request, (error) => {
     refused = error
@@ -45,7 +46,7 @@ test.each([[{ ask: 'the moon' }], [{}], [null]])('an unknown operation is refuse
 
 test('registered handlers serve their operations, and their errors are returned', async () => {
   const { control } = world()
-  control.serve(() => ({}))
+  control.serving = true
   control.handle('sum', ({ a, b }) => ({ sum: Number(a) + Number(b) }))
   control.handle('refuse', async () => {
     throw new BrokerError('NOT_LEADER', 'No')
@@ -57,6 +58,6 @@ test('registered handlers serve their operations, and their errors are returned'
   expect(await control.request(node, { ask: 'sum', a: 1, b: 2 })).toEqual({ sum: 3 })
   await expect(control.request(node, { ask: 'refuse' })).rejects.toMatchObject({ code: 'NOT_LEADER', message: 'No' })
   await expect(control.request(node, { ask: 'break' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
-  control.serve(null)
+  control.serving = false
   await expect(control.request(node, { ask: 'sum' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
