@@ -2,10 +2,14 @@
  * Records latencies in an HDR histogram. The messages of one burst have the same send and receive times, so consecutive
  * equal values are counted and recorded together, which is exact and much cheaper.
  */
-import { build, type Histogram } from 'hdr-histogram-js'
+import type { Histogram } from 'hdr-histogram-js'
+// The package's entry point also loads WebAssembly and calls `eval`, which the bundle does not need.
+import { constructorFromBucketSize } from 'hdr-histogram-js/dist/JsHistogramFactory.js'
 import type { Latency } from './spec.ts'
 
 const microsMax = 120_000_000
+const significantDigits = 3
+const Float64Histogram = constructorFromBucketSize(64)
 
 export class LatencyRecorder {
   readonly #histogram = createHistogram()
@@ -61,12 +65,7 @@ export class LatencyRecorder {
 }
 
 function createHistogram(): Histogram {
-  return build({
-    bitBucketSize: 64,
-    lowestDiscernibleValue: 1,
-    highestTrackableValue: microsMax,
-    numberOfSignificantValueDigits: 3,
-  })
+  return new Float64Histogram(1, microsMax, significantDigits)
 }
 
 function summarize(histogram: Histogram): Latency | null {
