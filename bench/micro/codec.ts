@@ -54,6 +54,9 @@ function chunkOf(frame: Buffer): Buffer {
   return Buffer.concat(Array.from({ length: Math.floor(CHUNK_BYTES / frame.length) }, () => frame))
 }
 
+/** Nanoseconds per packet, by measurement name. */
+const results = new Map<string, number>()
+
 /** Prints the best round of `work`, which returns the number of packets that it processed. */
 function measure(name: string, work: () => number): void {
   let best = Number.POSITIVE_INFINITY
@@ -68,6 +71,7 @@ function measure(name: string, work: () => number): void {
     }
     best = Math.min(best, spent / frames)
   }
+  results.set(name, best)
   console.log(`${name.padEnd(58)} ${best.toFixed(1).padStart(8)} ns`)
 }
 
@@ -169,4 +173,17 @@ measure('mqtt-packet, PUBLISH 3.1.1: parse', () => {
   peer.parse(chunk)
   return seen
 })
+const generated = { cmd: 'publish', ...publish, messageId: publish.packetId, properties: {} } as const
+measure('mqtt-packet, PUBLISH 3.1.1: generate', () => {
+  for (let i = 0; i < 500; i++) sink += mqttPacket.generate(generated).length
+  return 500
+})
+
+printRatio('parse', 'mqtt-packet, PUBLISH 3.1.1: parse', 'PUBLISH 3.1.1: frame, parse, check topic')
+printRatio('write', 'mqtt-packet, PUBLISH 3.1.1: generate', 'PUBLISH 3.1.1: size, write')
+
+function printRatio(name: string, library: string, own: string): void {
+  const ratio = results.get(library)! / results.get(own)!
+  console.log(`${`mqtt-packet / this codec, PUBLISH 3.1.1: ${name}`.padEnd(58)} ${ratio.toFixed(1).padStart(8)} times`)
+}
 if (sink === -1) console.log(sink)

@@ -20,6 +20,11 @@ export interface Tracker {
 /** How many missing sequences are remembered one by one; beyond it a late arrival counts as a duplicate. */
 const missingMax = 1_000_000
 
+/** A message carries its sequence modulo 2^32. Returns the full sequence that is nearest to `expected`. */
+function unwrap(sequence: number, expected: number): number {
+  return expected - sequence < 2 ** 31 ? sequence : sequence + Math.round((expected - sequence) / 2 ** 32) * 2 ** 32
+}
+
 /** A stream that one subscriber receives alone and in order. */
 export class OrderedTracker implements Tracker {
   received = 0
@@ -29,7 +34,7 @@ export class OrderedTracker implements Tracker {
   readonly #missing = new Set<number>()
 
   accept(sequence: number): number {
-    if (sequence !== this.#next) return this.#irregular(sequence)
+    if (sequence !== this.#next) return this.#irregular(unwrap(sequence, this.#next))
     this.#next = sequence + 1
     this.received++
     return 1
@@ -46,7 +51,7 @@ export class OrderedTracker implements Tracker {
   }
 
   #irregular(sequence: number): number {
-    if (sequence > this.#next) {
+    if (sequence >= this.#next) {
       const settled = sequence + 1 - this.#next
       this.#skipTo(sequence)
       this.#next = sequence + 1
@@ -63,9 +68,8 @@ export class OrderedTracker implements Tracker {
   }
 
   #skipTo(sequence: number): void {
-    for (; this.#next < sequence; this.#next++) {
-      if (this.#missing.size < missingMax) this.#missing.add(this.#next)
-    }
+    for (; this.#next < sequence && this.#missing.size < missingMax; this.#next++) this.#missing.add(this.#next)
+    this.#next = Math.max(this.#next, sequence)
   }
 }
 
@@ -102,7 +106,8 @@ export class SharedTracker implements Tracker {
     this.#highest = new Float64Array(members).fill(-1)
   }
 
-  accept(sequence: number, member: number): number {
+  accept(stamped: number, member: number): number {
+    const sequence = unwrap(stamped, this.#base)
     const window = this.#window
     const mask = window.length - 1
     const skipped = this.giveUp(sequence - mask)

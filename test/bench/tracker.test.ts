@@ -121,3 +121,10 @@ test('CopyCounter settles a message with its last copy', () => {
     expect([0, 1, 2].map((copy) => counter.settle(copy, 4))).toEqual([0, 0, 4])
   }
 })
+
+test('a sequence that wraps at 2^32 is neither a duplicate nor out of order', () => {
+  const tracker = new OrderedTracker()
+  tracker.giveUp(2 ** 32 - 1)
+  expect([2 ** 32 - 1, 0, 1, 1].map((sequence) => tracker.accept(sequence))).toEqual([1, 1, 1, 0])
+  expect(tracker).toMatchObject({ received: 3, duplicated: 1, outOfOrder: 0 })
+})

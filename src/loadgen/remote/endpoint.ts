@@ -32,12 +32,15 @@ export async function probeEndpoint(endpoint: Endpoint, spec: Spec, clientId: st
     properties: {},
   }
   const client = new MqttClient(await openSocket(url, transport), connect, () => {})
+  let isConnected = false
   try {
     await client.connect()
+    isConnected = true
     await client.end()
     checkLimits(client.limits, spec)
   } catch (error) {
-    throw new BrokerError('UNAVAILABLE', `${formatAddress(url)}: ${errorMessage(error)}`, { cause: error })
+    const message = `${formatAddress(url)}: ${errorMessage(error)}${isConnected ? '' : adviceFor(error, url)}`
+    throw new BrokerError('UNAVAILABLE', message, { cause: error })
   }
   return {
     ...hostAndPort(url),
@@ -46,6 +49,13 @@ export async function probeEndpoint(endpoint: Endpoint, spec: Spec, clientId: st
     ...(password === null ? {} : { password }),
     ...(url.protocol === 'mqtt:' ? {} : { openStream: () => openSocket(url, transport) }),
   }
+}
+
+/** Lists the usual causes when the broker ends the connection without a reason code. */
+function adviceFor(error: unknown, { protocol }: URL): string {
+  if (!(error instanceof BrokerError) || error.code !== 'UNAVAILABLE' || error.hint !== null) return ''
+  const certificate = protocol === 'mqtts:' || protocol === 'wss:' ? ', and whether it requires --cert' : ''
+  return `; check that the port serves ${protocol}//${certificate}`
 }
 
 function checkLimits(limits: PeerLimits, { scenario, qos, payload }: Spec): void {

@@ -1,0 +1,180 @@
+/** Runs the built `flockmq bench` against FlockMQ and Mosquitto. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { connectAsync } from 'mqtt'
+import { afterAll, beforeAll, describe, test, vi } from 'vitest'
+import { run } from '../../src/cli/index.ts'
+import type { BenchResult } from '../../src/loadgen/remote/result.ts'
+import { runCli, spawnCli } from '../cli/run-cli.ts'
+import { hasMosquittoBroker, Program } from '../clients/programs.ts'
+import { Authority } from '../mqtt/listener/harness.ts'
+import { startBroker, type TestBroker } from '../support/broker.ts'
+import { freePorts } from '../support/free-ports.ts'
+
+const PASSWORD = 'correct-horse'
+const LOGIN = ['-u', 'alice', '-P', PASSWORD]
+const SHORT = ['--seconds', '1', '--warmup', '0']
+const LIGHT = [...SHORT, '--rate', '200', '-n', '3']
+const INTACT = { lost: 0, duplicated: 0, outOfOrder: 0, rejected: 0, cleanedUp: true }
+
+const directory = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
+afterAll(() => rmSync(directory, { recursive: true, force: true }))
+
+async function bench(...args: string[]): Promise<BenchResult> {
+  const { code, stdout, stderr } = await runCli(['bench', ...args, '--json'])
+  if (code !== 0) throw new Error(`Exit code ${code}: ${stderr}`)
+  return JSON.parse(stdout)
+}
+
+describe.concurrent('against FlockMQ', () => {
+  let broker: TestBroker
+  let authority: Authority
+  let tcp: string
+
+  beforeAll(async () => {
+    authority = new Authority()
+    const { cert, key } = authority.issue('server', '/CN=localhost')
+    const users = join(directory, 'users.yml')
+    await runCli(['passwd', users, 'alice', '--stdin'], { input: PASSWORD })
+    const tls = ['type=tls', 'port=0', `tls.cert=${cert}`, `tls.key=${key}`, `tls.ca=${authority.ca.cert}`]
+    const listener = [...tls, 'tls.requireClientCert=true'].map((setting) => `mqtt.listeners.tls.${setting}`)
+    broker = await startBroker({ set: ['plugins.auth=file', `plugins.authFile.path=${users}`, ...listener] })
+    tcp = `mqtt://127.0.0.1:${broker.port}`
+  })
+  afterAll(async () => {
+    await broker.stop()
+    authority.remove()
+  })
+
+  /** Returns the API's listing of the default tenant's sessions or retained messages, as text. */
+  async function listing(what: 'sessions' | 'retained'): Promise<string> {
+    const response = await fetch(`${broker.api}/api/v1/tenants/default/${what}`)
+    if (!response.ok) throw new Error(await response.text())
+    return await response.text()
+  }
+
+  test('pairs run across TCP, WebSocket and mutual TLS, and the report has plots but no secret', async ({ expect }) => {
+    const { cert, key } = authority.issue('client', '/CN=client')
+    const tlsPort = broker.listeners
+      .find(({ type }) => type === 'tls')!
+      .address.split(':')
+      .at(-1)
+    const urls = [tcp, `ws://127.0.0.1:${broker.wsPort}/mqtt`, `mqtts://127.0.0.1:${tlsPort}`]
+    const report = join(directory, 'report.html')
+    const result = await bench(
+      ...['pairs', ...LIGHT, '-q', '2', '--mqtt-version', '5', '--topic-prefix', '<script>&', '--report', report],
+      ...urls.flatMap((url) => ['--url', url.replace('//', `//alice:${PASSWORD}@`)]),
+      ...['--ca', authority.ca.cert, '--cert', cert, '--key', key],
+    )
+    expect(result).toMatchObject({ ...INTACT, urls })
+    expect(result.received).toBeGreaterThan(0)
+    expect(result.timeline).toContainEqual(expect.objectContaining({ phase: 'measuring', connections: 6 }))
+    const html = readFileSync(report, 'utf8')
+    expect(html.match(/<path class="s\d" d="M[\d. HLM]+"/g)).toHaveLength(6)
+    expect(html).toContain('&#60;script&#62;&#38;/')
+    expect(html).not.toMatch(/<script|src=|href=/)
+    expect(html + JSON.stringify(result)).not.toContain(PASSWORD)
+  })
+
+  test('persistent-offline delivers every message and leaves no session', async ({ expect }) => {
+    const result = await bench('persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20')
+    expect(result).toMatchObject({ ...INTACT, sent: 60, received: 60 })
+    await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
+  })
+
+  test('retained clears its own messages and no others', async ({ expect }) => {
+    const other = await connectAsync(tcp, { username: 'alice', password: PASSWORD })
+    await other.publishAsync('bench/other', 'x', { qos: 1, retain: true })
+    await other.endAsync()
+    const result = await bench('retained', '--url', tcp, ...LOGIN, '-n', '2', '--messages', '300')
+    expect(result).toMatchObject({ ...INTACT, received: 600 })
+    expect(await listing('retained')).toContain('bench/other')
+    expect(await listing('retained')).not.toContain(result.topicPrefix)
+  })
+
+  test('an interrupted run shows progress, and still removes its sessions', async ({ expect }) => {
+    const args = ['persistent-online', '--url', tcp, ...LOGIN, '-n', '2', '--rate', '50', '--id-prefix', 'stopped']
+    const running = await spawnCli(['bench', ...args, '--seconds', '600'])
+    await vi.waitFor(() => expect(running.stderr).toMatch(/warm-up +4 clients +sent/), { timeout: 30_000 })
+    expect(await listing('sessions')).toContain('stopped')
+    running.kill('SIGINT')
+    expect(await running.finished).toMatchObject({ code: 1, stderr: expect.stringMatching(/flockmq: Interrupted\n$/) })
+    await vi.waitFor(async () => expect(await listing('sessions')).not.toContain('stopped'))
+  })
+
+  test('the ramp limits the rate of new connections', async ({ expect }) => {
+    const result = await bench('idle', '--url', tcp, ...LOGIN, '-n', '11', '--connect-rate', '20', '--seconds', '1')
+    expect(result.received).toBe(11)
+    expect(result.seconds).toBeGreaterThan(0.45)
+  })
+
+  test('a wrong password and an unreachable URL each get one line', async ({ expect }) => {
+    expect(await runCli(['bench', 'pairs', '--url', tcp.replace('//', '//alice:wrong@')])).toEqual({
+      code: 1,
+      stdout: '',
+      stderr: `flockmq: ${tcp}: The broker refused the connection: bad user name or password (0x86)\n`,
+    })
+    const closed = `mqtt://127.0.0.1:${(await freePorts(1))[0]}`
+    expect(await runCli(['bench', 'pairs', '--url', tcp, '--url', closed, ...LOGIN])).toEqual({
+      code: 1,
+      stdout: '',
+      stderr: `flockmq: Cannot connect to ${closed}: connection refused; is the broker running?\n`,
+    })
+  })
+})
+
+describe.skipIf(!hasMosquittoBroker).concurrent('against Mosquitto (skipped where it is not installed)', () => {
+  let mosquitto: Program
+  let url: string
+
+  beforeAll(async () => {
+    const [port] = await freePorts(1)
+    const conf = join(directory, 'mosquitto.conf')
+    writeFileSync(conf, `listener ${port} 127.0.0.1\nmax_qos 1\nallow_anonymous true\nlog_dest stdout\n`)
+    mosquitto = new Program('mosquitto', ['-c', conf])
+    await mosquitto.line(/running/)
+    url = `mqtt://127.0.0.1:${port}`
+  })
+  afterAll(() => void mosquitto.child.kill('SIGKILL'))
+
+  test.for([
+    ['fan-out', ...LIGHT, '--mqtt-version', '3.1'],
+    ['fan-in', ...LIGHT, '-q', '1'],
+    ['shared', ...LIGHT, '--mqtt-version', '5'],
+    ['connect', ...SHORT, '--connect-rate', '50', '--in-flight', '2'],
+  ])('%s', async (args, { expect }) => {
+    const result = await bench(...args, '--url', url)
+    expect(result).toMatchObject(INTACT)
+    expect(result.received).toBeGreaterThan(0)
+    expect(result.latencyMicros?.p50).toBeGreaterThan(0)
+  })
+
+  test("a QoS above the broker's maximum is reported before the run", async ({ expect }) => {
+    const { code, stderr } = await runCli(['bench', 'pairs', '--url', url, '-q', '2', '--mqtt-version', '5'])
+    expect([code, stderr]).toEqual([1, `flockmq: ${url}: The broker's Maximum QoS is 1: lower --qos\n`])
+  })
+})
+
+test.for([
+  ['pairs --connections 0', 'from 1 to 100000'],
+  ['pairs --seconds 1e9', 'from 1 to 3600'],
+  ['pairs --payload 1m', 'More than 1 GB would be in flight'],
+  ['pairs --topic-prefix a/#', '--topic-prefix must'],
+  ['pairs --connections 10k --connect-rate 1', 'at most 3600 s'],
+  ['pairs --cert client.pem', '--cert and --key must be used together'],
+  ['pairs -P secret', 'A password needs --user'],
+  ['pairs --report .', 'it is a directory'],
+  ['idle --qos 1', '--qos does not apply to the idle scenario'],
+  ['retained --qos 0', 'needs --qos 1 or 2'],
+  ['retained --messages 5', 'must not exceed --messages'],
+])('bench %s is a usage error', async ([line, message], { expect }) => {
+  let stderr = ''
+  const spy = vi.spyOn(process.stderr, 'write').mockImplementation((text) => {
+    stderr += text
+    return true
+  })
+  const url = `mqtt+unix://${directory}/absent.sock`
+  const code = await run(['bench', ...line!.split(' '), '--url', url]).finally(() => spy.mockRestore())
+  expect([code, stderr]).toEqual([2, expect.stringContaining(message!)])
+})
