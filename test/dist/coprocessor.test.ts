@@ -123,7 +123,7 @@ describe('batches', () => {
     const secondShared = 2 + 3 + routeKey(NODE).length + 1 + routeValue(NODE).length + 1
     expect(alike[secondShared]).toBe(7)
     alike[secondShared] = routeKey(NODE).length + 1
-    expect(() => decodeCommands(alike)).toThrow('longer than the previous key')
+    expect(() => decodeCommands(alike)).toThrow('more bytes with the previous key than that key has')
     fc.assert(
       fc.property(fc.nat(whole.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
         const bytes = Buffer.from(whole)
