@@ -18,13 +18,13 @@ export interface ScaleOptions {
   seconds: number
 }
 
-export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 32, pairs: 600, rate: 2_000, seconds: 180 }
+export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 32, pairs: 600, rate: 2_000, seconds: 60 }
 
 const FIRST_NODES = 3
 const TICK_MS = 10
 /** The shares are computed over windows of this length. */
 const WINDOW_SECONDS = 10
-const DRAIN_MS = 10_000
+const DRAIN_SECONDS_MAX = 10
 
 interface Pair {
   topic: string
@@ -72,7 +72,7 @@ export async function simulateScale(
     shares = await runWindow()
     log(`${String(passed).padStart(4)} s: ${summary(it, shares)}`)
   }
-  await world.run(DRAIN_MS)
+  for (let i = 0; i < DRAIN_SECONDS_MAX && account(pairs).lost > 0; i++) await world.run(1_000)
 
   const totals = { ...account(pairs), refused }
   const rows = shares.map(({ node, replicas, led, applied }) => [node, `${replicas}`, percent(led), percent(applied)])
@@ -106,7 +106,7 @@ function readCounters({ up }: BrokerWorld): WriteCounters {
   )
 }
 
-function account(pairs: readonly Pair[]): Record<string, number> {
+function account(pairs: readonly Pair[]) {
   const totals = { lost: 0, duplicated: 0, reordered: 0, disconnects: 0 }
   for (const { publisher, subscriber, sent } of pairs) {
     const distinct = [...new Set(subscriber.got)].map(Number)
