@@ -48,6 +48,8 @@ async function bundle() {
       ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])),
     },
     platform: 'node',
+    // hdr-histogram-js has an eval() in its code for compressed histograms, which is not used here.
+    checks: { eval: false },
     external: [...WITH_BINARIES, ...UNUSED],
     output: {
       dir: 'build',

@@ -80,13 +80,16 @@ function directory(name: string): string {
   return join(scratch, name)
 }
 
-/** Starts a node with the installed command, stores a message in it, and reads it back. */
+/** Starts a node with the installed command, stores a message in it, reads it back, and load-tests it. */
 async function expectWorkingNode(flockmq: string, engine: string): Promise<void> {
   const cwd = mkdtempSync(join(scratch, 'node-'))
   await run(cwd, flockmq, 'start', '--daemon', ...ANY_PORTS, '--set', `store.engine=${engine}`)
   onTestFinished(async () => void (await run(cwd, flockmq, 'stop')))
   await run(cwd, flockmq, 'pub', '-t', 'a', '-m', 'installed', '-q', '1', '-r')
   expect(await run(cwd, flockmq, 'sub', '-t', 'a', '-C', '1')).toContain('installed')
+  const load = ['--connections=2', '--rate=100', '--seconds=1', '--warmup=0']
+  await run(cwd, flockmq, 'bench', 'pairs', ...load, '--report=report.html')
+  expect(readFileSync(join(cwd, 'report.html'), 'utf8')).toContain('<svg')
 }
 
 describe('the tarball, installed globally', () => {
