@@ -8,6 +8,7 @@ import { connectAsync } from 'mqtt'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { BASE_PORT_MAX, howToConnect, NODES_MAX, planNodes } from '../../src/cli/local-cluster/plan.ts'
 import { isFree } from '../support/free-ports.ts'
+import { freeBase, portsOf } from './cluster-ports.ts'
 import { type CliProcess, endAll, runCli, spawnCli } from './run-cli.ts'
 
 const clusters: CliProcess[] = []
@@ -144,20 +145,4 @@ async function startCluster(nodes: number, ...flags: string[]): Promise<{ cluste
   })
   clusters.push(cluster)
   return { cluster, basePort }
-}
-
-/** Every port that the planned nodes are configured with. */
-function portsOf(basePort: number, nodes: number): number[] {
-  return planNodes({ nodes, basePort, data: '.', settings: [] })
-    .flatMap(({ settings }) => settings.filter((setting) => setting.includes('.port=')))
-    .map((setting) => Number(setting.split('=')[1]))
-}
-
-/** Finds a base port for which all ports of the cluster are free. */
-async function freeBase(nodes: number): Promise<number> {
-  // Stay below the ephemeral port range.
-  for (let base = 10_000 + (process.pid % 10_000); ; base = 10_000 + ((base + 61) % 10_000)) {
-    const free = await Promise.all(portsOf(base, nodes).map(isFree))
-    if (free.every(Boolean)) return base
-  }
 }

@@ -2,7 +2,7 @@
  * Installs the package in every documented way, outside the checkout and with a private prefix. The source is a copy of
  * the working tree, because packing rebuilds build/, which other tests are using.
  */
-import { execFile, execFileSync } from 'node:child_process'
+import { execFile, execFileSync, spawn } from 'node:child_process'
 import {
   cpSync,
   existsSync,
@@ -18,7 +18,8 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { ANY_PORTS } from '../cli/run-cli.ts'
+import { freeBase } from '../cli/cluster-ports.ts'
+import { ANY_PORTS, CliProcess } from '../cli/run-cli.ts'
 import { brokenLinks } from '../docs/links.ts'
 
 const INSTALL_MS_MAX = 300_000
@@ -80,16 +81,13 @@ function directory(name: string): string {
   return join(scratch, name)
 }
 
-/** Starts a node with the installed command, stores a message in it, reads it back, and load-tests it. */
+/** Starts a node with the installed command, stores a message in it, and reads it back. */
 async function expectWorkingNode(flockmq: string, engine: string): Promise<void> {
   const cwd = mkdtempSync(join(scratch, 'node-'))
   await run(cwd, flockmq, 'start', '--daemon', ...ANY_PORTS, '--set', `store.engine=${engine}`)
   onTestFinished(async () => void (await run(cwd, flockmq, 'stop')))
   await run(cwd, flockmq, 'pub', '-t', 'a', '-m', 'installed', '-q', '1', '-r')
   expect(await run(cwd, flockmq, 'sub', '-t', 'a', '-C', '1')).toContain('installed')
-  const load = ['--connections=2', '--rate=100', '--seconds=1', '--warmup=0']
-  await run(cwd, flockmq, 'bench', 'pairs', ...load, '--report=report.html')
-  expect(readFileSync(join(cwd, 'report.html'), 'utf8')).toContain('<svg')
 }
 
 describe('the tarball, installed globally', () => {
@@ -106,6 +104,23 @@ describe('the tarball, installed globally', () => {
   }, INSTALL_MS_MAX)
 
   test.each(['rocksdb', 'lmdb'])('runs a node on %s', (engine) => expectWorkingNode(flockmq, engine))
+
+  test('starts a cluster of three, and load-tests it', async () => {
+    const cwd = directory('cluster')
+    const port = await freeBase(3)
+    const cluster = new CliProcess(spawn(flockmq, ['cluster', '3', `--base-port=${port}`], { cwd }))
+    onTestFinished(async () => {
+      cluster.kill('SIGTERM')
+      await cluster.finished
+    })
+    await cluster.waitFor(/flockmq members/)
+    const urls = [0, 1, 2].map((index) => `--url=mqtt://127.0.0.1:${port + index}`)
+    const load = ['--connections=3', '--qos=1', '--rate=100', '--seconds=1', '--warmup=0']
+    await run(cwd, flockmq, 'bench', 'pairs', ...urls, ...load, '--report=report.html')
+    expect(readFileSync(join(cwd, 'report.html'), 'utf8')).toContain('<svg')
+    cluster.kill('SIGTERM')
+    expect((await cluster.finished).code).toBe(0)
+  })
 
   test('has no dead link', () => {
     const pages = files.filter((path) => path.endsWith('.md'))
