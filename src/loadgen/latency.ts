@@ -70,12 +70,10 @@ function createHistogram(): Histogram {
 
 function summarize(histogram: Histogram): Latency | null {
   if (histogram.totalCount === 0) return null
-  return {
-    p50: histogram.getValueAtPercentile(50),
-    p99: histogram.getValueAtPercentile(99),
-    p999: histogram.getValueAtPercentile(99.9),
-    max: histogram.maxValue,
-  }
+  const max = histogram.maxValue
+  // A percentile is the upper edge of its bucket, which can exceed the largest recorded value.
+  const at = (percentile: number) => Math.min(histogram.getValueAtPercentile(percentile), max)
+  return { p50: at(50), p99: at(99), p999: at(99.9), max }
 }
 
 /** The generator's clock: microseconds modulo 2^32 (71 minutes), the form in which messages carry time. */
