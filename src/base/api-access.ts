@@ -1,4 +1,3 @@
-import { createHash, timingSafeEqual } from 'node:crypto'
 import { BrokerError } from './errors.ts'
 import type { TenantId } from './ids.ts'
 
@@ -26,32 +25,6 @@ export interface ApiToken extends ApiCaller {
 /** The identity that every request gets when no authentication is configured. */
 export const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
 
-/** The configured bearer tokens, shared by the HTTP API and the gRPC services. */
-export class TokenTable {
-  readonly #tokens: readonly { digest: Buffer; caller: ApiCaller }[]
-
-  constructor(tokens: readonly ApiToken[]) {
-    this.#tokens = tokens.map(({ token, name, role, tenant }) => {
-      return { digest: digestOf(token), caller: { name, role, tenant } }
-    })
-  }
-
-  get isEmpty(): boolean {
-    return this.#tokens.length === 0
-  }
-
-  /**
-   * Finds the caller that a bearer token belongs to. It always compares with every configured token, so that the
-   * response time reveals nothing about them.
-   */
-  find(token: string): ApiCaller | null {
-    const digest = digestOf(token)
-    let found: ApiCaller | null = null
-    for (const known of this.#tokens) if (timingSafeEqual(digest, known.digest)) found = known.caller
-    return found
-  }
-}
-
 /** Returns the token of an `Authorization: Bearer` header, or null if the header is missing or has another form. */
 export function bearerTokenOf(authorization: string | undefined): string | null {
   return /^Bearer +(\S+) *$/i.exec(authorization ?? '')?.[1] ?? null
@@ -62,9 +35,4 @@ export function checkRole({ name, role }: ApiCaller, required: ApiRole): void {
   if (API_ROLES.indexOf(role) >= API_ROLES.indexOf(required)) return
   const message = `This operation requires the role "${required}", but the token "${name}" has the role "${role}"`
   throw new BrokerError('NOT_AUTHORIZED', message)
-}
-
-/** Hashes a token. Digests all have the same length, so comparing them does not leak the length of a token. */
-function digestOf(token: string): Buffer {
-  return createHash('sha256').update(token).digest()
 }

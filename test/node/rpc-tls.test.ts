@@ -34,6 +34,8 @@ async function startPeer(name: string, issued: Pem, authority: Authority) {
   const config = {
     cluster: { name: 'test', secret: [] },
     rpc: { host: '127.0.0.1', port: 0, tls },
+    api: { token: null, tokens: {} },
+    mqtt: { limits: { packetBytesMax: 1_024 } },
   } as unknown as Config
   const log = recordingLogger()
   const node = name as NodeId

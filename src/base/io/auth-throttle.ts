@@ -1,6 +1,6 @@
 import { isIPv6 } from 'node:net'
-import type { Clock } from './clock.ts'
-import { TokenBucket } from './token-bucket.ts'
+import type { Clock } from '../clock.ts'
+import { TokenBucket } from '../token-bucket.ts'
 
 /** Number of failed authentication attempts that an address may make in quick succession before it is throttled. */
 const BURST = 10
