@@ -141,7 +141,8 @@ export function mergePages(
   const all = [...groups.values()].filter(exists).sort((a, b) => compareUtf16(a.id, b.id))
   const whole = until === null ? all : all.filter(({ id }) => id <= until)
   const page = whole.slice(0, query.limit)
-  return { groups: page, next: page.length < all.length ? page.at(-1)!.id : null }
+  const hasMore = until !== null || page.length < all.length
+  return { groups: page, next: hasMore ? page.at(-1)!.id : null }
 }
 
 /** Everything that the nodes reported about one range, directly or by gossip. */
