@@ -80,7 +80,7 @@ test("a node's status is the same whether it is read directly or through another
   }, SOON)
 })
 
-test('ranges are listed in pages, explained and changed on their leader', async () => {
+test('ranges are listed in pages, and explained, and operations reach their leader', async () => {
   const first = await call('listRanges', { limit: 1 })
   expect(first.nodes.map(({ name, error }) => [name, error ?? null])).toEqual([
     ['n1', null],
@@ -98,13 +98,16 @@ test('ranges are listed in pages, explained and changed on their leader', async 
     expect(replicas.filter(({ role }) => role === 'RAFT_ROLE_LEADER')).toMatchObject([{ voter: true, lag: 0 }])
   }, SOON)
   const { leader } = (await call('getRange', { id })).range
-  expect(await call('changeRange', { range: id, transfer: { to: leader!.node } })).toEqual({
-    done: true,
-    message: `${leader!.node} leads range "${id}"`,
+  // Only the leader makes this check, so the other node must forward the operation.
+  const refusal = 'it is the last range'
+  await expect(call('changeRange', { range: id, merge: {} })).rejects.toThrow(refusal)
+  const other = nodes[leader!.node === 'n1' ? 1 : 0]!
+  const forwarded = await fetch(`${other.api}/api/v1/ranges/${id}/merge`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: '{}',
   })
-  // The node that does not lead the range forwards the operation.
-  const follower = leader!.node === 'n1' ? 1 : 0
-  expect(await http('POST', `/ranges/${id}/transfer`, { to: leader!.node }, follower)).toMatchObject({ done: true })
+  expect([forwarded.status, await forwarded.text()]).toEqual([400, expect.stringContaining(refusal)])
 })
 
 test('log levels are set and restored', async () => {
