@@ -260,7 +260,7 @@ export class BalanceController {
       writeLoad,
       queryLoad,
       splitHint: range.splitHint,
-      busy: range.joint,
+      busy: range.changing ?? range.joint,
       lag: Object.fromEntries(lag),
     }
   }

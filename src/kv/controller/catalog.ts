@@ -84,6 +84,17 @@ export class RangeCatalog {
   }
 
   /**
+   * Whether all of the service's unadvertised keys were split off moments ago. The new range of a split is advertised
+   * only after its first election, so such a gap is not a fault.
+   */
+  isSplitting(service: ServiceName): boolean {
+    const { holes, splitOff } = this.#coverage(service)
+    const nowMs = this.#options.clock.monotonic()
+    const recent = splitOff.filter(({ sinceMs }) => nowMs - sinceMs < ELECTION_MS)
+    return holes.length > 0 && recent.reduce(subtract, holes).length === 0
+  }
+
+  /**
    * Advertises by gossip the local replicas of ranges that have had no leader for longer than an election takes. Call
    * it periodically.
    */
@@ -115,8 +126,16 @@ export class RangeCatalog {
     if (before?.advertised === advertised) return before
     const holes = advertised.toSorted(byStart).reduce(subtract, [{ start: undefined, end: undefined }])
     const lastSeen = new Map(holes.length === 0 ? [] : before?.lastSeen)
-    for (const range of advertised) lastSeen.set(range.id, range)
-    const coverage = { advertised, holes, lastSeen }
+    const sinceMs = this.#options.clock.monotonic()
+    const splitOff = (before?.splitOff ?? []).filter((part) => sinceMs - part.sinceMs < ELECTION_MS)
+    for (const range of advertised) {
+      const former = lastSeen.get(range.id)
+      if (former !== undefined && former.epoch.version < range.epoch.version) {
+        for (const part of subtract([former], range)) splitOff.push({ ...part, sinceMs })
+      }
+      lastSeen.set(range.id, range)
+    }
+    const coverage = { advertised, holes, lastSeen, splitOff }
     this.#services.set(service, coverage)
     return coverage
   }
@@ -143,6 +162,8 @@ interface Coverage {
    * range behind a gap when its leader disappears.
    */
   lastSeen: Map<string, RangeDescriptor>
+  /** The keys that advertised ranges recently lost in a split, each with the monotonic time at which that was seen. */
+  splitOff: (Bounds & { sinceMs: number })[]
 }
 
 function newestFirst({ epoch: a }: RangeDescriptor, { epoch: b }: RangeDescriptor): number {

@@ -150,7 +150,8 @@ export class Readiness implements MetricSource {
     const { members, gone } = meta()
     const others = underlay.members().filter(({ id, state }) => state !== 'left' && !gone.has(id))
     const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
-    const { ranges: leaderless, gaps } = catalog.leaderless()
+    const { ranges: leaderless, gaps: allGaps } = catalog.leaderless()
+    const gaps = allGaps.filter((service) => !catalog.isSplitting(service))
     const ranges: RangeState[] = [
       ...storeReports.ranges().map(({ descriptor, leader }) => ({ descriptor, leader, stuck: false })),
       ...leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) })),

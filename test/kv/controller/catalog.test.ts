@@ -73,3 +73,16 @@ test('a surviving replica advertises its range after an election would have ende
   holder.catalog.tick()
   expect([...holder.overlay.keys()]).toEqual(['leaderless/unreadable'])
 })
+
+test('the keys that a split has just cut off are expected to be unadvertised for one election', async () => {
+  const { world, state, catalog } = setup()
+  state.advertised = [range('left', '-p'), RIGHT]
+  expect(catalog.isSplitting('inbox')).toBe(false)
+  state.advertised = [range('left', '-h', 2), RIGHT]
+  expect(catalog.isSplitting('inbox')).toBe(true)
+  state.advertised = [range('left', '-h', 2)]
+  expect(catalog.isSplitting('inbox')).toBe(false)
+  state.advertised = [range('left', '-h', 2), RIGHT]
+  await world.run(3_100)
+  expect(catalog.isSplitting('inbox')).toBe(false)
+})

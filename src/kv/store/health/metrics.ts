@@ -23,6 +23,11 @@ export interface RangeStats {
   hash: number
   /** Whether the Raft group is in a joint configuration. */
   joint: boolean
+  /**
+   * Whether the replica set may differ from `descriptor`, or is about to. Raft uses a configuration as soon as it is
+   * appended, but the descriptor changes only when it is committed. Older nodes do not report this.
+   */
+  changing?: boolean
   quiescent: boolean
   /** The number of commands that are queued or in flight. `bytes` is their total size. */
   commands: number
@@ -47,10 +52,13 @@ type MeasuredReplica = Pick<ReplicaHandle, 'group' | 'halted'> & {
   readonly descriptor: RangeDescriptor
   readonly load: { commands: number; bytes: number }
   readonly loadStats: LoadStats
+  readonly applier: { readonly mayChangeConfig: boolean }
   readonly range: Pick<ErasedRange, 'applied' | 'streams'>
 }
 
-export function statsOf({ range, descriptor, halted, load, group, loadStats }: MeasuredReplica): RangeStats {
+export function statsOf(measured: MeasuredReplica): RangeStats {
+  const { range, descriptor, halted, load, group, loadStats, applier } = measured
+  const voters = descriptor.replicas.filter(({ role }) => role === 'voter').length
   const { index, hash } = range.applied
   const { leads, term, log, leaderStore, replica } = group
   const { commit, lastIndex, role, quiescent, config } = group.status()
@@ -72,6 +80,11 @@ export function statsOf({ range, descriptor, halted, load, group, loadStats }: M
     lastIndex,
     quiescent,
     joint: config.outgoing.length > 0,
+    changing:
+      applier.mayChangeConfig ||
+      config.outgoing.length > 0 ||
+      voters !== config.voters.length ||
+      descriptor.replicas.length !== config.voters.length + config.learners.length,
     role: role === 'leader' ? 'leader' : learner ? 'learner' : role === 'follower' ? 'follower' : 'candidate',
     taken: { commands, queries },
     refused,
