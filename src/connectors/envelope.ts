@@ -1,0 +1,83 @@
+/** The JSON form in which the Kafka and HTTP connectors send messages and client events. docs/connectors.md describes it. */
+import { isUtf8 } from 'node:buffer'
+import { hlcToMs } from '../base/hlc.ts'
+import type { Message, QoS } from '../base/message.ts'
+import { decodeForwarded } from '../mqtt/codec/index.ts'
+import type { BrokerEvent } from '../plugin/contract.ts'
+
+export interface MessageEnvelope {
+  /** The id of the queue entry. It is the same in every delivery attempt, so a receiver can drop duplicates. */
+  id: string
+  type: 'message'
+  tenant: string
+  clientId: string
+  /** Unix time in ms at which the broker accepted the message. */
+  timeMs: number
+  topic: string
+  qos: QoS
+  retain: boolean
+  /** `utf8` if the payload is valid UTF-8, and otherwise `base64`. */
+  encoding: 'utf8' | 'base64'
+  payload: string
+  /** The MQTT 5 properties. Absent if the message has none. */
+  properties?: EnvelopeProperties
+}
+
+export interface EnvelopeProperties {
+  payloadFormatIndicator?: number
+  contentType?: string
+  responseTopic?: string
+  /** In base64. */
+  correlationData?: string
+  /** Name and value pairs in their original order. A name may occur more than once. */
+  userProperties?: readonly (readonly [string, string])[]
+  /** In seconds from `timeMs`. */
+  messageExpiryInterval?: number
+}
+
+export interface EventEnvelope extends BrokerEvent {
+  /** The id of the queue entry, as in {@link MessageEnvelope}. */
+  id: string
+}
+
+export function messageEnvelope(id: string, tenant: string, message: Message): MessageEnvelope {
+  const { topic, qos, retain, publisher: clientId } = message
+  const bytes = asBuffer(message.payload)
+  const encoding = isUtf8(bytes) ? 'utf8' : 'base64'
+  const envelope: MessageEnvelope = {
+    id,
+    type: 'message',
+    tenant,
+    clientId,
+    timeMs: hlcToMs(message.timestamp),
+    topic,
+    qos,
+    retain,
+    encoding,
+    payload: bytes.toString(encoding),
+  }
+  if (message.properties.length > 0 || message.expirySeconds >= 0) envelope.properties = propertiesOf(message)
+  return envelope
+}
+
+/** Encodes a client event as the payload of the message that carries it through a connector's queue. */
+export function encodeEvent({ type, tenant, clientId, timeMs, reasonCode, detail }: BrokerEvent): Buffer {
+  return Buffer.from(JSON.stringify({ type, tenant, clientId, timeMs, reasonCode, detail }))
+}
+
+/** Returns the envelope of a queued client event, whose payload {@link encodeEvent} wrote. */
+export function eventEnvelope(id: string, message: Message): EventEnvelope {
+  return { id, ...(JSON.parse(asBuffer(message.payload).toString()) as BrokerEvent) }
+}
+
+function propertiesOf(message: Message): EnvelopeProperties {
+  const { correlationData, ...rest } = decodeForwarded(message.properties)
+  const properties: EnvelopeProperties = rest
+  if (correlationData !== undefined) properties.correlationData = asBuffer(correlationData).toString('base64')
+  if (message.expirySeconds >= 0) properties.messageExpiryInterval = message.expirySeconds
+  return properties
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+}

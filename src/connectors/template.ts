@@ -1,0 +1,90 @@
+/**
+ * Templates for text that a connector derives from a message, such as `site-{topic[1]}`. The syntax has no `$`, because
+ * the configuration file expands `${NAME}` to an environment variable. `{{` and `}}` stand for literal braces.
+ */
+import { BrokerError } from '../base/errors.ts'
+import type { Message } from '../base/message.ts'
+
+/** Renders a compiled template. Rendering runs once per message, so all parsing is done at compile time. */
+export type Template<Input> = (input: Input) => string
+
+/**
+ * The placeholders that a template may use. A key such as `clientId` is a plain placeholder. A key such as `topic[N]`
+ * takes a number and one such as `header[NAME]` takes any text, which the function receives as its second argument.
+ */
+export type Placeholders<Input> = Readonly<Record<string, (input: Input, argument: string) => string>>
+
+export const TEMPLATE_LENGTH_MAX = 2_048
+
+const TOKEN = /\{\{|\}\}|\{([^{}]*)\}|[{}]|[^{}]+/g
+
+/** Returns the placeholders for a tenant's outbound messages. Topic levels count from 0, and a missing level is empty. */
+export function messagePlaceholders(tenant: string): Placeholders<Message> {
+  return {
+    topic: (message) => message.topic,
+    'topic[N]': (message, level) => message.topic.split('/', Number(level) + 1)[Number(level)] ?? '',
+    clientId: (message) => message.publisher,
+    tenant: () => tenant,
+    qos: (message) => String(message.qos),
+  }
+}
+
+/**
+ * Compiles a template, or throws INVALID_ARGUMENT with the cause. The error omits the template's literal text, which may
+ * hold a secret.
+ *
+ * @param encode escapes the value of each placeholder; the literal text is left as it is
+ */
+export function compileTemplate<Input>(
+  text: string,
+  placeholders: Placeholders<Input>,
+  encode: (value: string) => string = (value) => value,
+): Template<Input> {
+  if (text.length > TEMPLATE_LENGTH_MAX) throw invalid(`is longer than ${TEMPLATE_LENGTH_MAX} characters`)
+  const parts: (string | Template<Input>)[] = []
+  for (const { 0: token, 1: placeholder, index } of text.matchAll(TOKEN)) {
+    if (placeholder !== undefined) {
+      const read = resolve(placeholder, index, placeholders)
+      parts.push((input) => encode(read(input)))
+    } else if (token === '{' || token === '}') {
+      throw invalid(
+        `has an unmatched "${token}" at position ${index + 1}: write "${token}${token}" for a literal brace`,
+      )
+    } else parts.push(token === '{{' || token === '}}' ? token[0]! : token)
+  }
+  return (input) => {
+    let rendered = ''
+    for (const part of parts) rendered += typeof part === 'string' ? part : part(input)
+    return rendered
+  }
+}
+
+/** Returns why a template is invalid, or null if it is valid. For the schemas of connector definitions. */
+export function templateProblem<Input>(text: string, placeholders: Placeholders<Input>): string | null {
+  try {
+    compileTemplate(text, placeholders)
+    return null
+  } catch (error) {
+    if (error instanceof BrokerError) return error.message
+    throw error
+  }
+}
+
+/** Whether a valid template has a placeholder, so that its text can differ between messages. */
+export function hasPlaceholders(text: string): boolean {
+  return [...text.matchAll(TOKEN)].some((match) => match[1] !== undefined)
+}
+
+function resolve<Input>(placeholder: string, index: number, placeholders: Placeholders<Input>): Template<Input> {
+  const [, name, argument] = /^(\w{1,32})(?:\[([^\]]{1,255})\])?$/.exec(placeholder) ?? []
+  const keys = argument === undefined ? [name] : [/^\d{1,3}$/.test(argument) && `${name}[N]`, `${name}[NAME]`]
+  const read = Object.entries(placeholders).find(([key]) => keys.includes(key))?.[1]
+  if (read !== undefined) return (input) => read(input, argument ?? '')
+  const known = Object.keys(placeholders).map((key) => `{${key}}`)
+  const shown = name === undefined ? `at position ${index + 1}` : `{${placeholder}}`
+  throw invalid(`has an unknown placeholder ${shown}: use ${known.join(', ')}`)
+}
+
+function invalid(problem: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `the template ${problem}`)
+}
