@@ -1,0 +1,192 @@
+/** Runs a real single-node Kafka from the jars in the directory that KAFKA_JARS names. */
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { promisify } from 'node:util'
+import { freePorts } from '../free-ports.js'
+
+const JARS = process.env.KAFKA_JARS ?? ''
+/** Flags for a cheap start. They cost peak throughput, so a benchmark passes its own. */
+const FAST_START = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-XX:-UsePerfData', '-Xms256m', '-Xmx512m']
+const START_TIMEOUT_MS = 120_000
+const LOG_CHARACTERS_MAX = 8000
+const LOG_CONFIG = `appender.out.type=Console
+appender.out.name=out
+rootLogger.level=warn
+rootLogger.appenderRef.out.ref=out
+logger.server.name=kafka.server.KafkaRaftServer
+logger.server.level=info
+`
+
+/** The user of the SASL listener, for PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. */
+export const KAFKA_USER = { username: 'flock', password: 'kafka-secret' } as const
+
+/** Returns whether tests that need Kafka are skipped, and prints why. They are never skipped in CI. */
+export function skipsKafka(): boolean {
+  if (process.env.CI) return false
+  const missing = [
+    ...(existsSync(JARS) ? [] : ['KAFKA_JARS']),
+    ...['java', 'kcat'].filter((program) => spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0),
+  ]
+  if (missing.length > 0) {
+    console.warn(`The Kafka tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+  }
+  return missing.length > 0
+}
+
+export interface KafkaOptions {
+  /** PEM texts. With them, Kafka also has a TLS listener that requires a client certificate, and a SASL over TLS one. */
+  readonly tls?: { readonly cert: string; readonly key: string; readonly ca: string }
+  /** Further broker properties. By default, topics are created on first use, with 3 partitions. */
+  readonly properties?: Readonly<Record<string, string | number | boolean>>
+  readonly javaFlags?: readonly string[]
+  /** Four free ports, for a caller that allocates ports itself. */
+  readonly ports?: readonly number[]
+}
+
+export class KafkaServer {
+  /** The listeners, as `host:port`. */
+  readonly address: string
+  readonly tlsAddress: string
+  readonly saslAddress: string
+  readonly #controller: string
+  readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-kafka-'))
+  readonly #java: readonly string[]
+  readonly #killOnExit = (): void => void this.#process?.kill('SIGKILL')
+  #process: ChildProcess | null = null
+
+  /** Formats a data directory and starts Kafka. Resolves when it serves requests. */
+  static async start(options: KafkaOptions = {}): Promise<KafkaServer> {
+    if (!existsSync(JARS))
+      throw new Error("KAFKA_JARS must name the directory of Kafka's jars: see docs/contributing.md")
+    const server = new KafkaServer(options.ports ?? (await freePorts(4)), options.javaFlags ?? FAST_START)
+    try {
+      await server.#format(options)
+      await server.restart()
+    } catch (error) {
+      await server.close()
+      throw error
+    }
+    return server
+  }
+
+  private constructor(ports: readonly number[], javaFlags: readonly string[]) {
+    this.address = `127.0.0.1:${ports[0]}`
+    this.tlsAddress = `127.0.0.1:${ports[1]}`
+    this.saslAddress = `127.0.0.1:${ports[2]}`
+    this.#controller = `127.0.0.1:${ports[3]}`
+    const logging = ['-Dlog4j2.configurationFile=log4j2.properties', '-Dlog4j2.disableJmx=true']
+    this.#java = [...javaFlags, ...logging, '-cp', resolve(JARS, '*')]
+    process.once('exit', this.#killOnExit)
+  }
+
+  /** Starts Kafka on the same ports and data. A running process is killed first. */
+  async restart(): Promise<void> {
+    await this.kill()
+    const child = spawn('java', [...this.#java, 'kafka.Kafka', 'server.properties'], {
+      cwd: this.#directory,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    })
+    this.#process = child
+    let log = ''
+    await new Promise<void>((started, reject) => {
+      const fail = (cause: string): void => {
+        clearTimeout(timer)
+        reject(new Error(`Kafka did not start: ${cause}\n${log}`))
+      }
+      const timer = setTimeout(fail, START_TIMEOUT_MS, 'timeout')
+      const read = (chunk: Buffer): void => {
+        log = (log + chunk).slice(-LOG_CHARACTERS_MAX)
+        if (!log.includes('Kafka Server started')) return
+        clearTimeout(timer)
+        started()
+      }
+      child.stdout.on('data', read)
+      child.stderr.on('data', read)
+      child.once('error', (error) => fail(error.message))
+      child.once('exit', (code, signal) => fail(`exit ${code ?? signal}`))
+    })
+  }
+
+  /** Freezes the process: connections stay open and new ones are accepted, but nothing responds. */
+  pause(): void {
+    this.#process?.kill('SIGSTOP')
+  }
+
+  resume(): void {
+    this.#process?.kill('SIGCONT')
+  }
+
+  /** Kills the process and keeps its data. */
+  async kill(): Promise<void> {
+    const child = this.#process
+    this.#process = null
+    if (child?.exitCode === null && child.signalCode === null && child.kill('SIGKILL')) await once(child, 'exit')
+  }
+
+  /** Kills the process and deletes its data. */
+  async close(): Promise<void> {
+    await this.kill()
+    process.off('exit', this.#killOnExit)
+    rmSync(this.#directory, { recursive: true, force: true })
+  }
+
+  async #format({ tls, properties }: KafkaOptions): Promise<void> {
+    const { username, password } = KAFKA_USER
+    const secured = tls ? [`SSL://${this.tlsAddress}`, `SASL_SSL://${this.saslAddress}`] : []
+    const listeners = [`PLAINTEXT://${this.address}`, ...secured].join(',')
+    const login = (mechanism: string, module: string): Record<string, string> => ({
+      [`listener.name.sasl_ssl.${mechanism}.sasl.jaas.config`]: `org.apache.kafka.common.security.${module};`,
+    })
+    const security = tls && {
+      'ssl.keystore.type': 'PEM',
+      'ssl.keystore.location': 'server.pem',
+      'ssl.truststore.type': 'PEM',
+      'ssl.truststore.location': 'ca.pem',
+      'ssl.client.auth': 'required',
+      'sasl.enabled.mechanisms': 'PLAIN,SCRAM-SHA-256,SCRAM-SHA-512',
+      ...login('plain', `plain.PlainLoginModule required user_${username}="${password}"`),
+      ...login('scram-sha-256', 'scram.ScramLoginModule required'),
+      ...login('scram-sha-512', 'scram.ScramLoginModule required'),
+    }
+    const settings = {
+      'process.roles': 'broker,controller',
+      'node.id': 1,
+      listeners: `${listeners},CONTROLLER://${this.#controller}`,
+      'advertised.listeners': listeners,
+      'controller.listener.names': 'CONTROLLER',
+      'controller.quorum.bootstrap.servers': this.#controller,
+      'log.dirs': 'data',
+      'num.partitions': 3,
+      'num.network.threads': 1,
+      'log.cleaner.enable': false,
+      'offsets.topic.replication.factor': 1,
+      'offsets.topic.num.partitions': 1,
+      'transaction.state.log.replication.factor': 1,
+      'transaction.state.log.num.partitions': 1,
+      'transaction.state.log.min.isr': 1,
+      'group.initial.rebalance.delay.ms': 0,
+      // After a kill, the controller accepts the new process only when the session of the old one has expired.
+      'broker.session.timeout.ms': 3000,
+      'broker.heartbeat.interval.ms': 500,
+      ...security,
+      ...properties,
+    }
+    const write = (name: string, text: string): void => writeFileSync(join(this.#directory, name), text)
+    write('server.properties', Array.from(Object.entries(settings), ([key, value]) => `${key}=${value}\n`).join(''))
+    write('log4j2.properties', LOG_CONFIG)
+    if (tls) {
+      write('server.pem', `${tls.key}\n${tls.cert}`)
+      write('ca.pem', tls.ca)
+    }
+    const users = (tls ? [256, 512] : []).map(
+      (bits) => `--add-scram=SCRAM-SHA-${bits}=[name=${username},password=${password}]`,
+    )
+    const format = ['format', '--standalone', '--cluster-id=MkU3OEVBNTcwNTJENDM2Qk', '--config=server.properties']
+    await promisify(execFile)('java', [...this.#java, 'kafka.tools.StorageTool', ...format, ...users], {
+      cwd: this.#directory,
+    })
+  }
+}
