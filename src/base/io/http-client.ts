@@ -8,7 +8,7 @@ import {
 import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
 import { isIP } from 'node:net'
 import { unescape as percentDecode } from 'node:querystring'
-import { checkServerIdentity } from 'node:tls'
+import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
 import { hostOf, portOf, proxyFor, TunnelAgent, type Variables } from './http-proxy.ts'
@@ -39,6 +39,18 @@ export interface HttpClientOptions {
   responseBytesMax: number
   /** Truncate a response that is too long instead of failing. For callers that only need the status. */
   truncatesResponses?: true
+  /** TLS settings for the server of an `https` URL. They do not apply to a proxy. */
+  tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'rejectUnauthorized' | 'servername'>
+}
+
+/** Overrides for one HTTP call. They cannot change the server. */
+export interface HttpCallOptions {
+  /** The method of a call without a body. Default: GET. */
+  method?: 'GET' | 'OPTIONS'
+  /** Replaces the path and query of the URL. It must start with `/` and be percent-encoded. */
+  path?: string
+  /** Further request headers, with lower-case names. */
+  headers?: Readonly<Record<string, string>>
 }
 
 export interface HttpClientResponse {
@@ -61,12 +73,15 @@ const DEFAULT_ENVIRONMENT: HttpEnvironment = { userAgent: 'flockmq', variables: 
 /** The request function and options with which to reach the URL, either directly or through a proxy. */
 interface Route {
   send: (options: RequestOptions) => ClientRequest
+  /** The URL's origin if a proxy forwards the request, because the request target is then an absolute URL. */
+  pathPrefix?: string
   options: RequestOptions & { agent: HttpAgent; headers: Record<string, string> }
 }
 
 /**
- * The client for all outgoing HTTP: key sets, webhooks and InfluxDB. It calls one URL over persistent connections, with limits on
- * time and size. Errors name the host only, because the rest of the URL, the headers and the body may hold secrets.
+ * The client for all outgoing HTTP: key sets, webhooks, connectors and InfluxDB. It calls one server over persistent
+ * connections, with limits on time and size. Errors name the host only, because the rest of the URL, the headers and the
+ * body may hold secrets.
  */
 export class HttpClient {
   readonly #options: HttpClientOptions
@@ -96,7 +111,7 @@ export class HttpClient {
    * Sends a GET, or a POST if there is a body, and resolves with the server's response whatever its status. Rejects with
    * UNAVAILABLE or TIMEOUT if there is none, and with {@link InvalidPluginResponse} if a successful one is too long.
    */
-  call(body: string | Buffer | null): Promise<HttpClientResponse> {
+  call(body: string | Buffer | null, overrides: HttpCallOptions = {}): Promise<HttpClientResponse> {
     const { clock, deadlineMs } = this.#options
     return new Promise((resolve, reject) => {
       let request: ClientRequest | undefined
@@ -110,7 +125,7 @@ export class HttpClient {
         request?.destroy()
       }
       const send = (): void => {
-        const sent = this.#open(body)
+        const sent = this.#open(body, overrides)
         request = sent
         sent.on('error', (error) => {
           // A server may close an idle keep-alive connection just as the client reuses it. Such a reset does not mean
@@ -143,9 +158,11 @@ export class HttpClient {
     this.#route.options.agent.destroy()
   }
 
-  #open(body: string | Buffer | null): ClientRequest {
-    const { send, options } = this.#route
-    if (body === null) return send({ ...options, method: 'GET' })
+  #open(body: string | Buffer | null, overrides: HttpCallOptions): ClientRequest {
+    const { send, pathPrefix = '' } = this.#route
+    const options = { ...this.#route.options, headers: { ...this.#route.options.headers, ...overrides.headers } }
+    if (overrides.path !== undefined) options.path = pathPrefix + overrides.path
+    if (body === null) return send({ ...options, method: overrides.method ?? 'GET' })
     const headers = {
       'content-type': 'application/json',
       ...options.headers,
@@ -228,7 +245,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
   }
   if (proxy === null) {
     const { send, options } = connectTo(url)
-    return { send, options: { ...options, path, headers } }
+    return { send, options: { ...options, ...client.tls, path, headers } }
   }
   const proxyHeaders = { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) }
   if (url.protocol === 'http:') {
@@ -237,6 +254,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
     const servername = isIP(hostOf(proxy)) === 0 ? hostOf(proxy) : ''
     return {
       send,
+      pathPrefix: url.origin,
       options: {
         ...options,
         servername,
@@ -249,6 +267,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
   return {
     send: httpsRequest,
     options: {
+      ...client.tls,
       // Without an explicit protocol, the proxy agent guesses it from the call stack, and then never finds its pooled
       // connections again.
       protocol: 'https:',
@@ -259,7 +278,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
       agent: new TunnelAgent(proxy, { ...pool, clock, deadlineMs, headers: proxyHeaders }),
       // Verify the certificate against the target host explicitly. If the target is an IP address, the proxy agent
       // passes no server name, and TLS would verify against the proxy's name.
-      checkServerIdentity: (_name, certificate) => checkServerIdentity(host, certificate),
+      checkServerIdentity: (_name, certificate) => checkServerIdentity(client.tls?.servername ?? host, certificate),
     },
   }
 }
