@@ -13,6 +13,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['dist', 'inbox', 'retain'],
   ['mqtt'],
   ['mqtt-client'],
+  ['connectors'],
   ['telemetry'],
   ['admin'],
   ['api'],

@@ -14,6 +14,7 @@ export type OptionSpec =
   | ListOption
   | GroupOption
   | MapOption
+  | RecordsOption
 
 export type OptionTable = { readonly [name: string]: OptionSpec }
 
@@ -27,6 +28,8 @@ interface Described {
 interface Scalar extends Described {
   /** Describes the behaviour when the option is unset. Only for options whose default is null. */
   readonly absent?: string
+  /** True if a connector definition must set the option. Its default is null, or an empty list. */
+  readonly required?: true
 }
 
 export interface BooleanOption extends Scalar {
@@ -83,7 +86,7 @@ export interface ListOption extends Scalar {
   readonly path?: true
 }
 
-export type ScalarOption = Exclude<OptionSpec, GroupOption | MapOption>
+export type ScalarOption = Exclude<OptionSpec, GroupOption | MapOption | RecordsOption>
 
 /** A section of the configuration that groups several options under one name. */
 export interface GroupOption extends Described {
@@ -108,26 +111,42 @@ export interface MapOption extends Described {
   readonly sparse?: boolean
 }
 
-type OrNull<Spec> = Spec extends { readonly default: null } ? null : never
+/** An ordered list of mappings that have the same options, such as a connector's rules. It is empty by default. */
+export interface RecordsOption extends Described {
+  readonly type: 'records'
+  readonly entries: OptionTable
+  /** The noun for one entry, such as `rule`. */
+  readonly entryName: string
+  /** Maximum number of entries. */
+  readonly max: number
+}
+
+type OrNull<Spec> = Spec extends { readonly required: true }
+  ? never
+  : Spec extends { readonly default: null }
+    ? null
+    : never
 
 /** The type of an option's value. */
 export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
   ? OptionValues<Spec['options']>
-  : Spec extends MapOption
-    ? {
-        [name: string]: Spec extends { readonly sparse: true }
-          ? Partial<OptionValues<Spec['entries']>>
-          : OptionValues<Spec['entries']>
-      }
-    : Spec extends BooleanOption
-      ? boolean
-      : Spec extends ChoiceOption
-        ? Spec['choices'][number] | OrNull<Spec>
-        : Spec extends IntegerOption
-          ? number | OrNull<Spec>
-          : Spec extends ListOption
-            ? readonly string[]
-            : string | OrNull<Spec>
+  : Spec extends RecordsOption
+    ? readonly OptionValues<Spec['entries']>[]
+    : Spec extends MapOption
+      ? {
+          [name: string]: Spec extends { readonly sparse: true }
+            ? Partial<OptionValues<Spec['entries']>>
+            : OptionValues<Spec['entries']>
+        }
+      : Spec extends BooleanOption
+        ? boolean
+        : Spec extends ChoiceOption
+          ? Spec['choices'][number] | OrNull<Spec>
+          : Spec extends IntegerOption
+            ? number | OrNull<Spec>
+            : Spec extends ListOption
+              ? readonly string[]
+              : string | OrNull<Spec>
 
 /** The type of the parsed configuration for an option table. */
 export type OptionValues<Table extends OptionTable> = { -readonly [Name in keyof Table]: OptionValue<Table[Name]> }

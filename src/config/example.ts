@@ -58,6 +58,7 @@ function exampleTable({ table, path, defaults, given }: Section, indent: string)
     if (spec.type === 'group') {
       lines.push(`${indent}${name}:`, ...exampleTable({ table: spec.options, path: own, defaults: {}, given }, inner))
     } else if (spec.type === 'map') lines.push(`${indent}${name}:`, ...exampleMap(spec, own, inner))
+    else if (spec.type === 'records') lines.push(`${indent}#${name}: []`)
     else if (Object.hasOwn(given, join(own))) lines.push(`${indent}${name}: ${scalar(given[join(own)])}`)
     else lines.push(`${indent}#${name}: ${exampleValue(spec, defaults[name])}`.trimEnd())
     return lines

@@ -34,6 +34,9 @@ function ofOption(spec: OptionSpec): object {
       additionalProperties: ofTable(spec.entries),
     }
   }
+  if (spec.type === 'records') {
+    return { description: spec.sentence, type: ['array', 'null'], maxItems: spec.max, items: ofTable(spec.entries) }
+  }
   const common = { description: spec.sentence, default: spec.type === 'secret' ? null : spec.default }
   switch (spec.type) {
     case 'boolean':

@@ -31,7 +31,7 @@ export const ENVIRONMENT: Naming = {
 }
 
 export function isScalar(spec: OptionSpec): spec is ScalarOption {
-  return spec.type !== 'group' && spec.type !== 'map'
+  return spec.type !== 'group' && spec.type !== 'map' && spec.type !== 'records'
 }
 
 /**
@@ -64,6 +64,7 @@ function findInTable(table: OptionTable, words: readonly string[], path: Path, s
 
 function findInOption(spec: OptionSpec, words: readonly string[], path: Path, search: Search): FoundOption | null {
   if (isScalar(spec)) return words.length === 0 ? { path, spec } : null
+  if (spec.type === 'records') return null
   return spec.type === 'group' ? findInTable(spec.options, words, path, search) : findInMap(spec, words, path, search)
 }
 
@@ -93,7 +94,7 @@ export function describeUnknown(root: GroupOption, words: readonly string[]): st
     if (isScalar(spec)) return `${join(words.slice(0, depth + 1))} is a single value and has no nested keys`
     place.push(words[depth]!)
     if (spec.type === 'map' && depth + 1 < words.length) place.push(words[++depth]!)
-    table = spec.type === 'map' ? spec.entries : spec.options
+    table = spec.type === 'group' ? spec.options : spec.entries
   }
   if (depth >= words.length) return `is a section, not a value (keys of ${join(place)}: ${keysOf(table)})`
   const nearest = nearestKey(root, table, place, words[depth])

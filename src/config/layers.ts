@@ -265,7 +265,7 @@ export class Layers {
       if (depth === path.length - 1) return spec
       if (spec === null || isScalar(spec)) return null
       if (spec.type === 'map') depth++
-      table = spec.type === 'map' ? spec.entries : spec.options
+      table = spec.type === 'group' ? spec.options : spec.entries
     }
     return null
   }
@@ -296,7 +296,7 @@ export class Layers {
         result[name] = this.#buildTable(spec.options, own, isMapping(given) ? given : {}, built)
       } else if (spec.type === 'map') {
         result[name] = this.#buildMap(spec, own, built)
-      } else {
+      } else if (isScalar(spec)) {
         const key = join(own)
         const fallback = given ?? spec.default
         built.origins.set(key, 'default')

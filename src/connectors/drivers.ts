@@ -1,0 +1,12 @@
+import { BrokerError } from '../base/errors.ts'
+import type { ConnectorDriver, ConnectorTypeName } from './contract.ts'
+
+/** Drivers are imported on first use, so that a node does not load the libraries of types that it does not run. */
+const DRIVERS: Partial<Record<ConnectorTypeName, () => Promise<ConnectorDriver>>> = {}
+
+export async function loadDriver(type: ConnectorTypeName): Promise<ConnectorDriver> {
+  const load = DRIVERS[type]
+  if (load === undefined)
+    throw new BrokerError('INVALID_ARGUMENT', `This node has no driver for connector type ${type}`)
+  return load()
+}

@@ -1,0 +1,130 @@
+import type { OptionTable, OptionValues } from '../base/option.ts'
+
+/** Maximum rules in each direction of one connector. */
+export const RULES_MAX = 64
+
+/** The options that every connector has, apart from `type`. */
+export const COMMON_OPTIONS = {
+  tenant: { type: 'string', default: 'default', sentence: 'Tenant whose messages the connector carries.' },
+  partitions: {
+    type: 'integer',
+    default: 1,
+    min: 1,
+    max: 64,
+    unit: 'count',
+    sentence:
+      'Number of queues, which are spread over the nodes. A topic always uses the same one. It cannot be changed later.',
+  },
+  backlog: {
+    type: 'group',
+    sentence: 'The queue of each partition, in which outbound messages wait for the other side.',
+    options: {
+      messagesMax: {
+        type: 'integer',
+        default: 1_000_000,
+        min: 1,
+        max: 1_000_000_000,
+        unit: 'count',
+        sentence: 'Maximum messages in the queue of one partition.',
+      },
+      whenFull: {
+        type: 'choice',
+        default: 'backpressure',
+        choices: ['backpressure', 'dropOldest'],
+        sentence: 'What a full queue does: withholds the acknowledgement from publishers, or drops its oldest message.',
+      },
+    },
+  },
+  retry: {
+    type: 'group',
+    sentence: 'Exponential backoff after a failure.',
+    options: {
+      delayMsMin: {
+        type: 'integer',
+        default: 500,
+        min: 10,
+        max: 600_000,
+        unit: 'ms',
+        sentence: 'Delay before the first retry.',
+      },
+      delayMsMax: {
+        type: 'integer',
+        default: 10_000,
+        min: 10,
+        max: 3_600_000,
+        unit: 'ms',
+        sentence: 'Maximum delay between retries.',
+      },
+    },
+  },
+  timeoutMs: {
+    type: 'integer',
+    default: 30_000,
+    min: 100,
+    max: 600_000,
+    unit: 'ms',
+    sentence:
+      'Time that the other side has to accept a connection or acknowledge a batch. After it, the connector reconnects.',
+  },
+  deadLetterTopic: {
+    type: 'string',
+    default: null,
+    absent: 'a default topic with the name of the connector',
+    pattern: '^[^#+]{1,1024}$',
+    allowed: 'a topic name without wildcards',
+    sentence: 'Topic that receives each message that the other side rejects permanently, with the reason.',
+  },
+} as const satisfies OptionTable
+
+export type CommonOptions = OptionValues<typeof COMMON_OPTIONS>
+
+/** The options that every outbound rule has. Each connector type adds its own. */
+export const OUT_RULE_OPTIONS = {
+  filter: { type: 'string', default: null, required: true, sentence: 'Topic filter of the messages to send.' },
+  qos: {
+    type: 'choice',
+    default: 1,
+    choices: [0, 1],
+    sentence: 'With 1, messages are queued while the other side is down. With 0, they may be lost.',
+  },
+} as const satisfies OptionTable
+
+/** The TLS options of a connection to the other side. The files must exist on every node that has the mqtt role. */
+export const TLS_OPTIONS = {
+  ca: {
+    type: 'string',
+    path: true,
+    default: null,
+    absent: "the system's CA certificates",
+    sentence: "PEM file: CA certificates that sign the server's certificate.",
+  },
+  cert: {
+    type: 'string',
+    path: true,
+    default: null,
+    absent: 'no client certificate',
+    sentence: 'PEM file: client certificate chain.',
+  },
+  key: {
+    type: 'string',
+    path: true,
+    default: null,
+    absent: 'no client certificate',
+    sentence: 'PEM file: private key of the client certificate.',
+  },
+  serverName: {
+    type: 'string',
+    default: null,
+    absent: 'the host name of the address',
+    sentence: "Name sent with SNI and expected in the server's certificate.",
+  },
+  verify: { type: 'boolean', default: true, sentence: "Whether the server's certificate is verified." },
+} as const satisfies OptionTable
+
+/** A violated rule that involves several options. */
+export interface DefinitionProblem {
+  /** The dotted key within the definition, such as `out.0.filter`. */
+  key: string
+  /** The cause, such as `must be set together with tls.cert`. It must not quote a secret. */
+  problem: string
+}
