@@ -5,6 +5,7 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
+import type { HttpEnvironment } from '../base/io/http-client.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { HttpDefinition } from './http/definition.ts'
@@ -40,8 +41,12 @@ export interface OutboundMessage {
   message: Message
 }
 
-/** Null if the other side has acknowledged the message. Otherwise, why it will never accept it. */
-export type SendResult = null | { rejected: string }
+/**
+ * Null if the other side has acknowledged the message, or why it will never accept it. `deferred` messages are passed to
+ * the next `send` without a delay. A driver may defer only if `batchesMax` is 1, must also defer all later messages of
+ * the same topic, and must not defer a message indefinitely.
+ */
+export type SendResult = null | { rejected: string } | 'deferred'
 
 /** A message from the other side, with its local topic. */
 export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
@@ -62,6 +67,8 @@ export interface DriverContext<Definition extends ConnectorDefinition = Connecto
   clusterId: string
   clock: Clock
   logger: Logger
+  /** The node's proxy and User-Agent settings. */
+  httpEnvironment?: HttpEnvironment | undefined
   /** Aborts `open` or `test`, at the timeout or when the runner stops. */
   signal: AbortSignal
 }
@@ -156,6 +163,8 @@ export interface PartitionStatus {
   sent: number
   received: number
   deadLetters: number
+  /** Messages that were dropped because their Message Expiry Interval ended in the queue. */
+  expired: number
   retries: number
 }
 

@@ -57,6 +57,30 @@ export const COMMON_OPTIONS = {
       },
     },
   },
+  rate: {
+    type: 'group',
+    sentence: 'Limits on what each partition sends to the other side.',
+    options: {
+      messagesPerSecond: {
+        type: 'integer',
+        default: null,
+        absent: 'no limit',
+        min: 1,
+        max: 10_000_000,
+        unit: 'per second',
+        sentence: 'Maximum messages per second.',
+      },
+      bytesPerSecond: {
+        type: 'integer',
+        default: null,
+        absent: 'no limit',
+        min: 1,
+        max: 10_000_000_000,
+        unit: 'bytes per second',
+        sentence: 'Maximum payload bytes per second.',
+      },
+    },
+  },
   timeoutMs: {
     type: 'integer',
     default: 30_000,
@@ -69,7 +93,7 @@ export const COMMON_OPTIONS = {
   deadLetterTopic: {
     type: 'string',
     default: null,
-    absent: 'a default topic with the name of the connector',
+    absent: '$dead-letter/ followed by the name of the connector',
     pattern: '^[^#+]{1,1024}$',
     allowed: 'a topic name without wildcards',
     sentence: 'Topic that receives each message that the other side rejects permanently, with the reason.',

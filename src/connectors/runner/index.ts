@@ -1,0 +1,215 @@
+import type { Clock, Random } from '../../base/clock.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { HttpEnvironment } from '../../base/io/http-client.ts'
+import type { Logger } from '../../base/logging.ts'
+import {
+  type Connector,
+  type ConnectorDriver,
+  type ConnectorQueues,
+  type ConnectorTypeName,
+  type InboundMessage,
+  type PartitionQueue,
+  type PartitionRunner,
+  type PartitionStatus,
+  type RemoteConnection,
+  RetryAfterError,
+} from '../contract.ts'
+import { retryDelayMs } from './backoff.ts'
+import { Sender } from './sender.ts'
+import { StatusRecorder } from './status.ts'
+
+/** The longest delay that the other side can ask for. */
+const RETRY_AFTER_MS_MAX = 300_000
+
+export interface RunnerOptions {
+  queues: Pick<ConnectorQueues, 'open' | 'publish'>
+  loadDriver(type: ConnectorTypeName): Promise<ConnectorDriver>
+  clusterId: string
+  /** The cluster clock, on which message timestamps are based. */
+  clock: Clock
+  random: Random
+  logger: Logger
+  httpEnvironment?: HttpEnvironment | undefined
+}
+
+/** One period of ownership of the queue. Callbacks from an earlier one are ignored. */
+interface Ownership {
+  opened: { queue: PartitionQueue; sender: Sender } | null
+}
+
+/** One attempt to connect, and the connection that results. Callbacks from an earlier one are ignored. */
+interface Attempt {
+  readonly abort: AbortController
+  connection: RemoteConnection | null
+  connectedAtMs: number
+}
+
+export function startRunner(options: RunnerOptions, connector: Connector, partition: number): PartitionRunner {
+  return new Runner(options, connector, partition)
+}
+
+/**
+ * Opens a partition's queue, then a connection to the other side, and opens each again with backoff when it fails. The
+ * queue is the fence: a connection exists only while this runner owns the queue.
+ */
+class Runner implements PartitionRunner {
+  readonly #options: RunnerOptions
+  readonly #connector: Connector
+  readonly #partition: number
+  readonly #status: StatusRecorder
+  #ownership: Ownership | null = null
+  #attempt: Attempt | null = null
+  /**
+   * The attempt whose inbound messages are published. It outlasts `#attempt`, so that a closing driver can publish its
+   * state, but it ends when the queue is lost.
+   */
+  #receiver: Attempt | null = null
+  /** Failures since the other side last answered a batch or kept a connection open for the maximum retry delay. */
+  #failures = 0
+  /** Cancels the retry timer or the connect timeout, of which at most one runs. */
+  #cancelTimer: (() => void) | null = null
+  #queueClosed: Promise<void> = Promise.resolve()
+
+  constructor(options: RunnerOptions, connector: Connector, partition: number) {
+    this.#options = options
+    this.#connector = connector
+    this.#partition = partition
+    this.#status = new StatusRecorder(connector, partition, options.clock, options.logger)
+    void this.#openQueue()
+  }
+
+  status(): PartitionStatus {
+    return { ...this.#status.current }
+  }
+
+  stop(): Promise<void> {
+    this.#closeQueue()
+    this.#status.enter('stopped')
+    return this.#queueClosed
+  }
+
+  async #openQueue(): Promise<void> {
+    const { queues, clock, random } = this.#options
+    const ownership: Ownership = { opened: null }
+    this.#ownership = ownership
+    const lost = (error: unknown): void => {
+      if (this.#ownership !== ownership) return
+      this.#receiver = null
+      this.#closeQueue()
+      this.#retry('Connector queue unavailable: retrying', error, () => this.#openQueue())
+    }
+    try {
+      await this.#queueClosed
+      if (this.#ownership !== ownership) return
+      const queue = await queues.open(this.#connector, this.#partition, lost)
+      if (this.#ownership !== ownership) return await queue.close()
+      const sender = new Sender(
+        queue,
+        { connector: this.#connector, queues, clock, random, status: this.#status },
+        {
+          progressed: () => this.#progressed(),
+          sendFailed: (error) => this.#reconnect(sender, error),
+          readFailed: lost,
+        },
+      )
+      ownership.opened = { queue, sender }
+      this.#status.enter('connecting')
+      void this.#connect(sender)
+    } catch (error) {
+      lost(error)
+    }
+  }
+
+  #closeQueue(): void {
+    this.#disconnect()
+    const opened = this.#ownership?.opened
+    this.#ownership = null
+    if (!opened) return
+    opened.sender.close()
+    this.#queueClosed = opened.queue.close()
+  }
+
+  async #connect(sender: Sender): Promise<void> {
+    const { loadDriver, clusterId, clock, logger, httpEnvironment } = this.#options
+    const { type, timeoutMs } = this.#connector.definition
+    const attempt: Attempt = { abort: new AbortController(), connection: null, connectedAtMs: 0 }
+    this.#attempt = attempt
+    this.#receiver = attempt
+    const lost = (error: unknown): void => {
+      if (this.#attempt === attempt) this.#reconnect(sender, error)
+    }
+    try {
+      const driver = await loadDriver(type)
+      if (this.#attempt !== attempt) return
+      this.#cancelTimer = clock.after(timeoutMs, () =>
+        lost(new BrokerError('TIMEOUT', `The other side did not accept a connection within ${timeoutMs} ms`)),
+      )
+      const connection = await driver.open({
+        connector: this.#connector,
+        partition: this.#partition,
+        clusterId,
+        clock,
+        logger,
+        httpEnvironment,
+        signal: attempt.abort.signal,
+        receive: (message) => this.#receive(attempt, message, lost),
+        lost,
+      })
+      if (this.#attempt !== attempt) return connection.close()
+      this.#cancelTimer()
+      attempt.connection = connection
+      attempt.connectedAtMs = clock.monotonic()
+      // While a failed batch is pending, only its delivery shows that the other side works again.
+      if (!sender.isBusy) this.#status.enter('connected')
+      sender.attach(connection)
+    } catch (error) {
+      lost(error)
+    }
+  }
+
+  #disconnect(): void {
+    const attempt = this.#attempt
+    this.#attempt = null
+    this.#cancelTimer?.()
+    this.#ownership?.opened?.sender.detach()
+    if (attempt?.connection) attempt.connection.close()
+    else attempt?.abort.abort()
+  }
+
+  #reconnect(sender: Sender, error: unknown): void {
+    const attempt = this.#attempt
+    const uptimeMs = attempt?.connection ? this.#options.clock.monotonic() - attempt.connectedAtMs : 0
+    if (this.#status.current.state === 'connected' && uptimeMs >= this.#connector.definition.retry.delayMsMax) {
+      this.#failures = 0
+    }
+    this.#disconnect()
+    this.#retry('Connector failed: retrying', error, () => this.#connect(sender))
+  }
+
+  #retry(logMessage: string, error: unknown, action: () => Promise<void>): void {
+    const { clock, random } = this.#options
+    const backoffMs = retryDelayMs(this.#connector.definition.retry, ++this.#failures, random)
+    const requestedMs = error instanceof RetryAfterError ? Math.min(error.retryAfterMs, RETRY_AFTER_MS_MAX) : 0
+    const delayMs = Math.max(backoffMs, requestedMs)
+    this.#status.current.retries++
+    this.#status.enter('retrying')
+    this.#status.warn(logMessage, errorMessage(error), { failures: this.#failures, delayMs })
+    this.#cancelTimer = clock.after(delayMs, () => void action())
+  }
+
+  #progressed(): void {
+    this.#failures = 0
+    this.#status.enter('connected')
+  }
+
+  async #receive(attempt: Attempt, message: InboundMessage, lost: (error: unknown) => void): Promise<void> {
+    if (this.#receiver !== attempt) throw new BrokerError('CLOSED', 'The connection of the connector is closed')
+    try {
+      await this.#options.queues.publish(this.#connector, message)
+      this.#status.current.received++
+    } catch (error) {
+      lost(new BrokerError('UNAVAILABLE', `Cannot publish an inbound message: ${errorMessage(error)}`))
+      throw error
+    }
+  }
+}

@@ -1,0 +1,237 @@
+/**
+ * Moves messages from an open queue to the current remote connection. This is a hot path: promises and timers are per
+ * batch, never per message.
+ */
+import { BrokerError } from '../../base/errors.ts'
+import { Fifo } from '../../base/fifo.ts'
+import { remainingExpirySeconds } from '../../base/message.ts'
+import type { OutboundMessage, PartitionQueue, RemoteConnection, SendResult } from '../contract.ts'
+import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
+import { RateLimit } from './rate-limit.ts'
+
+/** Reads pause while this many messages or payload bytes have been read but not yet acknowledged to the queue. */
+const WINDOW_MESSAGES_MAX = 16_384
+const WINDOW_BYTES_MAX = 64 * 1024 * 1024
+
+export interface SenderListener {
+  /** The other side has answered a batch. */
+  progressed(): void
+  /** A batch has failed or timed out. The listener must detach the connection. */
+  sendFailed(error: unknown): void
+  readFailed(error: unknown): void
+}
+
+interface Entry {
+  readonly outbound: OutboundMessage
+  /** True once the message is delivered, expired or published as a dead letter. */
+  isDone: boolean
+}
+
+interface Batch {
+  readonly entries: Entry[]
+  results: readonly SendResult[] | null
+}
+
+/**
+ * Results are applied in the order of sending. After a failure, every batch from the oldest unanswered one is sent
+ * again, even if a later one was answered, so that the last message of a topic is also the last to arrive.
+ */
+export class Sender {
+  readonly #queue: PartitionQueue
+  readonly #options: DeadLetterOptions
+  readonly #listener: SenderListener
+  readonly #deadLetters: DeadLetters
+  readonly #messageRate: RateLimit
+  readonly #byteRate: RateLimit
+  /** All messages that were read and not yet acknowledged to the queue, in queue order. */
+  readonly #window = new Fifo<Entry>()
+  #windowBytes = 0
+  /** Batches waiting to be sent. They are never merged, so that a retry has the same idempotency key. */
+  #unsent: Entry[][] = []
+  #inFlight: Batch[] = []
+  #connection: RemoteConnection | null = null
+  #isReading = false
+  #isClosed = false
+  #cancelTimeout: (() => void) | null = null
+  #cancelRateWait: (() => void) | null = null
+
+  constructor(queue: PartitionQueue, options: DeadLetterOptions, listener: SenderListener) {
+    const { rate } = options.connector.definition
+    this.#queue = queue
+    this.#options = options
+    this.#listener = listener
+    this.#deadLetters = new DeadLetters(options)
+    this.#messageRate = new RateLimit(rate.messagesPerSecond, options.clock.monotonic())
+    this.#byteRate = new RateLimit(rate.bytesPerSecond, options.clock.monotonic())
+  }
+
+  /** Whether any message is waiting to be sent or in flight. */
+  get isBusy(): boolean {
+    return this.#unsent.length + this.#inFlight.length > 0
+  }
+
+  attach(connection: RemoteConnection): void {
+    this.#connection = connection
+    this.#pump()
+  }
+
+  /** Stops using the connection. The batches in flight are sent again on the next one. */
+  detach(): void {
+    this.#connection = null
+    this.#unsent = [...this.#inFlight.map((batch) => batch.entries), ...this.#unsent]
+    this.#inFlight = []
+    this.#restartTimeout()
+    this.#cancelRateWait?.()
+    this.#cancelRateWait = null
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.detach()
+    this.#deadLetters.close()
+  }
+
+  /** Sends and reads as much as the limits allow. */
+  #pump(): void {
+    for (;;) {
+      const connection = this.#connection
+      if (connection === null || this.#cancelRateWait !== null) return
+      const { limits } = connection
+      if (this.#inFlight.length >= limits.batchesMax) return
+      const messagesMax = Math.min(limits.messagesMax, this.#messageRate.burst, WINDOW_MESSAGES_MAX)
+      const bytesMax = Math.min(limits.bytesMax, this.#byteRate.burst, WINDOW_BYTES_MAX)
+      if (this.#unsent.length === 0) {
+        void this.#read(messagesMax, bytesMax)
+        return
+      }
+      const entries = this.#takeBatch(messagesMax, bytesMax)
+      if (entries.length > 0) void this.#send(connection, entries)
+    }
+  }
+
+  async #read(messagesMax: number, bytesMax: number): Promise<void> {
+    if (this.#isReading || this.#window.length >= WINDOW_MESSAGES_MAX || this.#windowBytes >= WINDOW_BYTES_MAX) return
+    this.#isReading = true
+    let messages: OutboundMessage[]
+    try {
+      messages = await this.#queue.read(messagesMax, bytesMax)
+    } catch (error) {
+      if (!this.#isClosed) this.#listener.readFailed(error)
+      return
+    }
+    this.#isReading = false
+    const entries = messages.map((outbound): Entry => ({ outbound, isDone: false }))
+    for (const entry of entries) {
+      this.#window.push(entry)
+      this.#windowBytes += bytesOf(entry)
+    }
+    this.#unsent.push(entries)
+    this.#pump()
+  }
+
+  /** Takes the next batch, without its expired messages. Returns none, and sets a timer, if the rate limit is reached. */
+  #takeBatch(messagesMax: number, bytesMax: number): Entry[] {
+    const entries = this.#withoutExpired(this.#unsent.shift()!)
+    let count = 0
+    let bytes = 0
+    for (const entry of entries) {
+      if (count === messagesMax || (count > 0 && bytes + bytesOf(entry) > bytesMax)) break
+      count++
+      bytes += bytesOf(entry)
+    }
+    const { clock } = this.#options
+    const nowMs = clock.monotonic()
+    const waitMs = Math.max(this.#messageRate.waitMs(nowMs, count), this.#byteRate.waitMs(nowMs, bytes))
+    if (waitMs > 0) {
+      this.#unsent.unshift(entries)
+      this.#cancelRateWait = clock.after(waitMs, () => {
+        this.#cancelRateWait = null
+        this.#pump()
+      })
+      return []
+    }
+    if (count < entries.length) this.#unsent.unshift(entries.splice(count))
+    this.#messageRate.spend(count)
+    this.#byteRate.spend(bytes)
+    return entries
+  }
+
+  #withoutExpired(entries: Entry[]): Entry[] {
+    const nowMs = this.#options.clock.now()
+    for (const entry of entries) entry.isDone = remainingExpirySeconds(entry.outbound.message, nowMs) === 0
+    const live = entries.filter((entry) => !entry.isDone)
+    this.#options.status.current.expired += entries.length - live.length
+    this.#acknowledge()
+    return live
+  }
+
+  async #send(connection: RemoteConnection, entries: Entry[]): Promise<void> {
+    const batch: Batch = { entries, results: null }
+    if (this.#inFlight.push(batch) === 1) this.#restartTimeout()
+    try {
+      const results = await connection.send(entries.map((entry) => entry.outbound))
+      if (results.length !== entries.length) {
+        throw new Error(`The driver returned ${results.length} results for ${entries.length} messages`)
+      }
+      batch.results = results
+    } catch (error) {
+      if (this.#inFlight.includes(batch)) this.#listener.sendFailed(error)
+      return
+    }
+    if (this.#inFlight[0] !== batch) return
+    while (this.#inFlight[0]?.results) this.#apply(this.#inFlight.shift()!)
+    this.#restartTimeout()
+    this.#listener.progressed()
+    this.#acknowledge()
+    this.#pump()
+  }
+
+  #apply({ entries, results }: Batch): void {
+    const deferred: Entry[] = []
+    for (let i = 0; i < entries.length; i++) {
+      const entry = entries[i]!
+      const result = results![i] as SendResult
+      if (result === null) {
+        entry.isDone = true
+        this.#options.status.current.sent++
+      } else if (result === 'deferred') {
+        deferred.push(entry)
+        this.#messageRate.spend(-1)
+        this.#byteRate.spend(-bytesOf(entry))
+      } else this.#reject(entry, result.rejected)
+    }
+    if (deferred.length > 0) this.#unsent.unshift(deferred)
+  }
+
+  #reject(entry: Entry, reason: string): void {
+    void this.#deadLetters.add(entry.outbound.message, reason).then(() => {
+      if (this.#isClosed) return
+      entry.isDone = true
+      this.#acknowledge()
+      this.#pump()
+    })
+  }
+
+  /** Removes the finished messages at the front of the window from the queue. */
+  #acknowledge(): void {
+    let count = 0
+    for (; this.#window.peek()?.isDone; count++) this.#windowBytes -= bytesOf(this.#window.shift()!)
+    if (count > 0) this.#queue.acknowledge(count)
+  }
+
+  /** Only the oldest batch in flight is timed, so a deep pipeline that makes progress does not time out. */
+  #restartTimeout(): void {
+    this.#cancelTimeout?.()
+    this.#cancelTimeout = null
+    if (this.#inFlight.length === 0) return
+    const { timeoutMs } = this.#options.connector.definition
+    this.#cancelTimeout = this.#options.clock.after(timeoutMs, () => {
+      const problem = `The other side did not acknowledge a batch within ${timeoutMs} ms`
+      this.#listener.sendFailed(new BrokerError('TIMEOUT', problem))
+    })
+  }
+}
+
+function bytesOf(entry: Entry): number {
+  return entry.outbound.message.payload.length
+}

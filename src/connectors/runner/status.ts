@@ -1,0 +1,70 @@
+import { type Clock, toWallMs } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
+import type { Connector, PartitionStatus } from '../contract.ts'
+
+const ERROR_LENGTH_MAX = 1_000
+/** Each distinct log message of a partition is written in a burst of at most 3, and then once a minute. */
+const LOG_BURST = 3
+const LOGS_PER_SECOND = 1 / 60
+
+/** Keeps a partition's status and writes its rate-limited log lines. */
+export class StatusRecorder {
+  readonly current: PartitionStatus
+  readonly #clock: Clock
+  readonly #logger: Logger
+  readonly #logLimits = new Map<string, { bucket: TokenBucket; suppressed: number }>()
+
+  constructor({ tenant, name }: Connector, partition: number, clock: Clock, logger: Logger) {
+    this.#clock = clock
+    this.#logger = logger
+    this.current = {
+      tenant,
+      name,
+      partition,
+      state: 'starting',
+      sinceMs: this.#nowMs(),
+      lastError: null,
+      sent: 0,
+      received: 0,
+      deadLetters: 0,
+      expired: 0,
+      retries: 0,
+    }
+  }
+
+  enter(state: PartitionStatus['state']): void {
+    if (this.current.state === state) return
+    this.current.state = state
+    this.current.sinceMs = this.#nowMs()
+    if (state === 'connected') this.#log('info', {}, 'Connector connected')
+  }
+
+  /** Records `problem` as the last error and logs it as a warning. */
+  warn(message: string, problem: string, fields: object = {}): void {
+    const text = problem.slice(0, ERROR_LENGTH_MAX)
+    this.current.lastError = { message: text, timeMs: this.#nowMs() }
+    this.#log('warn', { ...fields, problem: text }, message)
+  }
+
+  #log(level: 'info' | 'warn', fields: object, message: string): void {
+    const nowMs = this.#clock.monotonic()
+    const limit = this.#logLimits.get(message) ?? {
+      bucket: new TokenBucket(LOGS_PER_SECOND, nowMs, LOG_BURST),
+      suppressed: 0,
+    }
+    this.#logLimits.set(message, limit)
+    if (!limit.bucket.tryTake(nowMs)) {
+      limit.suppressed++
+      return
+    }
+    const { tenant, name: connector, partition } = this.current
+    const { suppressed } = limit
+    limit.suppressed = 0
+    this.#logger[level]({ tenant, connector, partition, ...fields, ...(suppressed > 0 && { suppressed }) }, message)
+  }
+
+  #nowMs(): number {
+    return toWallMs(this.#clock, this.#clock.now())
+  }
+}
