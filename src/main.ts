@@ -1,3 +1,4 @@
+import { EXIT } from './cli/exit.ts'
 import { run } from './cli/index.ts'
 
 // Restores the environment variables that the shell launcher, which .build.js generates, would otherwise drop.
@@ -15,7 +16,9 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   throw error
 })
 
-const exitCode = await run(process.argv.slice(2))
+let exitCode = await run(process.argv.slice(2))
+// The script `npm run cluster` has reported an invalid command line with 1 since release 0.1.
+if (exitCode === EXIT.usage && process.env.npm_lifecycle_event === 'cluster') exitCode = EXIT.failed
 // A pipe buffers only 64 KiB. Wait for the reader to take the rest, or exiting would truncate the output.
 if (process.stdout.writableLength > 0) await new Promise((resolve) => process.stdout.write('', resolve))
 // Exit explicitly: after a shutdown timeout, open handles would keep the event loop running.

@@ -109,6 +109,11 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     router: gateway,
     connectionsMax: 2_048,
     unauthenticatedMax: 1_024,
+  }).catch((error: unknown) => {
+    peers.close()
+    connections.close()
+    gateway.close()
+    throw error
   })
   return {
     peers,
