@@ -35,8 +35,65 @@ tests:
       - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="failed"}', values: 0x90 1x30 }
       - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="ok"}', values: 0x91 1x29 }
       - { series: 'flockmq_quota_exceeded_seconds_total{instance="a", tenant="t", resource="connections"}', values: 0+6x120 }
+      - { series: 'flockmq_connector_partitions{instance="a", tenant="t", connector="c", type="mqtt"}', values: 1x120 }
+      - { series: 'flockmq_connector_paused{instance="a", tenant="t", connector="c"}', values: 0x120 }
+      - { series: 'flockmq_connector_connected{instance="b", tenant="t", connector="c", partition="0"}', values: 1x120 }
+      - { series: 'flockmq_connector_oldest_message_age_seconds{instance="a", tenant="t", connector="c", partition="0"}', values: 2x120 }
+      - { series: 'flockmq_connector_backlog_messages{instance="a", tenant="t", connector="c", partition="0"}', values: 10x120 }
+      - { series: 'flockmq_connector_backlog_limit_messages{instance="a", tenant="t", connector="c"}', values: 1000x120 }
+      - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
+      - { series: 'flockmq_connector_dead_letters_total{instance="b", tenant="t", connector="c", partition="0"}', values: 3x120 }
     promql_expr_test:
       - { expr: 'ALERTS', eval_time: 2h, exp_samples: [] }
+
+  - name: a connector that is connected but delivers nothing is stalled
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_connector_partitions{instance="a", tenant="t", connector="c", type="mqtt"}', values: 1x120 }
+      - { series: 'flockmq_connector_paused{instance="a", tenant="t", connector="c"}', values: 0x120 }
+      - { series: 'flockmq_connector_connected{instance="b", tenant="t", connector="c", partition="0"}', values: 1x120 }
+      - { series: 'flockmq_connector_oldest_message_age_seconds{instance="a", tenant="t", connector="c", partition="0"}', values: 0+60x120 }
+      - { series: 'flockmq_connector_backlog_messages{instance="a", tenant="t", connector="c", partition="0"}', values: 10x120 }
+      - { series: 'flockmq_connector_backlog_limit_messages{instance="a", tenant="t", connector="c"}', values: 1000x120 }
+      - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
+      - { series: 'flockmq_connector_dead_letters_total{instance="b", tenant="t", connector="c", partition="0"}', values: 0x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlockmqConnectorStalled"}', value: 1 }
+
+  - name: a paused connector alerts only on its backlog
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_connector_partitions{instance="a", tenant="t", connector="c", type="mqtt"}', values: 1x120 }
+      - { series: 'flockmq_connector_paused{instance="a", tenant="t", connector="c"}', values: 1x120 }
+      - { series: 'flockmq_connector_oldest_message_age_seconds{instance="a", tenant="t", connector="c", partition="0"}', values: 0+60x120 }
+      - { series: 'flockmq_connector_backlog_messages{instance="a", tenant="t", connector="c", partition="0"}', values: 900x120 }
+      - { series: 'flockmq_connector_backlog_limit_messages{instance="a", tenant="t", connector="c"}', values: 1000x120 }
+      - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlockmqConnectorBacklogFull"}', value: 1 }
+
+  - name: a connector with a partition that no node runs is down
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_connector_partitions{instance="a", tenant="t", connector="c", type="mqtt"}', values: 2x120 }
+      - { series: 'flockmq_connector_paused{instance="a", tenant="t", connector="c"}', values: 0x120 }
+      - { series: 'flockmq_connector_connected{instance="b", tenant="t", connector="c", partition="0"}', values: 1x120 }
+      - { series: 'flockmq_connector_oldest_message_age_seconds{instance="a", tenant="t", connector="c", partition="0"}', values: 0x120 }
+      - { series: 'flockmq_connector_backlog_messages{instance="a", tenant="t", connector="c", partition="0"}', values: 0x120 }
+      - { series: 'flockmq_connector_backlog_limit_messages{instance="a", tenant="t", connector="c"}', values: 1000x120 }
+      - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
+      - { series: 'flockmq_connector_dead_letters_total{instance="b", tenant="t", connector="c", partition="0"}', values: 0x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlockmqConnectorDown"}', value: 1 }
 
   - name: each alert fires on its fault
     interval: 1m
@@ -73,6 +130,15 @@ tests:
       - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="failed"}', values: 0x90 1x30 }
       - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="ok"}', values: 0x120 }
       - { series: 'flockmq_quota_exceeded_seconds_total{instance="a", tenant="t", resource="connections"}', values: 0+60x120 }
+      - { series: 'flockmq_connector_partitions{instance="a", tenant="t", connector="c", type="mqtt"}', values: 1x120 }
+      - { series: 'flockmq_connector_paused{instance="a", tenant="t", connector="c"}', values: 0x120 }
+      - { series: 'flockmq_connector_connected{instance="b", tenant="t", connector="c", partition="0"}', values: 0x120 }
+      - { series: 'flockmq_connector_oldest_message_age_seconds{instance="a", tenant="t", connector="c", partition="0"}', values: 0+60x120 }
+      - { series: 'flockmq_connector_backlog_messages{instance="a", tenant="t", connector="c", partition="0"}', values: 900x120 }
+      - { series: 'flockmq_connector_backlog_limit_messages{instance="a", tenant="t", connector="c"}', values: 1000x120 }
+      - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
+      - { series: 'flockmq_connector_dead_letters_total{instance="b", tenant="t", connector="c", partition="0"}', values: 0+1x120 }
+      - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="d"}', values: 0x120 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2h
@@ -100,6 +166,11 @@ tests:
           - { labels: '{alertname="FlockmqCertificateEnds"}', value: 1 }
           - { labels: '{alertname="FlockmqCertificateReloadFailed"}', value: 1 }
           - { labels: '{alertname="FlockmqTenantAtLimit"}', value: 1 }
+          - { labels: '{alertname="FlockmqConnectorDown"}', value: 1 }
+          - { labels: '{alertname="FlockmqConnectorStalled"}', value: 1 }
+          - { labels: '{alertname="FlockmqConnectorBacklogFull"}', value: 1 }
+          - { labels: '{alertname="FlockmqConnectorBacklogUnknown"}', value: 1 }
+          - { labels: '{alertname="FlockmqConnectorDeadLetters"}', value: 1 }
     alert_rule_test:
       - alertname: FlockmqNodeDown
         eval_time: 2m

@@ -178,3 +178,46 @@ groups:
         annotations:
           summary: Tenant {{ $labels.tenant }} is at its {{ $labels.resource }} quota most of the time
           do: Raise the limit, or contact the tenant's owner.
+      - alert: FlockmqConnectorDown
+        # A partition that no node runs has no series, so the connected partitions are compared with the defined ones.
+        expr: >-
+          max by (tenant, connector) (flockmq_connector_partitions)
+          unless max by (tenant, connector) (flockmq_connector_partitions) <= sum by (tenant, connector) (flockmq_connector_connected)
+          unless max by (tenant, connector) (flockmq_connector_paused) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is not connected
+          do: '`flockmq connectors show` has the last error. Outbound messages are queued until the backlog is full.'
+      - alert: FlockmqConnectorStalled
+        # The connection state is ignored, because the other side can stay connected and stop acknowledging.
+        expr: >-
+          max by (tenant, connector) (flockmq_connector_oldest_message_age_seconds) > 300
+          unless max by (tenant, connector) (flockmq_connector_paused) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The oldest message of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} has waited {{ $value | humanizeDuration }}
+          do: Run `flockmq connectors show`. The other side is down, does not acknowledge, or is slower than the publishers.
+      - alert: FlockmqConnectorBacklogFull
+        expr: >-
+          max by (tenant, connector) (flockmq_connector_backlog_messages)
+          / max by (tenant, connector) (flockmq_connector_backlog_limit_messages) > 0.8
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The backlog of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is {{ $value | humanizePercentage }} full
+          do: Resume the connector, repair the other side or raise backlog.messagesMax. A full backlog blocks publishers or drops messages.
+      - alert: FlockmqConnectorBacklogUnknown
+        expr: max by (tenant, connector) (flockmq_connector_backlog_readable) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The backlog of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} cannot be read
+          do: Check the inbox ranges with `flockmq ranges`. Until then, the alerts on this backlog cannot fire.
+      - alert: FlockmqConnectorDeadLetters
+        expr: sum by (tenant, connector) (increase(flockmq_connector_dead_letters_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Messages of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} are rejected permanently
+          do: Subscribe to its dead-letter topic. Each message there has the reason.

@@ -6,6 +6,7 @@ import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
 import { addClusterCommands } from './commands/cluster.ts'
 import { configCheck } from './commands/config-check.ts'
+import { addConnectors } from './commands/connectors.ts'
 import { members, showMember } from './commands/members.ts'
 import { addMessages } from './commands/messages.ts'
 import { passwd } from './commands/passwd.ts'
@@ -34,7 +35,7 @@ Exit codes:
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
   'Node:': ['start', 'stop', 'status', 'log-level', 'drain'],
-  'Messages:': ['pub', 'sub', 'retained', 'bench'],
+  'Messages:': ['pub', 'sub', 'retained', 'connectors', 'bench'],
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
@@ -58,6 +59,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addMembers(program, finish)
   addClients(program, finish)
   addMessages(program, finish)
+  addConnectors(program, finish)
   addBench(program, finish)
   addLocalCluster(program, finish)
   addClusterCommands(program, finish)

@@ -46,6 +46,12 @@ async function readUntilEnter(input: NodeJS.ReadStream): Promise<string> {
   })
 }
 
+/** Asks a yes-or-no question on the terminal. Any answer but `y` or `yes` means no. */
+export async function confirm(question: string): Promise<boolean> {
+  process.stderr.write(`${question} [y/N] `)
+  return /^y(es)?$/i.test((await readLineFromStdin()).trim())
+}
+
 /** Reads the first line of standard input, without the line ending. */
 export async function readLineFromStdin(): Promise<string> {
   let text = ''

@@ -40,6 +40,11 @@ export function readConfigFile(file: string): ConfigFile | string[] {
         'docs/configuration.md lists the matching keys, and `flockmq config example` prints a template',
     ]
   }
+  return parseConfigText(text, file)
+}
+
+/** Parses YAML or JSON that may hold `${NAME}` references. `file` names its source in the problems. */
+export function parseConfigText(text: string, file: string): ConfigFile | string[] {
   const { document, problems, lineAt } = parseYaml(hideBraces(text), { merge: true })
   if (problems.length > 0) return problems.map(({ line, message }) => `${file}:${line}: not valid YAML: ${message}`)
   visit(document, {

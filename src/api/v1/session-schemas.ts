@@ -3,15 +3,19 @@ import type { Schema } from '../index.ts'
 
 type Type = 'string' | 'integer' | 'boolean'
 
-const field = (type: Type, description?: string): Schema => ({ type, ...(description && { description }) })
-const orNull = (type: Type, description: string): Schema => ({ type: [type, 'null'], description })
-const object = (properties: Schema): Schema => ({ type: 'object', required: Object.keys(properties), properties })
-const list = (items: Schema): Schema => ({ type: 'array', items })
+export const field = (type: Type, description?: string): Schema => ({ type, ...(description && { description }) })
+export const orNull = (type: Type, description: string): Schema => ({ type: [type, 'null'], description })
+export const object = (properties: Schema): Schema => ({
+  type: 'object',
+  required: Object.keys(properties),
+  properties,
+})
+export const list = (items: Schema): Schema => ({ type: 'array', items })
 
-const TEXT = field('string')
+export const TEXT = field('string')
 const COUNT = field('integer')
 const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
-const SILENT = {
+export const SILENT = {
   ...list(object({ node: TEXT, error: TEXT })),
   description: 'Nodes that did not respond. Their data is missing from the result.',
 }

@@ -1,0 +1,40 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Backlog, ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
+
+/** The time allowed for reading the backlogs of all requested connectors. */
+export const BACKLOGS_MS_MAX = 3_000
+/** Maximum connectors whose backlogs are being read at a time. */
+const READS_MAX = 8
+
+/**
+ * Reads the backlog of each partition of each connector. A connector's entry is null if the read failed or took too
+ * long, so that a range without a quorum does not hide the rest of the status.
+ */
+export async function readBacklogs(
+  control: Pick<ConnectorControl, 'backlogs'>,
+  connectors: readonly Pick<ConnectorView, 'tenant' | 'name'>[],
+  clock: Clock,
+): Promise<(Backlog[] | null)[]> {
+  const results: (Backlog[] | null)[] = connectors.map(() => null)
+  let next = 0
+  const readRemaining = async () => {
+    while (next < connectors.length) {
+      const index = next++
+      const { tenant, name } = connectors[index]!
+      try {
+        results[index] = await control.backlogs(tenant, name)
+      } catch (error) {
+        if (!(error instanceof BrokerError)) throw error
+      }
+    }
+  }
+  await new Promise<unknown>((resolve, reject) => {
+    const cancel = clock.after(BACKLOGS_MS_MAX, () => resolve(null))
+    Promise.all(Array.from({ length: READS_MAX }, readRemaining))
+      .then(resolve, reject)
+      .finally(cancel)
+  })
+  next = connectors.length
+  return [...results]
+}

@@ -1,0 +1,131 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
+import type { NodeNames } from '../node-names.ts'
+import { readBacklogs } from './backlogs.ts'
+import type { ConnectorsClient } from './service.ts'
+import { type ConnectorDetail, type ConnectorList, connectorInfo, totalBacklog } from './views.ts'
+
+export interface ConnectorAdminParts {
+  control: ConnectorControl
+  nodes: Pick<ConnectorsClient, 'all' | 'self'>
+  names: Pick<NodeNames, 'of'>
+  clock: Clock
+  log: Logger
+}
+
+/** Names a connector, and the API token that acts on it. */
+export interface ConnectorRequest {
+  tenant: TenantId
+  name: string
+  by: string
+}
+
+export interface ConnectorDeleted {
+  tenant: TenantId
+  name: string
+  /** The messages that were in the backlog, or null if it could not be read. */
+  discarded: number | null
+}
+
+export interface ConnectorTest {
+  ok: boolean
+  /** The node that made the connection. */
+  node: string
+  error: string | null
+}
+
+/** The operator's view of the connectors: their definitions together with their live state on all nodes. */
+export class ConnectorAdmin {
+  readonly #parts: ConnectorAdminParts
+
+  constructor(parts: ConnectorAdminParts) {
+    this.#parts = parts
+  }
+
+  /** Lists the connectors of one tenant, or of all tenants if it is null. */
+  async list(tenant: TenantId | null): Promise<ConnectorList> {
+    const views = await this.#parts.control.list(tenant)
+    return views.length === 0 ? { connectors: [], silent: [] } : await this.#withStatus(views, { tenant, name: null })
+  }
+
+  async show({ tenant, name }: ConnectorRequest): Promise<ConnectorDetail> {
+    return await this.#detail(await this.#parts.control.get(tenant, name))
+  }
+
+  async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail> {
+    const view = await this.#parts.control.create(request.tenant, request.name, definition)
+    this.#log(request, 'Connector created', { type: view.type })
+    return await this.#detail(view)
+  }
+
+  async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail> {
+    const view = await this.#parts.control.update(request.tenant, request.name, definition)
+    this.#log(request, 'Connector updated', { version: view.version })
+    return await this.#detail(view)
+  }
+
+  async setPaused(request: ConnectorRequest, paused: boolean): Promise<ConnectorDetail> {
+    const view = await this.#parts.control.setPaused(request.tenant, request.name, paused)
+    this.#log(request, paused ? 'Connector paused' : 'Connector resumed')
+    return await this.#detail(view)
+  }
+
+  /** Deletes a connector. Without `force`, it fails with CONFLICT unless the backlog is known to be empty. */
+  async delete(request: ConnectorRequest, force: boolean): Promise<ConnectorDeleted> {
+    const { control, clock } = this.#parts
+    const { tenant, name } = request
+    const [backlogs = null] = await readBacklogs(control, [await control.get(tenant, name)], clock)
+    const discarded = backlogs === null ? null : totalBacklog(backlogs).messages
+    if (discarded !== 0 && !force) {
+      const backlog = discarded === null ? 'cannot be read' : `is not empty (messages: ${discarded})`
+      const message = `The backlog of connector "${name}" ${backlog}: retry later, or discard it with force=true (--yes)`
+      throw new BrokerError('CONFLICT', message)
+    }
+    await control.delete(tenant, name)
+    this.#log(request, 'Connector deleted', { discarded })
+    return { tenant, name, discarded }
+  }
+
+  /**
+   * Tests `definition`, or the stored definition if it is undefined. A failure of the other side is a result. An invalid
+   * definition or an unknown connector is an error.
+   */
+  async test(request: ConnectorRequest, definition: unknown): Promise<ConnectorTest> {
+    const { control, nodes, names } = this.#parts
+    let error: string | null = null
+    try {
+      await control.test(request.tenant, request.name, definition)
+    } catch (failure) {
+      if (failure instanceof BrokerError && ['INVALID_ARGUMENT', 'NOT_FOUND'].includes(failure.code)) throw failure
+      error = (failure as Error).message
+    }
+    this.#log(request, 'Connector tested', { ok: error === null })
+    return { ok: error === null, node: names.of(nodes.self), error }
+  }
+
+  async #detail(view: ConnectorView): Promise<ConnectorDetail> {
+    const { connectors, silent } = await this.#withStatus([view], { tenant: view.tenant, name: view.name })
+    return { ...connectors[0]!, silent }
+  }
+
+  async #withStatus(
+    views: readonly ConnectorView[],
+    selection: { tenant: TenantId | null; name: string | null },
+  ): Promise<ConnectorList> {
+    const { control, nodes, names, clock } = this.#parts
+    const [{ answers, silent }, backlogs] = await Promise.all([
+      nodes.all((node) => node.listLocalPartitions(selection)),
+      readBacklogs(control, views, clock),
+    ])
+    const running = new Map(answers.map(({ node, answer }) => [node.id, answer.partitions]))
+    const reports = { running, nameOf: (node: string) => names.of(node) }
+    return { connectors: views.map((view, index) => connectorInfo(view, backlogs[index] ?? null, reports)), silent }
+  }
+
+  #log({ tenant, name, by }: ConnectorRequest, event: string, fields: object = {}): void {
+    this.#parts.log.info({ tenant, connector: name, by, ...fields }, event)
+  }
+}

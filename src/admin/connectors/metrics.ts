@@ -1,0 +1,127 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../connectors/contract.ts'
+import { readBacklogs } from './backlogs.ts'
+import type { ConnectorsClient } from './service.ts'
+
+export const POLL_MS = 5_000
+
+export interface ConnectorMetricsParts {
+  control: Pick<ConnectorControl, 'known' | 'localStatus' | 'backlogs'>
+  nodes: Pick<ConnectorsClient, 'self' | 'alive'>
+  clock: Clock
+  log: Logger
+}
+
+/**
+ * Exports the metrics of the connectors. Each node reports the partitions that it runs. One node per connector also
+ * polls its backlog from the inbox ranges, so the backlog is reported even if the connector is paused or its runner hangs.
+ */
+export class ConnectorMetrics implements MetricSource {
+  readonly #parts: ConnectorMetricsParts
+  /** The result of the last poll, by connector id. Null if the backlog could not be read. */
+  #backlogs = new Map<string, Backlog[] | null>()
+  #cancelPoll: () => void = () => {}
+  #stopped = false
+
+  constructor(parts: ConnectorMetricsParts) {
+    this.#parts = parts
+  }
+
+  start(): void {
+    this.#cancelPoll = this.#parts.clock.after(POLL_MS, async () => {
+      await this.#poll().catch((error) => this.#parts.log.error({ err: error }, 'Cannot read connector backlogs'))
+      if (!this.#stopped) this.start()
+    })
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.#cancelPoll()
+  }
+
+  collect(sink: MetricSink): void {
+    for (const status of this.#parts.control.localStatus()) collectPartition(sink, status)
+    for (const connector of this.#reported()) collectConnector(sink, connector, this.#backlogs.get(connector.id))
+  }
+
+  async #poll(): Promise<void> {
+    const connectors = this.#reported()
+    const backlogs = await readBacklogs(this.#parts.control, connectors, this.#parts.clock)
+    this.#backlogs = new Map(connectors.map(({ id }, index) => [id, backlogs[index] ?? null]))
+  }
+
+  /** Returns this node's share of the connectors. Nodes with the same member list choose disjoint shares. */
+  #reported(): ConnectorView[] {
+    const { control, nodes } = this.#parts
+    const connectors = control.known()
+    if (connectors.length === 0) return []
+    const alive = nodes.alive().sort()
+    const position = alive.indexOf(nodes.self)
+    return connectors.filter(
+      ({ id }) => Buffer.from(id).reduce((sum, byte) => sum + byte, 0) % alive.length === position,
+    )
+  }
+}
+
+function collectPartition(sink: MetricSink, status: PartitionStatus): void {
+  const labels = { tenant: status.tenant, connector: status.name, partition: String(status.partition) }
+  const connected = status.state === 'connected' ? 1 : 0
+  sink.gauge('flockmq_connector_connected', '1 while the partition is connected to the other side.', connected, labels)
+  sink.counter('flockmq_connector_sent_total', 'Messages that the other side has acknowledged.', status.sent, labels)
+  sink.counter('flockmq_connector_received_total', 'Messages received from the other side.', status.received, labels)
+  sink.counter(
+    'flockmq_connector_dead_letters_total',
+    'Messages that were rejected permanently.',
+    status.deadLetters,
+    labels,
+  )
+  sink.counter(
+    'flockmq_connector_retries_total',
+    'Failures after which the partition tried again.',
+    status.retries,
+    labels,
+  )
+  sink.gauge(
+    'flockmq_connector_last_error_timestamp_seconds',
+    'Unix time of the last failure, or 0. `flockmq connectors show` has its text.',
+    (status.lastError?.timeMs ?? 0) / 1_000,
+    labels,
+  )
+}
+
+/** @param backlogs undefined before the first poll, and null if the last poll failed */
+function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: Backlog[] | null | undefined): void {
+  const labels = { tenant: connector.tenant, connector: connector.name }
+  const { messagesMax } = connector.definition.backlog as { messagesMax: number }
+  sink.gauge('flockmq_connector_partitions', 'Partitions that the connector is defined with.', connector.nodes.length, {
+    ...labels,
+    type: connector.type,
+  })
+  sink.gauge('flockmq_connector_paused', '1 while the connector is paused.', connector.paused ? 1 : 0, labels)
+  sink.gauge(
+    'flockmq_connector_backlog_limit_messages',
+    'Maximum messages in the backlog of one partition.',
+    messagesMax,
+    labels,
+  )
+  if (backlogs === undefined) return
+  sink.gauge(
+    'flockmq_connector_backlog_readable',
+    '1 if the last read of the backlog succeeded. At 0, the backlog metrics are absent.',
+    backlogs === null ? 0 : 1,
+    labels,
+  )
+  for (const [partition, { messages, oldestAgeMs, dropped }] of (backlogs ?? []).entries()) {
+    const own = { ...labels, partition: String(partition) }
+    sink.gauge('flockmq_connector_backlog_messages', 'Messages that wait for the other side.', messages, own)
+    sink.gauge(
+      'flockmq_connector_oldest_message_age_seconds',
+      'Age of the oldest message in the backlog, or 0 if it is empty.',
+      (oldestAgeMs ?? 0) / 1_000,
+      own,
+    )
+    sink.counter('flockmq_connector_dropped_total', 'Messages that a full backlog has dropped.', dropped, own)
+  }
+}

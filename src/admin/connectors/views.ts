@@ -1,0 +1,139 @@
+/** Merges a connector's stored definition, its backlogs and the nodes' reports into what the API returns. Pure. */
+import type { NodeId } from '../../base/ids.ts'
+import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
+import type { ConnectorPartition } from '../../rpc/generated/connectors.ts'
+import type { UnreachableNode } from '../../rpc/services/contract.ts'
+
+/** The states of a partition, worst first. A connector is in the worst state of any of its partitions. */
+export const CONNECTOR_STATES = [
+  'unassigned',
+  'unknown',
+  'retrying',
+  'stalled',
+  'starting',
+  'connecting',
+  'connected',
+  'paused',
+] as const
+export type ConnectorState = (typeof CONNECTOR_STATES)[number]
+
+/** A connected partition whose oldest message is older than this is shown as stalled. */
+export const STALLED_MS = 60_000
+
+interface Progress {
+  state: ConnectorState
+  /** Null if the backlog could not be read. */
+  backlog: Backlog | null
+  lastError: { message: string; time: string } | null
+  sent: number
+  received: number
+  deadLetters: number
+  retries: number
+}
+
+export interface PartitionInfo extends Progress {
+  partition: number
+  /** The name of the node that the partition is assigned to. */
+  node: string | null
+  since: string | null
+}
+
+export interface ConnectorInfo extends Progress, Omit<ConnectorView, 'id' | 'nodes'> {
+  partitions: PartitionInfo[]
+}
+
+export interface ConnectorList {
+  connectors: ConnectorInfo[]
+  silent: UnreachableNode[]
+}
+
+export interface ConnectorDetail extends ConnectorInfo {
+  silent: UnreachableNode[]
+}
+
+export interface NodeReports {
+  /** The partitions that each responding node runs. */
+  running: ReadonlyMap<NodeId, readonly ConnectorPartition[]>
+  nameOf(node: NodeId): string
+}
+
+/** @param backlogs the backlog of each partition, or null if they could not be read */
+export function connectorInfo(
+  view: ConnectorView,
+  backlogs: readonly Backlog[] | null,
+  reports: NodeReports,
+): ConnectorInfo {
+  const { tenant, name, type, source, version, paused, definition } = view
+  const partitions = view.nodes.map((_, index) => partitionInfo(view, index, backlogs?.[index] ?? null, reports))
+  const total = (count: (partition: PartitionInfo) => number) => partitions.reduce((sum, each) => sum + count(each), 0)
+  const errors = partitions.flatMap(({ lastError }) => lastError ?? [])
+  return {
+    tenant,
+    name,
+    type,
+    source,
+    version,
+    paused,
+    state: CONNECTOR_STATES.find((state) => partitions.some((each) => each.state === state)) ?? 'unknown',
+    backlog: backlogs === null ? null : totalBacklog(backlogs),
+    lastError: errors.sort((a, b) => a.time.localeCompare(b.time)).at(-1) ?? null,
+    sent: total(({ sent }) => sent),
+    received: total(({ received }) => received),
+    deadLetters: total(({ deadLetters }) => deadLetters),
+    retries: total(({ retries }) => retries),
+    partitions,
+    definition,
+  }
+}
+
+export function totalBacklog(backlogs: readonly Backlog[]): Backlog {
+  const ages = backlogs.flatMap(({ oldestAgeMs }) => oldestAgeMs ?? [])
+  return {
+    messages: backlogs.reduce((sum, { messages }) => sum + messages, 0),
+    oldestAgeMs: ages.length === 0 ? null : Math.max(...ages),
+    dropped: backlogs.reduce((sum, { dropped }) => sum + dropped, 0),
+  }
+}
+
+/** Only the assigned node's report counts: during a handover, the former owner may still report the partition. */
+function partitionInfo(
+  view: ConnectorView,
+  partition: number,
+  backlog: Backlog | null,
+  { running, nameOf }: NodeReports,
+): PartitionInfo {
+  const node = view.nodes[partition] ?? null
+  const onNode = node === null ? undefined : running.get(node)
+  const status = onNode?.find(
+    (each) => each.partition === partition && each.name === view.name && each.tenant === view.tenant,
+  )
+  const { sent = 0, received = 0, deadLetters = 0, retries = 0, lastError = null } = status ?? {}
+  let state: ConnectorState
+  if (view.paused) state = 'paused'
+  else if (node === null) state = 'unassigned'
+  else if (onNode === undefined) state = 'unknown'
+  else state = runningState(status, backlog)
+  return {
+    partition,
+    node: node === null ? null : nameOf(node),
+    state,
+    since: status === undefined ? null : isoTime(status.sinceMs),
+    backlog,
+    lastError: lastError === null ? null : { message: lastError.message, time: isoTime(lastError.timeMs) },
+    sent,
+    received,
+    deadLetters,
+    retries,
+  }
+}
+
+function runningState(status: ConnectorPartition | undefined, backlog: Backlog | null): ConnectorState {
+  // The assigned node has not started its runner yet, or is replacing it.
+  if (status === undefined || status.state === 'stopped') return 'starting'
+  if (status.state === 'connected' && (backlog?.oldestAgeMs ?? 0) > STALLED_MS) return 'stalled'
+  return CONNECTOR_STATES.find((state) => state === status.state) ?? 'unknown'
+}
+
+function isoTime(ms: number): string {
+  return new Date(ms).toISOString()
+}

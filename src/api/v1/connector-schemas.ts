@@ -1,0 +1,83 @@
+/** The JSON Schemas of the connector routes. */
+import { CONNECTOR_STATES, STALLED_MS } from '../../admin/connectors/views.ts'
+import { COMMON_OPTIONS } from '../../connectors/options.ts'
+import type { Schema } from '../routes.ts'
+import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
+
+const TYPE = { enum: ['mqtt', 'kafka', 'http'] }
+
+export const NAME = field('string', 'Unique within the tenant: 1 to 64 letters, digits, _ and -.')
+
+/** The values are validated by the code that reads the configuration file, so that both accept the same definitions. */
+export const DEFINITION: Schema = {
+  type: 'object',
+  description:
+    'The keys of one entry under `connectors` in the configuration file. docs/connectors.md lists those of each type.',
+  required: ['type'],
+  properties: {
+    type: { description: `One of ${TYPE.enum.join(', ')}.` },
+    ...Object.fromEntries(
+      Object.entries(COMMON_OPTIONS).map(([key, { sentence }]) => [key, { description: sentence }]),
+    ),
+  },
+  additionalProperties: true,
+}
+
+const PROGRESS = {
+  state: {
+    enum: CONNECTOR_STATES,
+    description: `\`stalled\`: connected, but the oldest message has waited for more than ${STALLED_MS / 1_000} s. \`unknown\`: the node did not respond. A connector has the worst state of its partitions.`,
+  },
+  backlog: {
+    ...object({
+      messages: field('integer', 'Messages that wait for the other side.'),
+      oldestAgeMs: orNull('integer', 'Age of the oldest message. Null if the backlog is empty.'),
+      dropped: field('integer', 'Messages that a full backlog has dropped.'),
+    }),
+    type: ['object', 'null'],
+    description: 'Null if the backlog could not be read in time.',
+  },
+  lastError: {
+    ...object({
+      message: field('string', 'The cause. It may quote the other side, so escape it before display.'),
+      time: { type: 'string', format: 'date-time' },
+    }),
+    type: ['object', 'null'],
+  },
+  sent: field('integer', 'Messages that the other side has acknowledged since the partition started on its node.'),
+  received: field('integer', 'Messages received from the other side, over the same time.'),
+  deadLetters: field('integer', 'Messages that were rejected permanently, over the same time.'),
+  retries: field('integer', 'Failures that were retried, over the same time.'),
+}
+
+const PARTITION = object({
+  partition: { type: 'integer' },
+  node: orNull('string', 'The node that the partition is assigned to.'),
+  since: orNull('string', 'When the connection state last changed, in ISO 8601.'),
+  ...PROGRESS,
+})
+
+const INFO = {
+  tenant: TEXT,
+  name: NAME,
+  type: TYPE,
+  source: { enum: ['config', 'api'], description: 'Whether a configuration file or the API defined the connector.' },
+  version: field('integer', 'Increases with every change.'),
+  paused: { type: 'boolean' },
+  ...PROGRESS,
+  partitions: list(PARTITION),
+  definition: { ...DEFINITION, description: 'The definition with all defaults. Secrets are masked.' },
+}
+
+export const CONNECTOR = object({ ...INFO, silent: SILENT })
+export const CONNECTORS = object({ connectors: list(object(INFO)), silent: SILENT })
+export const DELETED = object({
+  tenant: TEXT,
+  name: NAME,
+  discarded: orNull('integer', 'Messages that were in the backlog. Null if it could not be read.'),
+})
+export const TESTED = object({
+  ok: { type: 'boolean' },
+  node: field('string', 'The node that made the connection.'),
+  error: orNull('string', 'Why the test failed. It may quote the other side.'),
+})

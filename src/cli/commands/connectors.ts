@@ -1,0 +1,178 @@
+import type { Command } from 'commander'
+import type { ConnectorDeleted, ConnectorTest } from '../../admin/connectors/connector-admin.ts'
+import type { ConnectorDetail, ConnectorList } from '../../admin/connectors/views.ts'
+import { apiRequest } from '../api-client.ts'
+import { examples, type TenantFlags, tenantPath, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
+import { readDefinition } from '../connector-file.ts'
+import { formatConnector, formatConnectors } from '../connector-tables.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show, type WatchFlags, watch } from '../output.ts'
+import { confirm } from '../prompt.ts'
+import { formatLine } from '../table.ts'
+
+interface Flags extends TenantFlags, WatchFlags {
+  /** True if `--tenant` was given. Otherwise, the `tenant` key of a definition selects the tenant. */
+  hasTenant: boolean
+  allTenants?: boolean
+  yes?: boolean
+}
+
+const TENANT_HELP = 'tenant of the connector'
+const ALL_TENANTS = ['--all-tenants', 'list the connectors of all tenants'] as const
+const FILE_HELP = 'definition in YAML or JSON, or - for standard input'
+/** A change writes to the meta range and to the queue of each partition, and then reads the status. */
+const CHANGE_MS_MAX = 60_000
+/** Longer than the maximum `timeoutMs` of a connector, so that the user gets the node's error. */
+const TEST_MS_MAX = 610_000
+
+/** Adds the commands that manage connectors. */
+export function addConnectors(program: Command, finish: (exitCode: number) => void): void {
+  const parent = withTenant(program.command('connectors'), TENANT_HELP)
+    .description('List or manage connectors to other MQTT brokers, Kafka and HTTP endpoints.')
+    .option(...ALL_TENANTS)
+    .option(...WATCH)
+    .addHelpText(
+      'after',
+      examples('flockmq connectors', 'flockmq connectors create hook hook.yml', 'flockmq connectors show hook'),
+    )
+    .action(async (flags) => finish(await list(flags)))
+  const flagsOf = (own: Command): Flags => ({
+    ...own.optsWithGlobals<Flags>(),
+    hasTenant: parent.getOptionValueSource('tenant') === 'cli',
+  })
+  const add = (verb: string, description: string, ...usage: string[]) =>
+    withTenant(parent.command(verb), TENANT_HELP)
+      .description(description)
+      .addHelpText('after', examples(...usage.map((line) => `flockmq connectors ${verb} ${line}`)))
+  const addNamed = (...parts: Parameters<typeof add>) => add(...parts).argument('<name>', 'connector name')
+
+  add('list', 'List connectors with their state, backlog and last error.', '--tenant acme', '--all-tenants --watch')
+    .option(...ALL_TENANTS)
+    .option(...WATCH)
+    .action(async (_flags, own) => finish(await list(flagsOf(own))))
+  addNamed(
+    'show',
+    'Show a connector: its partitions, last error and definition. Secrets are masked.',
+    'hook',
+    'hook --json',
+  )
+    .option(...WATCH)
+    .action(async (name, _flags, own) => finish(await showConnector(name, flagsOf(own))))
+  addNamed('create', 'Create a connector from a definition.', 'hook hook.yml', 'hook --tenant acme < hook.json')
+    .argument('[file]', FILE_HELP, '-')
+    .action(async (name, file, _flags, own) => finish(await create(name, file, flagsOf(own))))
+  addNamed('update', "Replace a connector's definition. The backlog and omitted secrets are kept.", 'hook hook.yml')
+    .argument('[file]', FILE_HELP, '-')
+    .action(async (name, file, _flags, own) => finish(await update(name, file, flagsOf(own))))
+  addNamed('pause', 'Disconnect a connector. Outbound messages are still queued.', 'hook').action(
+    async (name, _flags, own) => finish(await setPaused(name, 'pause', flagsOf(own))),
+  )
+  addNamed('resume', 'Resume a paused connector.', 'hook').action(async (name, _flags, own) =>
+    finish(await setPaused(name, 'resume', flagsOf(own))),
+  )
+  addNamed('delete', 'Delete a connector. Asks for confirmation if it has a backlog.', 'hook', 'hook --yes')
+    .option('--yes', 'discard the backlog without asking')
+    .action(async (name, _flags, own) => finish(await deleteConnector(name, flagsOf(own))))
+  addNamed('test', 'Check that the other side is reachable. Nothing is stored.', 'hook', 'hook hook.yml')
+    .argument('[file]', `${FILE_HELP} (default: the stored definition)`)
+    .action(async (name, file, _flags, own) => finish(await test(name, file, flagsOf(own))))
+}
+
+async function list(flags: Flags): Promise<number> {
+  const path = `${flags.allTenants ? '' : tenantPath(flags.tenant)}/connectors`
+  const query = () => apiRequest<ConnectorList>(flags, { to: 'list connectors', path })
+  const format = (found: ConnectorList) => formatConnectors(found, Date.now())
+  await watch(flags, { query, format: flags.allTenants ? format : withTenantTitle(flags, format) })
+  return EXIT.ok
+}
+
+async function showConnector(name: string, flags: Flags): Promise<number> {
+  await watch(flags, {
+    query: () => fetchConnector(name, flags),
+    format: (found) => formatConnector(found, Date.now()),
+  })
+  return EXIT.ok
+}
+
+async function create(name: string, file: string, flags: Flags): Promise<number> {
+  const definition = await readDefinition(file, name)
+  const path = `${tenantPath(tenantOf(definition, flags))}/connectors`
+  const request = {
+    to: 'create a connector',
+    method: 'POST',
+    path,
+    body: { name, definition },
+    msMax: CHANGE_MS_MAX,
+  } as const
+  return showChange(flags, 'created', await apiRequest(flags, request))
+}
+
+async function update(name: string, file: string, flags: Flags): Promise<number> {
+  const definition = await readDefinition(file, name)
+  const path = pathOf(tenantOf(definition, flags), name)
+  const request = { to: 'update a connector', method: 'PUT', path, body: { definition }, msMax: CHANGE_MS_MAX } as const
+  return showChange(flags, 'updated', await apiRequest(flags, request))
+}
+
+async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): Promise<number> {
+  const path = `${pathOf(flags.tenant, name)}/${verb}`
+  const request = { to: `${verb} a connector`, method: 'POST', path, msMax: CHANGE_MS_MAX } as const
+  return showChange(flags, `${verb}d`, await apiRequest(flags, request))
+}
+
+async function deleteConnector(name: string, flags: Flags): Promise<number> {
+  const force = flags.yes === true || (await confirmDiscard(await fetchConnector(name, flags)))
+  const path = `${pathOf(flags.tenant, name)}?force=${force}`
+  const request = { to: 'delete a connector', method: 'DELETE', path, msMax: CHANGE_MS_MAX } as const
+  return show(flags, await apiRequest<ConnectorDeleted>(flags, request), ({ tenant, discarded }) => {
+    const backlog = discarded === 0 ? '' : ` and discarded ${describeBacklog(discarded)}`
+    return formatLine(`deleted connector ${name} of tenant ${tenant}${backlog}`)
+  })
+}
+
+/** Returns false if there is no backlog, and true if the user agrees to discard it. Throws otherwise. */
+async function confirmDiscard({ name, backlog }: ConnectorDetail): Promise<boolean> {
+  if (backlog?.messages === 0) return false
+  const warning = `Deleting connector ${name} discards ${describeBacklog(backlog?.messages ?? null)}`
+  if (!process.stdin.isTTY) throw new CommandError(EXIT.usage, `${warning}: repeat the command with --yes to confirm`)
+  if (await confirm(`${warning}. Continue?`)) return true
+  throw new CommandError(EXIT.failed, 'Cancelled: nothing was changed')
+}
+
+function describeBacklog(messages: number | null): string {
+  return messages === null
+    ? 'a backlog of unknown size'
+    : `${messages} undelivered ${messages === 1 ? 'message' : 'messages'}`
+}
+
+async function test(name: string, file: string | undefined, flags: Flags): Promise<number> {
+  const body = file === undefined ? {} : { definition: await readDefinition(file, name) }
+  const path = `${pathOf(tenantOf(body.definition ?? {}, flags), name)}/test`
+  const request = { to: 'test a connector', method: 'POST', path, body, msMax: TEST_MS_MAX } as const
+  const result = await apiRequest<ConnectorTest>(flags, request)
+  const { ok, node, error } = result
+  if (!ok && !flags.json) {
+    throw new CommandError(
+      EXIT.failed,
+      formatLine(`The test of connector ${name} failed on node ${node}: ${error}`).trimEnd(),
+    )
+  }
+  show(flags, result, () => formatLine(`connector ${name}: the other side is reachable from node ${node}`))
+  return ok ? EXIT.ok : EXIT.failed
+}
+
+function fetchConnector(name: string, flags: Flags): Promise<ConnectorDetail> {
+  return apiRequest(flags, { to: 'show a connector', path: pathOf(flags.tenant, name) })
+}
+
+function showChange(flags: Flags, done: string, connector: ConnectorDetail): number {
+  return show(flags, connector, ({ name, tenant }) => formatLine(`${done} connector ${name} of tenant ${tenant}`))
+}
+
+function tenantOf({ tenant }: Record<string, unknown>, flags: Flags): string {
+  return flags.hasTenant || tenant === undefined || tenant === null ? flags.tenant : String(tenant)
+}
+
+function pathOf(tenant: string, name: string): string {
+  return `${tenantPath(tenant)}/connectors/${encodeURIComponent(name)}`
+}

@@ -1,0 +1,72 @@
+/** Reads a connector's definition from a YAML or JSON file, or from standard input. */
+import { decodeText, describeFileError, readTextFileSync } from '../base/io/text-file.ts'
+import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
+import { type Environment, expandReferences, UnresolvedReference } from '../config/references.ts'
+import { CommandError, EXIT } from './exit.ts'
+
+/** The limit of the HTTP API for a request body. */
+const BYTES_MAX = 64 * 1024
+
+type Mapping = Record<string, unknown>
+
+/** Reads the definition of the connector `name`. The file `-` is standard input. */
+export async function readDefinition(file: string, name: string): Promise<Mapping> {
+  const source = file === '-' ? 'standard input' : file
+  let text: string
+  try {
+    text = file === '-' ? await readStdin() : readTextFileSync(file, BYTES_MAX)
+  } catch (error) {
+    throw new CommandError(EXIT.usage, `Cannot read the definition from ${source}: ${describeFileError(error)}`)
+  }
+  return parseDefinition(text, source, name, process.env)
+}
+
+/**
+ * Finds a definition in a file and expands its `${...}` references. The file holds the definition itself, an entry
+ * `NAME:` with or without `connectors:` above it, or the output of `flockmq connectors show --json`.
+ */
+export function parseDefinition(text: string, source: string, name: string, environment: Environment): Mapping {
+  const file = parseConfigText(text, source)
+  if (Array.isArray(file)) throw new CommandError(EXIT.usage, file.join('\n'))
+  for (const path of [['definition'], [], ['connectors', name], [name]]) {
+    const found = path.reduce((value, key) => (isMapping(value) ? value[key] : undefined), file.content)
+    if (isMapping(found) && 'type' in found) return expand(found, path, file, environment) as Mapping
+  }
+  const expected = `"type: mqtt", "type: kafka" or "type: http" at the top level, or under connectors.${name}`
+  throw new CommandError(EXIT.usage, `${source}: no connector definition found; expected ${expected}`)
+}
+
+/** Maximum nesting of a definition. It also ends a YAML alias that refers to itself. */
+const DEPTH_MAX = 16
+
+function expand(value: unknown, path: string[], file: ConfigFile, environment: Environment): unknown {
+  const invalid = (problem: string) => new CommandError(EXIT.usage, `${file.where(path)}: ${problem}`)
+  if (path.length > DEPTH_MAX) throw invalid(`values are nested more than ${DEPTH_MAX} deep`)
+  const child = (item: unknown, key: string | number) => expand(item, [...path, String(key)], file, environment)
+  if (Array.isArray(value)) return value.map(child)
+  if (isMapping(value)) return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, child(item, key)]))
+  if (typeof value === 'number' && file.isRewrittenNumber(path)) {
+    throw invalid('YAML reads this value as a number with other digits; put it in quotes')
+  }
+  try {
+    return typeof value === 'string' ? expandReferences(value, environment).text : value
+  } catch (error) {
+    throw error instanceof UnresolvedReference ? invalid(error.message) : error
+  }
+}
+
+function isMapping(value: unknown): value is Mapping {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+async function readStdin(): Promise<string> {
+  if (process.stdin.isTTY) throw new Error('it is a terminal; give a file, or pipe the definition in')
+  const chunks: Buffer[] = []
+  let bytes = 0
+  for await (const chunk of process.stdin) {
+    bytes += chunk.length
+    if (bytes > BYTES_MAX) throw new Error(`it is larger than ${BYTES_MAX} bytes`)
+    chunks.push(chunk)
+  }
+  return decodeText(Buffer.concat(chunks))
+}
