@@ -2,22 +2,22 @@ import type { Duplex } from 'node:stream'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import type { QoS } from '../base/message.ts'
+import { type PublishOut, publishSize, writePublish } from '../mqtt/codec/encode-publish.ts'
 import { FRAME_MORE, FRAME_READY, FrameReader } from '../mqtt/codec/frame.ts'
 import type { Ack, Connack, Connect, Ping, Publish, Suback, Subscription, Unsuback } from '../mqtt/codec/packet.ts'
 import { REASON, reasonName } from '../mqtt/codec/reason.ts'
 import { type ClientPacket, Decoder, encode, type ServerPacket } from './packets.ts'
 
 /** The largest packet size that a tenant can be configured to allow. */
-const PACKET_BYTES_MAX = 16 * 1024 * 1024
+export const PACKET_BYTES_MAX = 16 * 1024 * 1024
 /** The largest packet that MQTT can frame: a fixed header of 5 bytes and the largest Remaining Length. */
 const PROTOCOL_PACKET_BYTES_MAX = 5 + 268_435_455
 const CONNACK_MS_MAX = 10_000
 /** How long to wait for the broker to close the connection after DISCONNECT. */
 const END_MS_MAX = 1_000
 const PACKET_IDS = 65_535
-/** Pseudo packet ids under which CONNECT and PINGREQ wait for their responses. Neither is a valid packet id. */
+/** The pseudo packet id under which CONNECT waits for its response. It is not a valid packet id. */
 const CONNECTING = 0
-const PINGING = -1
 
 /** The broker's response to a packet from this client. */
 type Response = Connack | Ack | Suback | Unsuback | Ping
@@ -66,6 +66,8 @@ export class MqttClient {
   readonly #reader: FrameReader
   readonly #decoder: Decoder
   readonly #pending = new Map<number, PendingRequest>()
+  /** One entry per unanswered PINGREQ, in order. A keep-alive ping has no waiter. */
+  readonly #pings = new Fifo<PendingRequest | null>()
   /** Packet ids of received QoS 2 messages that await PUBREL. */
   readonly #received = new Set<number>()
   /** In order of arrival, because acknowledgements must be sent in that order [MQTT-4.6.0-2]. */
@@ -119,7 +121,7 @@ export class MqttClient {
       )
     }
     this.#limits = limitsOf(properties, this.#connect)
-    this.#keepAlive(this.#limits.keepAliveSeconds)
+    if (!this.#socket.destroyed) this.#keepAlive(this.#limits.keepAliveSeconds)
     return connack
   }
 
@@ -157,6 +159,22 @@ export class MqttClient {
     return reasonCode
   }
 
+  /**
+   * Like {@link publish} at QoS 0 or 1, for a message whose properties are already encoded. It sets the packet id, and
+   * the caller may reuse `packet` as soon as the call returns.
+   */
+  async forward(packet: PublishOut): Promise<number> {
+    if (packet.qos > 0) packet.packetId = this.#nextPacketId()
+    const bytes = Buffer.allocUnsafe(publishSize(packet))
+    writePublish(bytes, 0, packet)
+    if (packet.qos === 0) {
+      this.#write(bytes)
+      return REASON.SUCCESS
+    }
+    const response = await this.#request(packet.packetId, bytes)
+    return response.type === 'puback' ? response.reasonCode : REASON.PROTOCOL_ERROR
+  }
+
   /** Resolves with one SUBACK reason code per subscription. */
   async subscribe(subscriptions: Subscription[]): Promise<number[]> {
     const packetId = this.#nextPacketId()
@@ -191,7 +209,13 @@ export class MqttClient {
    * disconnects instead.
    */
   async settled(): Promise<void> {
-    await this.#request(PINGING, { type: 'pingreq' })
+    if (this.#socket.destroyed) throw this.#failure ?? failure('The connection is closed')
+    await new Promise((resolve, reject) => this.#ping({ resolve, reject }))
+  }
+
+  /** Closes the connection immediately and without DISCONNECT, so that the broker publishes the will. */
+  abort(reason: string): void {
+    this.#fail(reason)
   }
 
   /** Disconnects normally, so that the will is not published. */
@@ -207,7 +231,7 @@ export class MqttClient {
   }
 
   /** Sends a packet and waits for the response with the same packet id. Responses may arrive in any order. */
-  #request(packetId: number, packet: ClientPacket): Promise<Response> {
+  #request(packetId: number, packet: ClientPacket | Buffer): Promise<Response> {
     return new Promise((resolve, reject) => {
       if (this.#socket.destroyed) return reject(this.#failure ?? failure('The connection is closed'))
       this.#write(packet)
@@ -220,6 +244,11 @@ export class MqttClient {
     this.#pending.delete(packetId)
     waiting?.resolve(response)
     this.#wake()
+  }
+
+  #ping(waiter: PendingRequest | null): void {
+    this.#pings.push(waiter)
+    this.#write({ type: 'pingreq' })
   }
 
   #wake(): void {
@@ -235,10 +264,10 @@ export class MqttClient {
   }
 
   /** The packets of one event loop turn are written together. */
-  #write(packet: ClientPacket): void {
+  #write(packet: ClientPacket | Buffer): void {
     const socket = this.#socket
     if (!socket.writable) return
-    const bytes = encode(packet, this.#connect.version)
+    const bytes = Buffer.isBuffer(packet) ? packet : encode(packet, this.#connect.version)
     if (socket.writableCorked === 0) {
       socket.cork()
       process.nextTick(() => socket.uncork())
@@ -273,7 +302,7 @@ export class MqttClient {
       case 'unsuback':
         return this.#onResponse(packet.packetId, packet)
       case 'pingresp':
-        return this.#onResponse(PINGING, packet)
+        return this.#pings.shift()?.resolve(packet)
       case 'publish':
         return this.#onPublish(packet)
       case 'pubrel':
@@ -316,7 +345,7 @@ export class MqttClient {
       if (!this.#receivedSincePing && !this.#paused)
         return this.#fail(`Keep-alive timeout: no PINGRESP from the broker within ${halfSeconds} s`)
       this.#receivedSincePing = false
-      this.#write({ type: 'pingreq' })
+      this.#ping(null)
     }, halfSeconds * 1000)
   }
 
@@ -331,6 +360,7 @@ export class MqttClient {
     const error = this.#failure ?? failure('The connection is closed')
     for (const waiting of this.#pending.values()) waiting.reject(error)
     this.#pending.clear()
+    while (this.#pings.length > 0) this.#pings.shift()?.reject(error)
     this.#wake()
     return this.#failure
   }

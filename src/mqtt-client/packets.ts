@@ -24,7 +24,7 @@ import type {
   Unsubscribe,
   UserProperties,
 } from '../mqtt/codec/packet.ts'
-import type { ProtocolVersion } from '../mqtt/codec/packet-type.ts'
+import { PACKET, type ProtocolVersion } from '../mqtt/codec/packet-type.ts'
 import { REASON, reasonOfReturnCode } from '../mqtt/codec/reason.ts'
 
 export type ClientPacket = Connect | Publish | Ack | Subscribe | Unsubscribe | Ping | Disconnect
@@ -119,6 +119,12 @@ export class Decoder {
 
   /** Decodes the reader's current frame. Throws if it is malformed, or if a server may not send it. */
   decode(frame: FrameReader): ServerPacket {
+    const { first, buffer, body, end } = frame
+    if (first === PACKET.PUBACK << 4 && end - body >= 2) {
+      // Mosquitto answers an oversized message with reason code 0x95, which mqtt-packet refuses in a PUBACK.
+      const reasonCode = end - body > 2 ? buffer[body + 2]! : REASON.SUCCESS
+      return { type: 'puback', packetId: buffer.readUInt16BE(body), reasonCode, properties: {} }
+    }
     this.#parsed = null
     this.#parser.parse(frame.buffer.subarray(frame.start, frame.end))
     return this.#fromLibrary(this.#parsed, frame)
@@ -134,7 +140,6 @@ export class Decoder {
       }
       case 'publish':
         return this.#toPublish(packet, frame)
-      case 'puback':
       case 'pubrec':
       case 'pubrel':
       case 'pubcomp': {

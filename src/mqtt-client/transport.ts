@@ -38,9 +38,10 @@ export function hostAndPort(url: URL): { host: string; port: number } {
 }
 
 /** Connects to the broker. Throws UNAVAILABLE with a one-line reason on failure. */
-export async function openSocket(url: URL, { tls, caSetting }: TransportOptions): Promise<Duplex> {
+export async function openSocket(url: URL, { tls, caSetting }: TransportOptions, abort?: AbortSignal): Promise<Duplex> {
   const { socket, opened } = await startConnecting(url, tls)
-  const signal = AbortSignal.timeout(CONNECT_MS_MAX)
+  const timeout = AbortSignal.timeout(CONNECT_MS_MAX)
+  const signal = abort === undefined ? timeout : AbortSignal.any([timeout, abort])
   try {
     await once(socket, opened, { signal })
     return socket
@@ -48,7 +49,7 @@ export async function openSocket(url: URL, { tls, caSetting }: TransportOptions)
     // A WebSocket that is destroyed during its handshake emits another error.
     socket.on('error', () => {}).destroy()
     const why = signal.aborted
-      ? `timed out after ${CONNECT_MS_MAX / 1000} s`
+      ? `timed out${timeout.aborted ? ` after ${CONNECT_MS_MAX / 1000} s` : ''}`
       : reasonOf(error as NodeJS.ErrnoException, caSetting)
     throw new BrokerError('UNAVAILABLE', `Cannot connect to ${formatAddress(url)}: ${why}`, { cause: error })
   }

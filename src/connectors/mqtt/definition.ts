@@ -1,25 +1,96 @@
+import { filtersOverlap } from '../../auth/filter-subset.ts'
 import type { OptionTable, OptionValues } from '../../base/option.ts'
+import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
+
+const ADDRESSES_MAX = 8
+const SCHEMES = ['mqtt:', 'mqtts:', 'ws:', 'wss:']
+
+const TOPIC_TEXT = {
+  type: 'string',
+  default: null,
+  pattern: '^[^#+\\x00]{1,1024}$',
+  allowed: 'up to 1,024 characters without wildcards',
+} as const
+
+const MAPPING_OPTIONS = {
+  localPrefix: { ...TOPIC_TEXT, absent: 'none', sentence: 'Text before the filter and the topic in this cluster.' },
+  remotePrefix: {
+    ...TOPIC_TEXT,
+    absent: 'none',
+    sentence: 'Text before the filter and the topic at the other broker.',
+  },
+  retain: { type: 'boolean', default: true, sentence: 'Whether a message keeps its retain flag.' },
+} as const satisfies OptionTable
 
 /** The options of a connector of type `mqtt`, in addition to the common ones. */
 export const MQTT_OPTIONS = {
   url: { type: 'list', default: [], required: true, sentence: 'Addresses of the other broker, tried in order.' },
+  protocol: { type: 'choice', default: 5, choices: [5, '3.1.1'], sentence: 'MQTT version.' },
   username: { type: 'string', default: null, absent: 'none', sentence: 'User name at the other broker.' },
   password: { type: 'secret', default: null, absent: 'none', sentence: 'Password at the other broker.' },
+  clientId: {
+    type: 'string',
+    default: null,
+    pattern: '^[^\\x00]{1,1000}$',
+    allowed: 'up to 1,000 characters',
+    absent: 'an id derived from the cluster, the tenant and the name',
+    sentence: 'Client id at the other broker. Partitions after the first append `-1`, `-2` and so on.',
+  },
+  keepAliveSeconds: {
+    type: 'integer',
+    default: 30,
+    min: 1,
+    max: 65_535,
+    unit: 'seconds',
+    sentence: 'Keep-alive interval.',
+  },
+  sessionExpirySeconds: {
+    type: 'integer',
+    default: 604_800,
+    min: 0,
+    max: 0xffff_ffff,
+    unit: 'seconds',
+    sentence: 'How long an MQTT 5 broker keeps inbound messages for a disconnected bridge.',
+  },
+  inFlightMax: {
+    type: 'integer',
+    default: 1024,
+    min: 1,
+    max: 16_384,
+    unit: 'count',
+    sentence: "Maximum unacknowledged outbound messages per partition. The other broker's Receive Maximum lowers it.",
+  },
+  packetBytesMax: {
+    type: 'integer',
+    default: null,
+    min: 64,
+    max: 268_435_455,
+    unit: 'bytes',
+    absent: "the other broker's Maximum Packet Size",
+    sentence: 'Largest packet to send. A larger message becomes a dead letter.',
+  },
+  attemptsMax: {
+    type: 'integer',
+    default: null,
+    min: 1,
+    max: 1_000_000,
+    unit: 'count',
+    absent: 'no limit',
+    sentence:
+      'How often the other broker may answer one message with a temporary error, or by closing the connection, before it becomes a dead letter.',
+  },
+  stateTopic: {
+    ...TOPIC_TEXT,
+    absent: 'none',
+    sentence: 'Topic of a retained message on both brokers: 1 while the bridge is connected, otherwise 0.',
+  },
   out: {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Messages to send to the other broker.',
-    entries: {
-      ...OUT_RULE_OPTIONS,
-      remotePrefix: {
-        type: 'string',
-        default: null,
-        absent: 'none',
-        sentence: 'Prefix of the topic at the other broker.',
-      },
-    },
+    sentence: 'Messages to send to the other broker. The first rule that matches applies.',
+    entries: { ...OUT_RULE_OPTIONS, ...MAPPING_OPTIONS },
   },
   in: {
     type: 'records',
@@ -29,22 +100,97 @@ export const MQTT_OPTIONS = {
     entries: {
       filter: { type: 'string', default: null, required: true, sentence: 'Topic filter of the messages to receive.' },
       qos: { type: 'choice', default: 1, choices: [0, 1], sentence: 'QoS of the subscription.' },
-      remotePrefix: {
+      ...MAPPING_OPTIONS,
+    },
+  },
+  tls: {
+    type: 'group',
+    sentence: 'TLS towards the other side.',
+    options: {
+      ...TLS_OPTIONS,
+      alpn: {
         type: 'string',
         default: null,
-        absent: 'none',
-        sentence: 'Prefix of the topic at the other broker.',
+        pattern: '^[!-~]{1,255}$',
+        allowed: 'a protocol name',
+        absent: '`mqtt` for mqtts:// addresses',
+        sentence: 'Protocol name to offer with ALPN.',
       },
     },
   },
-  tls: { type: 'group', sentence: 'TLS towards the other side.', options: TLS_OPTIONS },
 } as const satisfies OptionTable
 
 export type MqttDefinition = { type: 'mqtt' } & CommonOptions & OptionValues<typeof MQTT_OPTIONS>
+export type MqttRule = MqttDefinition['in' | 'out'][number]
+
+/** Returns the filter in this cluster for an outbound rule of any connector type. */
+export function outboundFilter(rule: { filter: string; localPrefix?: string | null }): string {
+  return (rule.localPrefix ?? '') + rule.filter
+}
+
+export function remoteFilter(rule: MqttRule): string {
+  return (rule.remotePrefix ?? '') + rule.filter
+}
 
 /** Checks the rules that involve several options. Each option on its own is already valid. */
-export function checkMqttDefinition({ tls }: MqttDefinition): DefinitionProblem[] {
-  return (tls.cert === null) === (tls.key === null)
-    ? []
-    : [{ key: 'tls.key', problem: 'must be set together with tls.cert' }]
+export function checkMqttDefinition(definition: MqttDefinition): DefinitionProblem[] {
+  const problems = [
+    ...checkConnection(definition),
+    ...checkFilters(definition, 'out'),
+    ...checkFilters(definition, 'in'),
+  ]
+  return problems.length > 0 ? problems : [...checkOverlaps(definition)]
+}
+
+function* checkConnection({ url, tls, protocol, username, password }: MqttDefinition): Iterable<DefinitionProblem> {
+  if (url.length === 0 || url.length > ADDRESSES_MAX)
+    yield { key: 'url', problem: `must have 1 to ${ADDRESSES_MAX} addresses` }
+  for (const [index, text] of url.entries()) {
+    const key = url.length === 1 ? 'url' : `url.${index}`
+    const address = URL.canParse(text) ? new URL(text) : null
+    if (address === null || !SCHEMES.includes(address.protocol) || address.hostname === '') {
+      yield { key, problem: 'must be an mqtt://, mqtts://, ws:// or wss:// URL with a host' }
+    } else if (address.username !== '' || address.password !== '') {
+      yield { key, problem: 'must not contain credentials: set username and password instead' }
+    } else if ((tls.ca ?? tls.cert) !== null && ['mqtt:', 'ws:'].includes(address.protocol)) {
+      yield { key, problem: 'must be an mqtts:// or wss:// URL, because tls.ca or tls.cert is set' }
+    }
+  }
+  if ((tls.cert === null) !== (tls.key === null))
+    yield { key: 'tls.key', problem: 'must be set together with tls.cert' }
+  if (protocol !== 5 && password !== null && username === null) {
+    yield { key: 'username', problem: 'is required with a password in MQTT 3.1.1' }
+  }
+}
+
+function* checkFilters(definition: MqttDefinition, direction: 'in' | 'out'): Iterable<DefinitionProblem> {
+  const isPlain = (filter: string) => isValidTopicFilter(filter) && !isShared(filter)
+  for (const [index, rule] of definition[direction].entries()) {
+    if (!isPlain(rule.filter)) {
+      yield { key: `${direction}.${index}.filter`, problem: 'must be a valid topic filter that is not shared' }
+      continue
+    }
+    for (const prefix of ['localPrefix', 'remotePrefix'] as const) {
+      const filter = (rule[prefix] ?? '') + rule.filter
+      if (!isPlain(filter))
+        yield { key: `${direction}.${index}.${prefix}`, problem: `gives "${filter}", which is invalid or shared` }
+    }
+  }
+}
+
+/** Refuses the combinations of rules with which the other broker would deliver a message twice, or send ours back. */
+function* checkOverlaps(definition: MqttDefinition): Iterable<DefinitionProblem> {
+  for (const [index, rule] of definition.in.entries()) {
+    const key = `in.${index}.filter`
+    const overlaps = (other: MqttRule) => filtersOverlap(remoteFilter(rule), remoteFilter(other))
+    const earlier = definition.in.slice(0, index).findIndex(overlaps)
+    if (earlier >= 0) yield { key, problem: `overlaps in.${earlier}.filter, so messages could arrive twice` }
+    const echoed = definition.protocol === 5 || definition.partitions === 1 ? -1 : definition.out.findIndex(overlaps)
+    if (echoed >= 0) {
+      yield {
+        key,
+        problem: `overlaps out.${echoed}.filter, so with MQTT 3.1.1 and several partitions, messages would come back: use protocol 5, one partition or different remote prefixes`,
+      }
+    }
+  }
 }

@@ -1,0 +1,125 @@
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { Connect } from '../../mqtt/codec/packet.ts'
+import { REASON } from '../../mqtt/codec/reason.ts'
+import { MqttClient, type OnPublish } from '../../mqtt-client/client.ts'
+import { formatAddress, openSocket, parseAddress, type TransportOptions } from '../../mqtt-client/transport.ts'
+import type { DriverContext } from '../contract.ts'
+import { loadTls } from '../tls.ts'
+import type { MqttDefinition } from './definition.ts'
+
+/** The fields of CONNECT that differ between partitions and connection tests. */
+export type SessionFields = Pick<Connect, 'clientId' | 'cleanStart' | 'will' | 'properties'>
+
+/** Called for each attempt before CONNECT is sent, because a resumed session delivers messages right after CONNACK. */
+export type CreateReceiver = (client: () => MqttClient) => OnPublish
+
+/** Connects to the first address that accepts. The error names the cause for each address. */
+export async function connectToAny(
+  context: DriverContext<MqttDefinition>,
+  session: SessionFields,
+  receiver: CreateReceiver,
+): Promise<MqttClient> {
+  const failures: string[] = []
+  for (const address of context.connector.definition.url) {
+    context.signal.throwIfAborted()
+    try {
+      return await connectTo(context, address, session, receiver)
+    } catch (error) {
+      failures.push(errorMessage(error))
+    }
+  }
+  throw new BrokerError('UNAVAILABLE', [...new Set(failures)].join('. '))
+}
+
+/** Connects to one address, within its share of the timeout, so that a hung address leaves time for the others. */
+export async function connectTo(
+  context: DriverContext<MqttDefinition>,
+  address: string,
+  session: SessionFields,
+  receiver: CreateReceiver,
+): Promise<MqttClient> {
+  const { definition, tenant, name } = context.connector
+  const url = parseAddress(address)
+  const transport = await transportOf(definition)
+  const timeout = new AbortController()
+  const cancel = context.clock.after((definition.timeoutMs * 0.9) / definition.url.length, () => timeout.abort())
+  const signal = AbortSignal.any([context.signal, timeout.signal])
+  const preferred: Connect = {
+    type: 'connect',
+    version: definition.protocol === 5 ? 5 : 4,
+    bridge: definition.protocol !== 5,
+    keepAliveSeconds: definition.keepAliveSeconds,
+    username: definition.username,
+    password: definition.password === null ? null : Buffer.from(definition.password),
+    ...session,
+  }
+  try {
+    for (let packet = preferred; ; ) {
+      const socket = await openSocket(url, transport, signal)
+      const client: MqttClient = new MqttClient(
+        socket,
+        packet,
+        receiver(() => client),
+      )
+      try {
+        await abortable(client, signal, 'CONNACK', client.connect())
+        if (preferred.bridge && !packet.bridge) {
+          context.logger.info(
+            { tenant, connector: name, address: formatAddress(url) },
+            'The other broker refused the bridge bit: connected as an ordinary MQTT 3.1.1 client',
+          )
+        }
+        return client
+      } catch (error) {
+        const fallback = signal.aborted || !(error instanceof BrokerError) ? null : fallbackOf(packet, error.hint)
+        if (fallback === null)
+          throw new BrokerError(
+            'UNAVAILABLE',
+            `${formatAddress(url)}: ${errorMessage(error)}${adviceOf(error, packet)}`,
+            { cause: error },
+          )
+        packet = fallback
+      }
+    }
+  } finally {
+    cancel()
+  }
+}
+
+/** Waits for `work`, and closes the connection if the signal aborts first. `awaited` names the missing response. */
+export async function abortable<Result>(
+  client: MqttClient,
+  signal: AbortSignal,
+  awaited: string,
+  work: Promise<Result>,
+): Promise<Result> {
+  const abort = () => client.abort(`Timed out waiting for ${awaited}`)
+  if (signal.aborted) abort()
+  signal.addEventListener('abort', abort)
+  try {
+    return await work
+  } finally {
+    signal.removeEventListener('abort', abort)
+  }
+}
+
+/** Returns the CONNECT without the optional feature that the other broker has refused, or null if that is not the cause. */
+function fallbackOf(packet: Connect, reasonCode: unknown): Connect | null {
+  const { bridge, will } = packet
+  // Some brokers close the connection without a CONNACK when they do not know the protocol level.
+  if (bridge && (reasonCode === REASON.UNSUPPORTED_PROTOCOL_VERSION || reasonCode === null))
+    return { ...packet, bridge: false }
+  if (will?.retain && reasonCode === REASON.RETAIN_NOT_SUPPORTED) return { ...packet, will: { ...will, retain: false } }
+  if (will?.qos && reasonCode === REASON.QOS_NOT_SUPPORTED) return { ...packet, will: { ...will, qos: 0 } }
+  return null
+}
+
+function adviceOf(error: unknown, { version }: Connect): string {
+  const refused = error instanceof BrokerError && error.hint === REASON.UNSUPPORTED_PROTOCOL_VERSION
+  return refused && version === 5 ? '; set protocol to 3.1.1' : ''
+}
+
+async function transportOf({ tls }: MqttDefinition): Promise<TransportOptions> {
+  const alpn = tls.alpn === null ? {} : { ALPNProtocols: [tls.alpn] }
+  return { tls: { ...(await loadTls(tls)), ...alpn }, caSetting: 'tls.ca' }
+}

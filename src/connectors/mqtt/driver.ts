@@ -1,0 +1,167 @@
+/**
+ * The MQTT bridge. Each partition has one connection with a stable client id. Only partition 0 subscribes, in a persistent
+ * session, and reports the state: the other broker then sends each message once, and keeps it through a failover.
+ */
+import { createHash, randomBytes } from 'node:crypto'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import { REASON } from '../../mqtt/codec/reason.ts'
+import { describeReasonCode, type MqttClient, PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'
+import type { Connector, ConnectorDriver, DriverContext, OpenContext, RemoteConnection } from '../contract.ts'
+import { abortable, connectTo, connectToAny, type SessionFields } from './connect.ts'
+import type { MqttDefinition } from './definition.ts'
+import { RECEIVE_MAXIMUM, Receiver } from './receiver.ts'
+import { RetryState, Sender } from './sender.ts'
+import { synchronizeSubscriptions } from './subscriptions.ts'
+
+type Context = OpenContext<MqttDefinition>
+type State = '0' | '1'
+
+/** What outlives the connections of one partition. */
+interface PartitionMemory {
+  retry: RetryState
+  /** The state that was last published in this cluster, or null if that is unknown. */
+  localState: State | null
+}
+
+const memories = new WeakMap<Connector, PartitionMemory[]>()
+
+export const mqttDriver: ConnectorDriver<MqttDefinition> = { open, test }
+
+async function open(context: Context): Promise<RemoteConnection> {
+  let client: MqttClient | undefined
+  try {
+    client = await connectToAny(context, sessionOf(context), (control) => {
+      const receiver = new Receiver(context, control)
+      return (packet, acknowledge) => receiver.onPublish(packet, acknowledge)
+    })
+    if (context.partition === 0) {
+      await abortable(client, context.signal, 'SUBACK', synchronizeSubscriptions(client, context.connector))
+      await abortable(client, context.signal, 'the PUBACK of the state message', publishRemoteState(context, client))
+    }
+  } catch (error) {
+    client?.abort('The connection is closed')
+    publishLocalState(context, '0')
+    throw error
+  }
+  publishLocalState(context, '1')
+  return connectionOf(context, client)
+}
+
+function connectionOf(context: Context, client: MqttClient): RemoteConnection {
+  const sender = new Sender(client, context.connector, context.clock, memoryOf(context).retry)
+  let closed = false
+  // The sender must see the other broker's disconnect before the runner's `close`, to attribute it to a message.
+  void client.ended.then((error) => {
+    setImmediate(() => {
+      if (!closed && error !== null) context.lost(error)
+    })
+  })
+  return {
+    limits: sender.limits,
+    send: (messages) => sender.send(messages),
+    close() {
+      if (closed) return
+      closed = true
+      sender.cancel()
+      client.abort('The connection is closed')
+      publishLocalState(context, '0')
+    },
+  }
+}
+
+/** Connects to every address with a temporary client id, so that the running bridge and its session are not affected. */
+async function test(context: DriverContext<MqttDefinition>): Promise<void> {
+  const { clientId, url } = context.connector.definition
+  const session = {
+    clientId: `${clientId ?? 'flockmq'}test${randomBytes(4).toString('hex')}`,
+    cleanStart: true,
+    will: null,
+    properties: {},
+  }
+  const failures: string[] = []
+  for (const address of url) {
+    await connectTo(context, address, session, () => () => {}).then(
+      (client) => client.end(),
+      (error) => failures.push(errorMessage(error)),
+    )
+  }
+  if (failures.length > 0) throw new BrokerError('UNAVAILABLE', [...new Set(failures)].join('. '))
+}
+
+function sessionOf(context: Context): SessionFields {
+  const { definition } = context.connector
+  const persistent = context.partition === 0 && definition.in.length > 0
+  const topic = stateTopicOf(context)
+  return {
+    clientId: clientIdOf(context),
+    cleanStart: !persistent,
+    will:
+      topic === null
+        ? null
+        : { topic, payload: Buffer.from('0'), qos: 1, retain: true, properties: {}, rawProperties: NO_BYTES },
+    properties: {
+      receiveMaximum: RECEIVE_MAXIMUM,
+      maximumPacketSize: PACKET_BYTES_MAX,
+      ...(persistent ? { sessionExpiryInterval: definition.sessionExpirySeconds } : {}),
+    },
+  }
+}
+
+/** The default id has at most 23 letters and digits, which every broker must accept [MQTT-3.1.3-5]. */
+function clientIdOf({ clusterId, connector, partition }: Context): string {
+  const { clientId } = connector.definition
+  if (clientId !== null) return partition === 0 ? clientId : `${clientId}-${partition}`
+  const hash = createHash('sha256').update(JSON.stringify([clusterId, connector.tenant, connector.name]))
+  return `flockmq${hash.digest('hex').slice(0, 13)}p${partition}`
+}
+
+function stateTopicOf({ connector, partition }: Context): string | null {
+  return partition === 0 ? connector.definition.stateTopic : null
+}
+
+async function publishRemoteState(context: Context, client: MqttClient): Promise<void> {
+  const topic = stateTopicOf(context)
+  if (topic === null) return
+  const { maximumQos, retainAvailable: retain } = client.limits
+  const reasonCode = await client.publish({
+    topic,
+    payload: Buffer.from('1'),
+    qos: maximumQos === 0 ? 0 : 1,
+    retain,
+    properties: {},
+  })
+  if (reasonCode < REASON.UNSPECIFIED_ERROR) return
+  const { tenant, name } = context.connector
+  context.logger.warn(
+    { tenant, connector: name, topic, reason: describeReasonCode(reasonCode) },
+    "The other broker refused the bridge's state message",
+  )
+}
+
+function publishLocalState(context: Context, state: State): void {
+  const topic = stateTopicOf(context)
+  const memory = memoryOf(context)
+  if (topic === null || memory.localState === state) return
+  memory.localState = state
+  context
+    .receive({
+      topic,
+      payload: Buffer.from(state),
+      qos: 1,
+      retain: true,
+      properties: NO_BYTES,
+      expirySeconds: NO_EXPIRY,
+    })
+    .catch(() => {
+      // The runner reconnects after this failure, which publishes the state again.
+      memory.localState = null
+    })
+}
+
+function memoryOf({ connector, partition }: Context): PartitionMemory {
+  const partitions = memories.get(connector) ?? []
+  memories.set(connector, partitions)
+  partitions[partition] ??= { retry: new RetryState(), localState: null }
+  return partitions[partition]
+}

@@ -1,0 +1,100 @@
+import { NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { encodeForwarded } from '../../mqtt/codec/message-properties.ts'
+import type { Publish } from '../../mqtt/codec/packet.ts'
+import type { MqttClient } from '../../mqtt-client/client.ts'
+import type { InboundMessage, OpenContext } from '../contract.ts'
+import type { MqttDefinition } from './definition.ts'
+import { TopicMapping } from './mapping.ts'
+import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from './origin.ts'
+
+/** The Receive Maximum that the bridge announces. */
+export const RECEIVE_MAXIMUM = 1024
+/** Reads pause above these amounts of pending messages. Receive Maximum limits neither QoS 0, MQTT 3.1.1 nor bytes. */
+const PENDING_MAX = 2 * RECEIVE_MAXIMUM
+const PENDING_BYTES_MAX = 16 * 1024 * 1024
+
+/** Publishes the messages of one connection in this cluster, and acknowledges each one after the cluster has. */
+export class Receiver {
+  readonly #context: OpenContext<MqttDefinition>
+  readonly #client: () => Pick<MqttClient, 'pause' | 'resume' | 'abort'>
+  readonly #mapping: TopicMapping
+  readonly #warned = new Set<string>()
+  #pending = 0
+  #pendingBytes = 0
+  #paused = false
+  #failed = false
+
+  constructor(context: OpenContext<MqttDefinition>, client: () => MqttClient) {
+    this.#context = context
+    this.#client = client
+    this.#mapping = new TopicMapping(context.partition === 0 ? context.connector.definition.in : [], 'in')
+  }
+
+  onPublish(packet: Publish, acknowledge: () => void): void {
+    if (this.#failed) return
+    const message = this.#toLocal(packet)
+    if (message === null) return acknowledge()
+    const bytes = packet.topic.length + message.properties.length + message.payload.length
+    this.#count(1, bytes)
+    this.#context.receive(message).then(
+      () => {
+        acknowledge()
+        this.#count(-1, -bytes)
+      },
+      (error: Error) => {
+        this.#failed = true
+        this.#client().abort(`Cannot publish an inbound message: ${error.message}`)
+      },
+    )
+  }
+
+  /** Returns null for a message to discard. */
+  #toLocal(packet: Publish): InboundMessage | null {
+    const { id, definition } = this.#context.connector
+    // The other broker queues the bridge's own will in the bridge's session, where it is outdated on arrival.
+    if (packet.topic === definition.stateTopic) return null
+    const mapped = this.#mapping.map(packet.topic)
+    if (mapped === null) return this.#discard(packet, 'Discarding inbound messages that match no rule')
+    const {
+      messageExpiryInterval = NO_EXPIRY,
+      topicAlias: _,
+      subscriptionIdentifiers: __,
+      userProperties = [],
+      ...properties
+    } = packet.properties
+    const mark = originMark(id, packet.topic)
+    const marks = originMarks(userProperties)
+    if (marks.includes(mark)) return null
+    if (marks.length >= HOPS_MAX)
+      return this.#discard(
+        packet,
+        `Discarding inbound messages that have crossed ${HOPS_MAX} bridges: check for a loop`,
+      )
+    return {
+      topic: mapped.topic,
+      payload: packet.payload,
+      qos: Math.min(packet.qos, mapped.rule.qos) as QoS,
+      retain: packet.retain && mapped.rule.retain,
+      properties: encodeForwarded({ ...properties, userProperties: [...userProperties, [ORIGIN_PROPERTY, mark]] }),
+      expirySeconds: messageExpiryInterval,
+    }
+  }
+
+  /** Logs each cause once per connection. */
+  #discard({ topic }: Publish, cause: string): null {
+    const { connector, logger } = this.#context
+    if (!this.#warned.has(cause)) logger.warn({ tenant: connector.tenant, connector: connector.name, topic }, cause)
+    this.#warned.add(cause)
+    return null
+  }
+
+  #count(messages: number, bytes: number): void {
+    this.#pending += messages
+    this.#pendingBytes += bytes
+    const full = this.#pending >= PENDING_MAX || this.#pendingBytes >= PENDING_BYTES_MAX
+    if (full === this.#paused) return
+    this.#paused = full
+    if (full) this.#client().pause()
+    else this.#client().resume()
+  }
+}

@@ -1,0 +1,218 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { type Message, remainingExpirySeconds } from '../../base/message.ts'
+import { PublishOut, publishSize } from '../../mqtt/codec/encode-publish.ts'
+import { decodeForwarded, encodeForwarded } from '../../mqtt/codec/message-properties.ts'
+import { REASON } from '../../mqtt/codec/reason.ts'
+import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
+import type { Connector, OutboundMessage, SendLimits, SendResult } from '../contract.ts'
+import type { MqttDefinition } from './definition.ts'
+import { TopicMapping } from './mapping.ts'
+import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from './origin.ts'
+
+const BATCH_MESSAGES_MAX = 256
+const BATCH_BYTES_MAX = 1024 * 1024
+const ROUTES_CACHED_MAX = 1024
+
+/** The reason codes that blame the message itself. Every other failure is retried. */
+const PERMANENT: ReadonlySet<unknown> = new Set([
+  REASON.NOT_AUTHORIZED,
+  REASON.TOPIC_NAME_INVALID,
+  REASON.PACKET_TOO_LARGE,
+  REASON.PAYLOAD_FORMAT_INVALID,
+  REASON.RETAIN_NOT_SUPPORTED,
+  REASON.QOS_NOT_SUPPORTED,
+])
+
+/** What a partition remembers about a failed batch, so that its retry on the next connection makes progress. */
+export class RetryState {
+  /** The results of the messages before the first failure, by id. They are not sent again. */
+  readonly results = new Map<string, SendResult>()
+  /** True if the batch is sent one message at a time, to find the message at which the other broker disconnects. */
+  isolate = false
+  failingId = ''
+  attempts = 0
+}
+
+/** An error means that the message must be sent again. */
+type Outcome = SendResult | Error
+
+/** What the messages of one local topic have in common. */
+interface Route {
+  topic: Buffer
+  qos: number
+  retain: boolean
+  mark: string
+  encodedMark: Uint8Array
+}
+
+/** Sends batches in order over one connection, within the other broker's limits. */
+export class Sender {
+  readonly limits: SendLimits
+  readonly #client: MqttClient
+  readonly #connector: Connector<MqttDefinition>
+  readonly #clock: Clock
+  readonly #retry: RetryState
+  readonly #mapping: TopicMapping
+  readonly #routes = new Map<string, Route>()
+  readonly #packet = new PublishOut()
+  /** Settle when the latest batch has been written, and when it has its results. */
+  #written: Promise<unknown> = Promise.resolve()
+  #finished: Promise<unknown> = Promise.resolve()
+  /** Nothing is written after a failure, because it would overtake the failed message. */
+  #failure: Error | null = null
+
+  constructor(client: MqttClient, connector: Connector<MqttDefinition>, clock: Clock, retry: RetryState) {
+    const { inFlightMax, out, protocol } = connector.definition
+    this.#client = client
+    this.#connector = connector
+    this.#clock = clock
+    this.#retry = retry
+    this.#mapping = new TopicMapping(out, 'out')
+    this.#packet.version = protocol === 5 ? 5 : 4
+    // Several batches share the window, so that it stays full while the oldest batch completes.
+    const messagesMax = Math.min(BATCH_MESSAGES_MAX, Math.ceil(inFlightMax / 4), 8 * client.limits.receiveMaximum)
+    const window = Math.min(inFlightMax, Math.max(client.limits.receiveMaximum, 2 * messagesMax))
+    this.limits = { messagesMax, bytesMax: BATCH_BYTES_MAX, batchesMax: Math.floor(window / messagesMax) }
+  }
+
+  send(batch: readonly OutboundMessage[]): Promise<SendResult[]> {
+    const previous = this.#finished
+    const written = this.#written.then(() => this.#write(batch))
+    const finished = Promise.all([written.then((outcomes) => Promise.all(outcomes)), previous]).then(([outcomes]) =>
+      this.#finish(batch, outcomes),
+    )
+    this.#written = written
+    this.#finished = finished
+    return finished
+  }
+
+  async #write(batch: readonly OutboundMessage[]): Promise<(Outcome | Promise<Outcome>)[]> {
+    const client = this.#client
+    const { results, isolate } = this.#retry
+    const outcomes: (Outcome | Promise<Outcome>)[] = []
+    const qos0: number[] = []
+    for (const { id, message } of batch) {
+      if (!client.canPublish) await client.ready()
+      const known = results.get(id)
+      const outcome = known === undefined ? (this.#failure ?? this.#prepare(message)) : known
+      if (outcome !== undefined) {
+        outcomes.push(outcome)
+        continue
+      }
+      const { qos } = this.#packet
+      const acknowledged = client.forward(this.#packet).then(this.#onAcknowledgement, this.#onFailure)
+      if (isolate) {
+        outcomes.push(await (qos === 0 ? this.#barrier() : acknowledged))
+      } else {
+        if (qos === 0) qos0.push(outcomes.length)
+        outcomes.push(acknowledged)
+      }
+    }
+    if (qos0.length > 0) {
+      const barrier = this.#barrier()
+      for (const index of qos0) outcomes[index] = barrier
+    }
+    return outcomes
+  }
+
+  /** QoS 0 has no acknowledgement, so a PINGRESP confirms that the other broker has read the messages. */
+  #barrier(): Promise<Outcome> {
+    return this.#client.settled().then(() => null, this.#onFailure)
+  }
+
+  readonly #onAcknowledgement = (reasonCode: number): Outcome => {
+    if (reasonCode < REASON.UNSPECIFIED_ERROR) return null
+    const reason = `The other broker refused the message: ${describeReasonCode(reasonCode)}`
+    return PERMANENT.has(reasonCode) ? { rejected: reason } : this.#onFailure(new BrokerError('OVERLOADED', reason))
+  }
+
+  readonly #onFailure = (error: Error): Error => {
+    this.#failure ??= error
+    return error
+  }
+
+  /** Marks the connection as closed by this side, so that no message is blamed for it. */
+  cancel(): void {
+    this.#failure ??= new BrokerError('CANCELLED', 'The connection is closed')
+  }
+
+  /** Runs after all earlier batches have succeeded. */
+  #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
+    const retry = this.#retry
+    const failed = outcomes.findIndex((outcome) => outcome instanceof Error)
+    if (failed < 0) {
+      if (retry.results.size > 0) for (const { id } of batch) retry.results.delete(id)
+      retry.isolate = false
+      return outcomes as SendResult[]
+    }
+    for (let i = 0; i < failed; i++) retry.results.set(batch[i]!.id, outcomes[i] as SendResult)
+    const error = outcomes[failed] as BrokerError
+    if ((this.#failure as BrokerError).code !== 'CANCELLED') this.#blame(batch[failed]!.id, error)
+    throw error
+  }
+
+  /** Decides whether the first failed message becomes a dead letter at the retry. */
+  #blame(id: string, error: BrokerError): void {
+    const retry = this.#retry
+    const { attemptsMax } = this.#connector.definition
+    const permanent = PERMANENT.has(error.hint)
+    if (!permanent && attemptsMax === null) return
+    // A disconnect can be attributed to a message only if no other message was in flight.
+    if (error.code === 'UNAVAILABLE' && !retry.isolate) {
+      retry.isolate = true
+      return
+    }
+    retry.attempts = retry.failingId === id ? retry.attempts + 1 : 1
+    retry.failingId = id
+    if (permanent || retry.attempts >= attemptsMax!) retry.results.set(id, { rejected: error.message })
+  }
+
+  /** Fills the reused packet and returns undefined, or returns the result of a message that is not to be sent. */
+  #prepare(message: Message): SendResult | undefined {
+    const route = this.#routeOf(message.topic)
+    if (route === null) return { rejected: 'No outbound rule maps the topic to a valid remote topic' }
+    const packet = this.#packet
+    packet.messageExpirySeconds = remainingExpirySeconds(message, this.#clock.now())
+    if (packet.messageExpirySeconds === 0) return null
+    if (message.properties.length === 0) {
+      packet.setForwarded(route.encodedMark)
+    } else {
+      const marks = originMarks(decodeForwarded(message.properties).userProperties)
+      if (marks.includes(route.mark)) return null
+      if (marks.length >= HOPS_MAX) return { rejected: `The message has crossed ${HOPS_MAX} bridges: check for a loop` }
+      packet.setForwarded(Buffer.concat([message.properties, route.encodedMark]))
+    }
+    packet.qos = Math.min(message.qos, route.qos)
+    packet.retain = message.retain && route.retain
+    packet.setTopic(route.topic)
+    packet.setPayload(message.payload)
+    const bytes = publishSize(packet)
+    const bytesMax = Math.min(
+      this.#client.limits.maximumPacketBytes,
+      this.#connector.definition.packetBytesMax ?? Infinity,
+    )
+    return bytes > bytesMax
+      ? { rejected: `The packet has ${bytes} bytes, but the other broker accepts at most ${bytesMax}` }
+      : undefined
+  }
+
+  #routeOf(localTopic: string): Route | null {
+    const cached = this.#routes.get(localTopic)
+    if (cached !== undefined) return cached
+    const mapped = this.#mapping.map(localTopic)
+    if (mapped === null) return null
+    const { maximumQos, retainAvailable } = this.#client.limits
+    const mark = originMark(this.#connector.id, mapped.topic)
+    const route = {
+      topic: Buffer.from(mapped.topic),
+      qos: Math.min(mapped.rule.qos, maximumQos),
+      retain: mapped.rule.retain && retainAvailable,
+      mark,
+      encodedMark: encodeForwarded({ userProperties: [[ORIGIN_PROPERTY, mark]] }),
+    }
+    if (this.#routes.size >= ROUTES_CACHED_MAX) this.#routes.clear()
+    this.#routes.set(localTopic, route)
+    return route
+  }
+}

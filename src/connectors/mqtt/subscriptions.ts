@@ -1,0 +1,70 @@
+import { BrokerError } from '../../base/errors.ts'
+import { REASON } from '../../mqtt/codec/reason.ts'
+import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
+import type { Connector } from '../contract.ts'
+import { type MqttDefinition, remoteFilter } from './definition.ts'
+
+/** AWS IoT Core accepts no more filters in one SUBSCRIBE. */
+const FILTERS_PER_PACKET_MAX = 8
+/** Upper bounds on the bytes of a SUBSCRIBE besides its filters, and on the bytes that frame each filter. */
+const HEADER_BYTES = 8
+const FILTER_FRAMING_BYTES = 3
+const CONNECTORS_REMEMBERED_MAX = 1024
+
+/**
+ * The filters that this process last subscribed to, by connector id. MQTT cannot list a session's subscriptions, so only
+ * these can be removed when a rule is. The receiver discards the messages of any others.
+ */
+const subscribed = new Map<string, readonly string[]>()
+
+/** Makes the remote session's subscriptions match the inbound rules. Throws if the other broker refuses one. */
+export async function synchronizeSubscriptions(
+  client: MqttClient,
+  { id, definition }: Connector<MqttDefinition>,
+): Promise<void> {
+  const bytesMax = Math.min(client.limits.maximumPacketBytes, definition.packetBytesMax ?? Infinity)
+  const rules = new Map(definition.in.map((rule) => [remoteFilter(rule), rule]))
+  const obsolete = (subscribed.get(id) ?? []).filter((filter) => !rules.has(filter))
+  // Subscribing comes first, so that a topic that both an old and a new filter match is never without a subscription.
+  for (const filters of split([...rules.keys()], bytesMax)) {
+    const reasonCodes = await client.subscribe(
+      // Retain Handling 1 fetches the retained messages only for a new subscription, not at every reconnect.
+      filters.map((filter) => ({
+        filter,
+        qos: rules.get(filter)!.qos,
+        noLocal: true,
+        retainAsPublished: true,
+        retainHandling: 1,
+      })),
+    )
+    const refused = reasonCodes.findIndex((code) => code >= REASON.UNSPECIFIED_ERROR)
+    if (refused >= 0) {
+      throw new BrokerError(
+        'UNAVAILABLE',
+        `The other broker refused the subscription to "${filters[refused]}": ${describeReasonCode(reasonCodes[refused]!)}`,
+      )
+    }
+  }
+  // Updated before UNSUBSCRIBE, so that a broker that disconnects in response does not block the bridge permanently.
+  subscribed.delete(id)
+  subscribed.set(id, [...rules.keys()])
+  if (subscribed.size > CONNECTORS_REMEMBERED_MAX) subscribed.delete(subscribed.keys().next().value!)
+  for (const filters of split(obsolete, bytesMax)) await client.unsubscribe(filters)
+}
+
+function split(filters: readonly string[], bytesMax: number): string[][] {
+  const packets: string[][] = []
+  let bytes = 0
+  for (const filter of filters) {
+    const filterBytes = FILTER_FRAMING_BYTES + Buffer.byteLength(filter)
+    const last = packets.at(-1)
+    if (last !== undefined && last.length < FILTERS_PER_PACKET_MAX && bytes + filterBytes <= bytesMax) {
+      last.push(filter)
+      bytes += filterBytes
+    } else {
+      packets.push([filter])
+      bytes = HEADER_BYTES + filterBytes
+    }
+  }
+  return packets
+}
