@@ -27,6 +27,14 @@ export const COMMON_OPTIONS = {
         unit: 'count',
         sentence: 'Maximum messages in the queue of one partition.',
       },
+      bytesMax: {
+        type: 'integer',
+        default: 1024 ** 3,
+        min: 1024,
+        max: 1024 ** 4,
+        unit: 'bytes',
+        sentence: 'Maximum size of the queue of one partition.',
+      },
       whenFull: {
         type: 'choice',
         default: 'backpressure',

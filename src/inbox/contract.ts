@@ -123,6 +123,8 @@ export interface Inbox {
    */
   readonly acceptsTransientMembers: boolean
 
+  readonly connectors: ConnectorInboxes
+
   /** Lists stored sessions page by page, in key order. */
   list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }>
   /** Returns a session's subscriptions, or an empty list if the session does not exist. */
@@ -166,6 +168,54 @@ export interface Inbox {
 export interface InboxKey {
   tenant: TenantId
   inbox: InboxId
+}
+
+/**
+ * The queues of connectors' partitions, named by `base/connector-inbox.ts`. They are read with {@link Inbox.open} and
+ * released with {@link Inbox.detach}. The other operations on sessions neither see nor change them.
+ */
+export interface ConnectorInboxes {
+  /** Creates or updates a queue, unless it has a later version. Resolves to its state, or to null if it was retired. */
+  configure(key: InboxKey, setup: ConnectorInboxSetup): Promise<ConnectorInboxState | null>
+  /** Deletes a queue permanently. Resolves to its last state, or to null if there was no queue. */
+  retire(key: InboxKey): Promise<ConnectorInboxState | null>
+  /** Makes the caller the only owner of a queue. Fails with NOT_FOUND if the queue does not exist. */
+  attach(request: ConnectorOwnerRequest): Promise<SessionHandle>
+  backlog(key: InboxKey): Promise<ConnectorBacklog | null>
+  /** Records that an insert returned `full`. {@link isFull} is then true until the queue accepts messages again. */
+  markFull(key: InboxKey): void
+  isFull(key: InboxKey): boolean
+}
+
+export interface ConnectorInboxSetup {
+  /** The version of the connector's definition. */
+  version: number
+  /** The drop policy `newest` means backpressure: a full queue refuses messages instead of dropping them. */
+  limits: InboxLimits
+  /** The wanted subscriptions, each filter once. */
+  subscriptions: readonly InboxSubscription[]
+  /** False before the routes are changed, and true once exactly the wanted subscriptions have routes. */
+  routed: boolean
+}
+
+export interface ConnectorInboxState {
+  version: number
+  incarnation: number
+  /** The stored subscriptions. Unwanted ones are included until their routes have been removed. */
+  subscriptions: InboxSubscription[]
+}
+
+export type ConnectorOwnerRequest = Pick<AttachRequest, 'tenant' | 'inbox' | 'connection' | 'lost' | 'suspend'>
+
+export interface ConnectorBacklog {
+  messages: number
+  bytes: number
+  /** The hybrid logical timestamp of the first message in the queue, or null if it is empty. */
+  oldestTimestamp: number | null
+  /** Number of messages that the queue has dropped because it was full. */
+  dropped: number
+  /** True if an insert would now return `full`. */
+  refuses: boolean
 }
 
 /** Selects a page of stored sessions. */
@@ -356,9 +406,10 @@ export interface InsertTarget {
 
 /**
  * The result of inserting a message into one session's queue. `absent`: the session is gone or has a newer incarnation,
- * so the route is stale. `dropped`: the queue is full and the drop policy chose this message.
+ * so the route is stale. `dropped`: the queue is full and the drop policy chose this message. `full`: a connector's queue
+ * applies backpressure, so the message must not be acknowledged.
  */
-export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated'
+export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated' | 'full'
 
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */

@@ -149,6 +149,8 @@ export class SessionOwnership {
           throw new BrokerError('CANCELLED', 'Cannot open a persistent session: the client has disconnected')
         const response = await this.#propose(command, deadlineMs)
         if (typeof response === 'object' && response.type === 'attached') return response
+        if (response === 'none')
+          throw new BrokerError('NOT_FOUND', "Cannot open a connector's queue: it does not exist")
         if (response === 'fenced') {
           this.#options.leases?.isFenced(command.nodeIncarnation)
           throw new BrokerError(

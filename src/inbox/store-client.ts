@@ -6,6 +6,7 @@ import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import type { Peers } from '../rpc/index.ts'
+import { ConnectorInboxClient } from './connector-inboxes.ts'
 import type {
   Attached,
   AttachRequest,
@@ -111,6 +112,7 @@ const LIST_QUERIES_MAX = 20
 export class InboxStoreClient implements Inbox {
   readonly lease: LeaseWatch
   readonly stored: InboxUsageByTenant
+  readonly connectors: ConnectorInboxClient
   readonly #ranges: InboxRanges
   readonly #observer: InboxObserver
   readonly #log: Logger
@@ -145,6 +147,7 @@ export class InboxStoreClient implements Inbox {
     this.#leases = leases ?? null
     this.lease = leases?.holder ?? NO_LEASES
     this.#ownership = new SessionOwnership({ ranges, clock, leases: leases?.holder ?? null })
+    this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
     this.#ranges = ranges
     this.#observer = observer
     this.stored = observer.stored
@@ -238,7 +241,7 @@ export class InboxStoreClient implements Inbox {
     if (inbox === '' || inbox.startsWith(GROUP_MARK)) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
-        `Cannot open session "${inbox}": this name is reserved for shared subscriptions`,
+        `Cannot open session "${inbox}": this name is reserved for shared subscriptions and connectors`,
       )
     }
     const key = startOf(request)
@@ -510,6 +513,7 @@ export class InboxStoreClient implements Inbox {
   }
 
   async close(): Promise<void> {
+    this.connectors.close()
     this.#memberGc.stop()
     this.#scheduler.stop()
     this.#watchServer?.stop()

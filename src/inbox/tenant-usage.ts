@@ -1,3 +1,4 @@
+import { isConnectorInbox } from '../base/connector-inbox.ts'
 import type { TenantId } from '../base/ids.ts'
 import { OTHER_TENANTS } from '../events/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
@@ -236,7 +237,7 @@ export class InboxUsageScan {
     if (this.#more && inbox.startsWith(GROUP_MARK) && cursor.seek(withKind(start, KIND_GROUP)) && isAt(KIND_GROUP)) {
       stored.members += decodeGroup(cursor.value).members.filter((member) => !isTransientMember(member)).length
     }
-    this.#found(tenant, stored)
+    if (!isConnectorInbox(inbox)) this.#found(tenant, stored)
     for (let left = STEPS_BEFORE_SEEK; this.#more && compareBytes(cursor.key, end) < 0; left--) {
       this.#more = left > 0 ? cursor.next() : cursor.seek(end)
     }

@@ -1,11 +1,12 @@
 import { BrokerError } from '../base/errors.ts'
 import type { RouteChanged } from '../dist/index.ts'
 import { type EventBus, eventFailureReason } from '../events/index.ts'
+import { ownerNameOf } from '../inbox/index.ts'
 
 /** Returns a callback that emits an event for each route that this node adds or removes. */
 export function routeEventReporter(events: EventBus): RouteChanged {
   return ({ op, tenant, filter, receiver }, error) => {
-    const client = receiver.kind === 'inbox' ? receiver.inbox : ''
+    const client = receiver.kind === 'inbox' ? ownerNameOf(receiver.inbox) : ''
     const detail = { filter, receiver: receiver.kind }
     // Do not report a route change that failed because this node is shutting down. Other nodes will remove its routes.
     if (error instanceof BrokerError && error.code === 'CLOSED') return

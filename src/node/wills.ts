@@ -1,5 +1,6 @@
 import type { GuardedAuth } from '../auth/index.ts'
 import type { Clock } from '../base/clock.ts'
+import { isConnectorInbox } from '../base/connector-inbox.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { Message } from '../base/message.ts'
@@ -83,7 +84,7 @@ export class Wills implements WillPublisher {
   }
 
   sessionEnded(...[key, incarnation, subscriptions, , reason]: Parameters<WillPublisher['sessionEnded']>): void {
-    this.#events.report('session.stopped', key.tenant, key.inbox, 0, { reason })
+    if (!isConnectorInbox(key.inbox)) this.#events.report('session.stopped', key.tenant, key.inbox, 0, { reason })
     this.#removals.add(this.#routes.removeEnded(key, incarnation, subscriptions))
   }
 

@@ -4,7 +4,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
+import { decodeForwarded, PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import type { Router, TenantTraffic } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
@@ -71,7 +71,24 @@ export class ApiPublisher {
    * it now.
    */
   accept(tenant: TenantId, given: PublishedMessage): Message {
-    const { router, settings, traffic, quotas, hlc, clock } = this.#parts
+    const { hlc, clock } = this.#parts
+    const topic = this.#checkTopic(tenant, given)
+    const message = toMessage(given, hlc.next(clock.now()))
+    message.topic = topic
+    this.#charge(tenant, message, given.payloadFormatIndicator === 1)
+    return message
+  }
+
+  /** Applies the rules and quotas of {@link accept} to a message that is already in the broker's form. */
+  admit(tenant: TenantId, message: Message): void {
+    message.topic = this.#checkTopic(tenant, message)
+    const { properties } = message
+    this.#charge(tenant, message, properties.length > 0 && decodeForwarded(properties).payloadFormatIndicator === 1)
+  }
+
+  /** Returns the topic as the router's cache has it, or throws if clients may not publish to it. */
+  #checkTopic(tenant: TenantId, given: { topic: string }): string {
+    const { router, settings } = this.#parts
     const topic = Buffer.from(given.topic)
     const slot = router.find(tenant, topic, 0, topic.length)
     if (typeof slot === 'number') {
@@ -83,41 +100,43 @@ export class ApiPublisher {
       throw new PublishRejected(REASON.TOPIC_NAME_INVALID, given, rule)
     }
     if (slot.reserved) throw new PublishRejected(REASON.NOT_AUTHORIZED, given, 'the topic is reserved for the broker')
-    const message = toMessage(given, hlc.next(clock.now()))
-    message.topic = slot.entry.topic
+    return slot.entry.topic
+  }
+
+  #charge(tenant: TenantId, message: Message, isText: boolean): void {
+    const { settings, traffic, quotas } = this.#parts
     const bytes = packetBytes(message)
-    this.#check(settings.of(tenant), given, message, bytes)
+    this.#check(settings.of(tenant), message, bytes, isText)
     const use = quotas.of(tenant)
     const spent = use.spent(PUBLISH_RATES) ?? (message.retain ? use.spent(RETAIN_RATES) : null)
     if (spent !== null) {
       const why = `tenant "${tenant}" has exceeded its quota ${spent}; retry later`
-      throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(given.topic)}: ${why}`)
+      throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(message.topic)}: ${why}`)
     }
     use.receive(1, bytes)
     traffic.of(tenant).receive(message.qos, 1, bytes)
-    return message
   }
 
-  #check(settings: TenantSettings, given: PublishedMessage, message: Message, bytes: number): void {
+  #check(settings: TenantSettings, message: Message, bytes: number, isText: boolean): void {
     const { maximumQos, retainEnabled, payloadFormatValidation } = settings
     if (message.qos > maximumQos) {
-      throw new PublishRejected(REASON.QOS_NOT_SUPPORTED, given, `the tenant's maximum QoS is ${maximumQos}`)
+      throw new PublishRejected(REASON.QOS_NOT_SUPPORTED, message, `the tenant's maximum QoS is ${maximumQos}`)
     }
     if (message.retain && !retainEnabled) {
-      throw new PublishRejected(REASON.RETAIN_NOT_SUPPORTED, given, 'the tenant has "retainEnabled" off')
+      throw new PublishRejected(REASON.RETAIN_NOT_SUPPORTED, message, 'the tenant has "retainEnabled" off')
     }
     const bytesMax = Math.min(settings.packetBytesMax, this.#parts.packetBytesMax)
     if (bytes > bytesMax) {
       throw new PublishRejected(
         REASON.PACKET_TOO_LARGE,
-        given,
+        message,
         `the packet would be ${bytes} bytes, but the limit is ${bytesMax}`,
       )
     }
-    if (given.payloadFormatIndicator !== 1 || !payloadFormatValidation || isUtf8(message.payload)) return
+    if (!isText || !payloadFormatValidation || isUtf8(message.payload)) return
     throw new PublishRejected(
       REASON.PAYLOAD_FORMAT_INVALID,
-      given,
+      message,
       '"payloadFormatIndicator" is 1, but the payload is not valid UTF-8',
     )
   }
@@ -127,7 +146,7 @@ export class ApiPublisher {
 class PublishRejected extends BrokerError {
   readonly #reasonCode: number
 
-  constructor(reasonCode: number, { topic }: PublishedMessage, why: string) {
+  constructor(reasonCode: number, { topic }: { topic: string }, why: string) {
     super('INVALID_ARGUMENT', `Cannot publish to ${quote(topic)}: ${reasonName(reasonCode)}; ${why}`)
     this.#reasonCode = reasonCode
   }

@@ -1,3 +1,4 @@
+import { isConnectorInbox, queuesTopic } from '../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { GroupMember, MatchedGroup, MatchedInbox, MatchedNode, MatchedPlugin, TopicEntry } from '../contract.ts'
 import { unpackOptions } from '../subscription-options.ts'
@@ -81,7 +82,7 @@ type MergedInbox = {
 export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, count: number): CachedTopic {
   const entry = new CachedTopic(tenant, topic)
   if (count === 0) return entry
-  const merger = new RouteMerger(trie.routes)
+  const merger = new RouteMerger(trie.routes, topic)
   for (let i = 0; i < count; i++) {
     const list = trie.matched[i]!
     merger.read(trie.head(list), trie.filterOf(list))
@@ -101,14 +102,16 @@ class RouteMerger {
   readonly plugins: MatchedPlugin[] = []
   bytes = 0
   readonly #routes: RouteLists
+  readonly #topic: string
   /**
    * The persistent sessions that earlier filters matched, by name, used to merge a session's overlapping subscriptions.
    * It stays null until a later filter needs it, because one filter never lists a session twice.
    */
   #byInbox: Map<string, MergedInbox> | null = null
 
-  constructor(routes: RouteLists) {
+  constructor(routes: RouteLists, topic: string) {
     this.#routes = routes
+    this.#topic = topic
   }
 
   /** Adds all subscribers of one matching topic filter to the topic's receiver list. */
@@ -167,8 +170,10 @@ class RouteMerger {
   }
 
   #addInbox(id: number, filter: string): void {
-    this.bytes += INBOX_BYTES
     const inbox = this.#routes.name(id) as InboxId
+    // Every partition of a connector has a route for each filter, but only one of them receives this topic.
+    if (isConnectorInbox(inbox) && !queuesTopic(inbox, this.#topic)) return
+    this.bytes += INBOX_BYTES
     const incarnation = this.#routes.incarnation(id)
     const { qos, noLocal, retainAsPublished, subscriptionId } = unpackOptions(this.#routes.detail(id))
     const subscription = { filter, qos, noLocal, retainAsPublished, subscriptionId }

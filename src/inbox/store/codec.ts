@@ -50,6 +50,8 @@ const TYPES: readonly Command['type'][] = [
   'expire',
   'again',
   'refuse',
+  'configure',
+  'retire',
 ]
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
@@ -140,8 +142,16 @@ function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Mess
       writer.u8(TIMERS.indexOf(command.kind))
       writer.varint(command.dueMs)
       return writer.varint(command.number)
+    case 'configure':
+      writer.varint(command.version)
+      writer.u8(command.routed ? 1 : 0)
+      writeLimits(writer, command.limits)
+      writer.varint(command.subscriptions.length)
+      for (const subscription of command.subscriptions) writeSubscription(writer, subscription)
+      return
     case 'index':
     case 'sweep':
+    case 'retire':
       return
     case 'enter':
     case 'fence':
@@ -313,8 +323,13 @@ function readCommand(
       assert(kind !== undefined, 'A timer in the log must have a known kind')
       return { type, key, kind, dueMs: reader.varint(), number: reader.varint() }
     }
+    case 'configure': {
+      const step = { version: reader.varint(), routed: reader.u8() === 1 }
+      return { type, key, ...step, limits: readLimits(reader), subscriptions: readList(reader, readSubscription) }
+    }
     case 'index':
     case 'sweep':
+    case 'retire':
       return { type, key }
     case 'enter':
     case 'fence':

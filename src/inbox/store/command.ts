@@ -2,6 +2,9 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type {
+  ConnectorBacklog,
+  ConnectorInboxSetup,
+  ConnectorInboxState,
   Dedup,
   FeedEntry,
   InboxHead,
@@ -52,6 +55,15 @@ export type Command =
   | { type: 'sweep'; key: Uint8Array }
   /** Ends a session that has been offline since `sinceMs`. */
   | { type: 'expire'; key: Uint8Array; incarnation: number; sinceMs: number }
+  | ConfigureCommand
+  /** Deletes the queue of a connector's partition. */
+  | { type: 'retire'; key: Uint8Array }
+
+/** Creates or updates the queue of a connector's partition. */
+export interface ConfigureCommand extends ConnectorInboxSetup {
+  type: 'configure'
+  key: Uint8Array
+}
 
 /**
  * Changes a range's record of a node. `key` is any key in the range.
@@ -229,6 +241,7 @@ export type Response =
   | { type: 'joined'; incarnation: number; created: boolean }
   | { type: 'left'; endedIncarnation: number | null }
   | { type: 'opened'; owed: FeedEntry[] }
+  | (ConnectorInboxState & { type: 'configured' })
 
 export interface AttachResponse {
   type: 'attached'
@@ -288,6 +301,8 @@ export type Query =
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
   | { type: 'queue'; key: Uint8Array }
+  /** Reads the state of a connector's queue. */
+  | { type: 'backlog'; key: Uint8Array }
 
 export type InboxQueryResult =
   | null
@@ -320,6 +335,7 @@ export type InboxQueryResult =
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | { type: 'queue'; messages: number; bytes: number }
+  | (ConnectorBacklog & { type: 'backlog' })
 
 /** The state of a session's queue at the moment a connection starts reading it. */
 export interface FeedStart {

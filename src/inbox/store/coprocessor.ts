@@ -2,6 +2,7 @@ import { unreachable } from '../../base/assert.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
+import { configure, retire } from './connector.ts'
 import { sweep } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
 import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
@@ -102,6 +103,10 @@ function apply(txn: InboxTxn, command: Command): Response {
       return sweep(txn)
     case 'expire':
       return expire(txn, command)
+    case 'configure':
+      return configure(txn, command)
+    case 'retire':
+      return retire(txn, command.key)
     default:
       return unreachable(command)
   }

@@ -9,19 +9,24 @@ import type { InboxHead, InboxSubscription } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
+import { decodeEntry } from './queue-entry-codec.ts'
 import {
+  decodeConnector,
   decodeNumbers,
   decodeQueueState,
   decodeSession,
   decodeSubscription,
   type QueueState,
+  refusesMessages,
   type Session,
   sessionEndMs,
 } from './records.ts'
 import { scanInboxes } from './scan.ts'
 import {
   after,
+  isConnectorStart,
   isGroupStart,
+  KIND_CONNECTOR,
   KIND_GROUP,
   KIND_NUMBERS,
   KIND_QUEUE_STATE,
@@ -39,6 +44,7 @@ import {
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {
     case 'head': {
+      if (isConnectorStart(request.key)) return null
       if (request.wills && hasPendingWill(reader, request.key)) return 'will-pending'
       const session = readSession(reader, request.key)
       if (session === null || sessionEndMs(session) <= context.nowMs) return null
@@ -76,6 +82,29 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
       const queueState = readQueueState(reader, request.key)
       return queueState === null ? null : { type: 'queue', messages: queueState.messages, bytes: queueState.bytes }
     }
+    case 'backlog':
+      return readBacklog(request.key, reader, context.nowMs)
+  }
+}
+
+function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQueryResult {
+  const queue = readQueueState(reader, key)
+  const stored = reader.get(withKind(key, KIND_CONNECTOR))
+  if (queue === null || stored === undefined) return null
+  const record = decodeConnector(stored)
+  const { messages, bytes } = queue
+  const oldestTimestamp = messages === 0 ? null : readOldestTimestamp(key, queue, reader)
+  const refuses = refusesMessages(queue, record, nowMs)
+  return { type: 'backlog', messages, bytes, oldestTimestamp, dropped: record.dropped, refuses }
+}
+
+function readOldestTimestamp(key: Uint8Array, { incarnation, head }: QueueState, reader: Reader): number | null {
+  const prefix = partStart(key, incarnation, PART_ENTRY)
+  const cursor = reader.cursor({ start: sequenceKey(prefix, head), end: after(prefix) })
+  try {
+    return cursor.next() ? (decodeEntry(0, 0, false, cursor.value).message?.timestamp ?? null) : null
+  } finally {
+    cursor.close()
   }
 }
 
@@ -154,6 +183,7 @@ function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context
   const stopped = scanInboxes(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
     if (heads.length >= limit || scanned++ >= SCANNED_MAX) return false
     last = start
+    if (isConnectorStart(start)) return true
     // The session record and the queue state are usually the first two keys of a stored session, so read them from the
     // cursor instead of with point lookups.
     const isAt = (kind: number) => cursor.key[start.length] === kind

@@ -12,7 +12,7 @@ import { assign } from './group-assign.ts'
 import { dropReturned } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { packetIdOf } from './queue-entry-codec.ts'
-import type { QueueState } from './records.ts'
+import { type QueueState, refusesMessages } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
@@ -21,13 +21,21 @@ import type { InboxState, InboxTxn } from './transaction.ts'
  */
 const DROPS_MAX = 1_024
 
+/**
+ * Time in ms for which a connector's queue keeps refusing after a refusal, even if it has space again. A publisher's
+ * next messages may already be in flight, and must not overtake the refused one. Its node sends no further ones.
+ */
+const REFUSING_MS = 250
+
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
-  if (queue === null || queue.incarnation !== command.incarnation) return 'absent'
+  // The name of a connector's queue is never reused, so an insert need not know its incarnation.
+  if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   const { message, qos, retain, standing, subscriptionIds } = command
   if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
   if (command.dedup !== null && isRepeated(txn, inbox, queue, command.dedup)) return 'repeated'
+  if (inbox.isConnector && refuse(txn, inbox, queue)) return 'full'
   if (command.dedup !== null) remember(txn, inbox, queue, command.dedup)
   const value = txn.cache.encode(message, command)
   txn.count.inserts++
@@ -49,12 +57,22 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   return 'ok'
 }
 
+/** Returns true if a connector's queue must refuse a new message, and records the refusal. */
+function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
+  const record = inbox.connector.get()!
+  if (!refusesMessages(queue, record, txn.nowMs)) return false
+  record.refusingUntilMs = Math.ceil(txn.nowMs) + REFUSING_MS
+  inbox.connector.set(record)
+  return true
+}
+
 /**
  * Drops entries from a full message queue until the new one from `publisher` fits. Returns false if the new entry
  * itself must be dropped.
  */
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
   const queue = inbox.queue.get()!
+  if (inbox.isConnector && queue.limits.dropNewest) return true // The limits were checked by `refuse`.
   const { messagesMax, bytesMax } = queue.limits
   const bytesBefore = queue.bytes
   let dropped = 0
@@ -69,7 +87,13 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   }
   if (dropped > 0) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'full-oldest', count: dropped })
   if (!fits) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'full-newest', count: 1 })
-  txn.count.drops += dropped + (fits ? 0 : 1)
+  const drops = dropped + (fits ? 0 : 1)
+  txn.count.drops += drops
+  if (drops > 0 && inbox.isConnector) {
+    const record = inbox.connector.get()!
+    record.dropped += drops
+    inbox.connector.set(record)
+  }
   return fits
 }
 

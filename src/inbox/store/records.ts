@@ -218,6 +218,43 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
   }
 }
 
+/** What a connector's queue stores in addition to its session. */
+export interface ConnectorRecord {
+  /** The version of the connector's definition that the queue was last configured with. */
+  version: number
+  /** Number of messages that the queue has dropped because it was full. */
+  dropped: number
+  /** After it has refused a message, the queue refuses all others until this time. */
+  refusingUntilMs: number
+  /** True if the connector was deleted. The record is then all that remains of the queue. */
+  retired: boolean
+}
+
+export function encodeConnector(record: ConnectorRecord): Buffer {
+  const writer = new BinaryWriter()
+  writer.u8(VERSION)
+  writer.u8(record.retired ? 1 : 0)
+  writer.varint(record.version)
+  writer.varint(record.dropped)
+  writer.varint(record.refusingUntilMs)
+  return writer.finish()
+}
+
+export function decodeConnector(bytes: Uint8Array): ConnectorRecord {
+  const reader = createRecordReader(bytes)
+  if (reader.u8() !== VERSION) throw damaged(`a connector record has version ${bytes[0]}`)
+  const retired = reader.u8() === 1
+  const record = { retired, version: reader.varint(), dropped: reader.varint(), refusingUntilMs: reader.varint() }
+  reader.end()
+  return record
+}
+
+/** Whether a connector's queue applies backpressure to new messages. The last message may exceed the byte limit. */
+export function refusesMessages(queue: QueueState, record: ConnectorRecord, nowMs: number): boolean {
+  const { messagesMax, bytesMax, dropNewest } = queue.limits
+  return dropNewest && (queue.messages >= messagesMax || queue.bytes >= bytesMax || nowMs < record.refusingUntilMs)
+}
+
 /** A stored will. `dueMs` is the time at which it is published, or 0 while its connection is open. */
 export interface StoredWill extends Will {
   dueMs: number

@@ -1,4 +1,5 @@
 import { asBuffer } from '../../base/binary.ts'
+import { connectorClientId, isConnectorInbox, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { GroupKey, InboxKey } from '../contract.ts'
 import { damaged } from './wire.ts'
@@ -12,6 +13,7 @@ import { damaged } from './wire.ts'
  *                            | 0x04                            -> numbers      inbound QoS 2 packet ids, publish numbers
  *                            | 0x05                            -> group        members, in a shared group's inbox
  *                            | 0x06 number u64 BE              -> a will that is being published
+ *                            | 0x07                            -> connector    version and drops, in a connector's inbox
  *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
@@ -33,6 +35,7 @@ export const KIND_WILL = 0x03
 export const KIND_NUMBERS = 0x04
 export const KIND_GROUP = 0x05
 export const KIND_FIRING = 0x06
+export const KIND_CONNECTOR = 0x07
 export const KIND_PARTS = 0x10
 const KIND_END = 0x11
 
@@ -266,14 +269,16 @@ export function groupInbox(group: GroupKey): InboxId {
 }
 
 /**
- * Returns the display name of a stored queue's owner: the client id, or the shared subscription as clients write it.
+ * Returns the display name of a stored queue's owner: the client id, the shared subscription as clients write it, or
+ * `$connector/NAME`.
  */
 export function ownerNameOf(inbox: InboxId): string {
+  if (isConnectorInbox(inbox)) return connectorClientId(parseConnectorInbox(inbox).name)
   return inbox.startsWith(GROUP_MARK) ? `${inbox[1] === 'o' ? '$oshare' : '$share'}/${inbox.slice(2)}` : inbox
 }
 
 export function parseGroupInbox({ tenant, inbox }: InboxKey): GroupKey | null {
-  if (!inbox.startsWith(GROUP_MARK)) return null
+  if (!inbox.startsWith(GROUP_MARK) || isConnectorInbox(inbox)) return null
   const cut = inbox.indexOf('/')
   return { tenant, group: inbox.slice(2, cut), filter: inbox.slice(cut + 1), ordered: inbox[1] === 'o' }
 }
@@ -295,7 +300,13 @@ export function isTransientMember({ inbox }: { inbox: string }): boolean {
  * session.
  */
 export function isGroupStart(start: Uint8Array): boolean {
-  return start[start.indexOf(0) + 1] === 1
+  return start[start.indexOf(0) + 1] === 1 && !isConnectorStart(start)
+}
+
+/** Whether the stored queue with the key prefix `start` belongs to a partition of a connector. */
+export function isConnectorStart(start: Uint8Array): boolean {
+  const at = start.indexOf(0) + 1
+  return start[at] === 1 && start[at + 1] === 0x63 // 0x63 is the letter "c".
 }
 
 /** Whether the stored queue with the key prefix `start` belongs to an ordered shared subscription (`$oshare`). */

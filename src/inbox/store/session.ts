@@ -1,5 +1,5 @@
 /** The session lifecycle: attach, detach, removal and expiry. */
-import type { InboxSubscription } from '../contract.ts'
+import type { InboxLimits, InboxSubscription } from '../contract.ts'
 import type {
   AttachCommand,
   AttachResponse,
@@ -31,10 +31,11 @@ export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
 }
 
-export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' {
+export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' | 'none' {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'fenced'
   const inbox = txn.inbox(command.key)
   const before = inbox.session.get()
+  if (before === null && inbox.isConnector) return 'none'
   if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)
   if (before?.attached && isElsewhere(txn, before, command)) {
     // Notify the node that currently holds the session, so that it closes the old connection if it is still reachable.
@@ -50,7 +51,7 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
     session = { ...before, resumed: true }
   } else {
     if (before !== null) ended = replace(txn, inbox, before, command.cleanStart)
-    session = create(txn, inbox, command)
+    session = create(txn, inbox, command.limits)
   }
   setOwner(txn, inbox, session, command)
   claim(txn, inbox, session, command)
@@ -108,9 +109,9 @@ function replace(
   return { incarnation: session.incarnation, subscriptions }
 }
 
-function create(txn: InboxTxn, inbox: InboxState, command: AttachCommand): Session {
+export function create(txn: InboxTxn, inbox: InboxState, limits: InboxLimits): Session {
   const incarnation = nextIncarnation(txn)
-  inbox.queue.set(newQueueState(incarnation, toQueueLimits(command.limits)))
+  inbox.queue.set(newQueueState(incarnation, toQueueLimits(limits)))
   txn.count.sessions++
   return {
     incarnation,
@@ -147,7 +148,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   const queue = inbox.queue.get()!
   queue.attached = true
   queue.trim = 0
-  queue.limits = toQueueLimits(command.limits)
+  if (!inbox.isConnector) queue.limits = toQueueLimits(command.limits)
   queue.window =
     Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) + lookaheadOf(queue.limits.messagesMax, FIRST_CREDIT)
   inbox.queue.set(queue)
@@ -230,7 +231,7 @@ function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: n
 export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove' }>): Response {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
-  if (session === null) return 'none'
+  if (session === null || inbox.isConnector) return 'none'
   if (command.incarnation !== null && command.incarnation !== session.incarnation) return 'none'
   const { incarnation, expirySeconds } = session
   settleWill(txn, inbox, incarnation, { moment: 'removed', expirySeconds, cleanStart: false })
@@ -242,7 +243,7 @@ export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove'
 export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire' }>): Response {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
-  if (session === null || session.incarnation !== command.incarnation) return 'none'
+  if (session === null || inbox.isConnector || session.incarnation !== command.incarnation) return 'none'
   if (session.attached || session.detachedAtMs > command.sinceMs) return 'none'
   const { incarnation, expirySeconds } = session
   settleWill(txn, inbox, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
@@ -274,7 +275,7 @@ export function due(txn: InboxTxn, command: DueCommand): Response {
 }
 
 /** Deletes all of a session's data. The caller must already have dealt with the session's will message. */
-function endSession(
+export function endSession(
   txn: InboxTxn,
   inbox: InboxState,
   session: Session,

@@ -6,10 +6,13 @@ import type { CountEffect, Effect, Fenced } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { EntryCache, isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
 import {
+  type ConnectorRecord,
+  decodeConnector,
   decodeNumbers,
   decodeQueueState,
   decodeSession,
   decodeWill,
+  encodeConnector,
   encodeNumbers,
   encodeQueueState,
   encodeSession,
@@ -21,6 +24,8 @@ import {
   type StoredWill,
 } from './records.ts'
 import {
+  isConnectorStart,
+  KIND_CONNECTOR,
   KIND_GROUP,
   KIND_NUMBERS,
   KIND_QUEUE_STATE,
@@ -43,6 +48,7 @@ const SESSION: Codec<Session> = { kind: KIND_SESSION, decode: decodeSession, enc
 const QUEUE_STATE: Codec<QueueState> = { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState }
 const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: encodeWill }
 const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
+const CONNECTOR: Codec<ConnectorRecord> = { kind: KIND_CONNECTOR, decode: decodeConnector, encode: encodeConnector }
 const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
 /**
@@ -96,6 +102,8 @@ export class InboxState {
   readonly key: Uint8Array
   readonly name: string
   readonly queue: Slot<QueueState>
+  /** True if this is the queue of a connector's partition. */
+  readonly isConnector: boolean
   /**
    * In the queue of a shared subscription, a lower bound of the sequence numbers of the entries that wait for
    * reassignment to a member. Later commands in the same batch start scanning there.
@@ -111,6 +119,7 @@ export class InboxState {
   #will: Slot<StoredWill> | null = null
   #numbers: Slot<PublishNumbers> | null = null
   #group: Slot<SharedGroupRecord> | null = null
+  #connector: Slot<ConnectorRecord> | null = null
   #entriesOf = 0
   #entryStart: Buffer | null = null
 
@@ -118,6 +127,7 @@ export class InboxState {
     this.#reader = reader
     this.key = key
     this.name = name
+    this.isConnector = isConnectorStart(key)
     this.queue = new Slot(reader, key, QUEUE_STATE)
   }
 
@@ -126,7 +136,7 @@ export class InboxState {
    * with `GROUP_MARK`.
    */
   get isGroup(): boolean {
-    return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1
+    return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1 && !this.isConnector
   }
 
   get session(): Slot<Session> {
@@ -143,6 +153,10 @@ export class InboxState {
 
   get group(): Slot<SharedGroupRecord> {
     return (this.#group ??= new Slot(this.#reader, this.key, GROUP))
+  }
+
+  get connector(): Slot<ConnectorRecord> {
+    return (this.#connector ??= new Slot(this.#reader, this.key, CONNECTOR))
   }
 
   entryKey(incarnation: number, sequence: number): Buffer {
@@ -173,6 +187,7 @@ export class InboxState {
     this.#will?.commit(writes)
     this.#numbers?.commit(writes)
     this.#group?.commit(writes)
+    this.#connector?.commit(writes)
   }
 }
 
@@ -188,6 +203,7 @@ export class InboxTxn {
   readonly cache = new EntryCache()
   /** The usage counters of the tenant whose stored session was accessed last through {@link inbox}. */
   count = noCount('' as TenantId)
+  readonly #uncounted = this.count
   /** The storage key prefix of the tenant whose session was accessed last in this transaction. */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
@@ -218,6 +234,7 @@ export class InboxTxn {
       inbox = new InboxState(this.reader, key, name)
       this.#inboxes.set(name, inbox)
     }
+    if (inbox.isConnector) this.#countNothing()
     return inbox
   }
 
@@ -368,6 +385,12 @@ export class InboxTxn {
       for (const each of samePrefix.values()) if (within(each.key, bounds)) found.push(each)
     }
     return found
+  }
+
+  /** Discards the usage of a connector's queue, which has its own limits and does not count towards tenant quotas. */
+  #countNothing(): void {
+    this.count = this.#uncounted
+    this.#tenantStart = '\0'
   }
 
   #countFor(name: string): void {

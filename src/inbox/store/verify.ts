@@ -9,6 +9,8 @@ import { decodeNode } from './fencing.ts'
 import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import {
+  type ConnectorRecord,
+  decodeConnector,
   decodeMarks,
   decodeNumbers,
   decodeQueueState,
@@ -22,6 +24,8 @@ import {
   sessionEndMs,
 } from './records.ts'
 import {
+  isConnectorStart,
+  KIND_CONNECTOR,
   KIND_FIRING,
   KIND_GROUP,
   KIND_INDEX,
@@ -66,6 +70,7 @@ export type SubscriptionCheck = (
 interface InboxRecords {
   start: Buffer
   session: Session | null
+  connector: ConnectorRecord | null
   queue: QueueState | null
   will: StoredWill | null
   numbers: PublishNumbers | null
@@ -147,11 +152,16 @@ class Verifier {
     if (isGroup) attempt(withKind(start, KIND_GROUP), this.#report, () => this.#checkGroup(records))
     else attempt(withKind(start, KIND_SESSION), this.#report, () => this.#checkSession(records, owner))
     attempt(withKind(start, KIND_NUMBERS), this.#report, () => this.#checkNumbers(records))
+    attempt(withKind(start, KIND_CONNECTOR), this.#report, () => checkConnector(records))
     this.#count(records, tenant)
   }
 
   #count(records: InboxRecords, tenant: string): void {
     const report = this.#report
+    if (records.connector !== null) {
+      if (records.queue !== null) report.count(tenant, 'connectorQueues')
+      return report.count(tenant, 'connectorQueued', records.entries)
+    }
     if (records.group !== null) report.count(tenant, 'groups')
     if (records.session !== null) report.count(tenant, 'sessions')
     if (records.session?.attached) report.count(tenant, 'attached')
@@ -194,6 +204,9 @@ class Verifier {
         return
       case KIND_QUEUE_STATE:
         records.queue = decodeQueueState(value)
+        return
+      case KIND_CONNECTOR:
+        records.connector = decodeConnector(value)
         return
       case KIND_WILL:
         records.will = decodeWill(value)
@@ -370,6 +383,13 @@ class Verifier {
   }
 }
 
+function checkConnector({ start, connector, session }: InboxRecords): void {
+  if (!isConnectorStart(start))
+    return demand(connector === null, 'A session has a record that only a connector may have')
+  const isLive = connector !== null && !connector.retired
+  demand(isLive === (session !== null), "A connector's queue and its connector record disagree on whether it exists")
+}
+
 function checkEntry(sequence: number, value: Uint8Array): void {
   const flags = value[0] ?? 0xff
   demand((flags & 3) < 3 && flags < 0x40, `A queue entry has invalid flags ${flags}`)
@@ -381,6 +401,7 @@ function newRecords(start: Buffer): InboxRecords {
   return {
     start,
     session: null,
+    connector: null,
     queue: null,
     will: null,
     numbers: null,

@@ -1,4 +1,5 @@
-import type { SubscriptionOptions, TopicEntry } from '../../dist/index.ts'
+import { isConnectorInbox } from '../../base/connector-inbox.ts'
+import type { MatchedInbox, SubscriptionOptions, TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
@@ -79,6 +80,8 @@ export class Fanout {
    * if shared groups or No Local make the list vary by message.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
+  /** The queues of connectors among the topic's inboxes, or null if there are none. */
+  readonly connectors: readonly MatchedInbox[] | null
   /**
    * Reports whether any event listener wants an event for each delivered message. If so, messages go to each subscriber
    * individually through `deliver`, instead of as one shared packet.
@@ -103,6 +106,7 @@ export class Fanout {
     this.mayForward = remote || entry.groups.length > 0 || entry.inboxes.length > 0
     this.empty = this.localOnly && this.targets.length === 0
     this.wide = this.targets.length + entry.inboxes.length + entry.groups.length >= WIDE
+    this.connectors = entry.inboxes.some(isConnector) ? entry.inboxes.filter(isConnector) : null
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)
     this.inserts = same ? [null, null, null, null, null, null] : null
   }
@@ -138,6 +142,10 @@ export class Fanout {
     else this.plain3.push(subscriber)
     if (subscriber.clientPacketBytesMax < this.packetBytesMax) this.packetBytesMax = subscriber.clientPacketBytesMax
   }
+}
+
+function isConnector({ inbox }: MatchedInbox): boolean {
+  return isConnectorInbox(inbox)
 }
 
 function merge(target: LocalTarget, options: SubscriptionOptions): void {

@@ -26,6 +26,10 @@ export class PublishCompletion {
   readonly waits: boolean
   /** True if a write counts as finished once a quorum has received it, before it is on disk. */
   readonly early: boolean
+  /** For a message that a connector publishes, the prefix of that connector's inboxes, which must not get it. */
+  origin: string | null = null
+  /** False for a will. It has no publisher to hold back, and other subscribers must not wait for a full connector. */
+  refusable = true
   readonly #source: Source | null
   #open = 1
   #failed = false

@@ -8,6 +8,7 @@
 
 import { assert } from '../../base/assert.ts'
 import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
+import { isConnectorInbox } from '../../base/connector-inbox.ts'
 import type { BrokerError } from '../../base/errors.ts'
 import { shiftTimestamp } from '../../base/hlc.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
@@ -22,6 +23,7 @@ import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, REASON } from '../codec/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
+import { ConnectorDelivery } from './connector-delivery.ts'
 import { deliverLocal } from './deliver.ts'
 import { Fanout } from './fanout.ts'
 import { fanoutExcess, queueExcess } from './fanout-limits.ts'
@@ -84,6 +86,7 @@ export class Router {
   readonly #stored = new Publication()
   readonly #groups: GroupDelivery
   readonly #retainer: Retainer
+  readonly #connectors: ConnectorDelivery
   readonly #backlog = new TenantBackpressure()
 
   constructor(parts: RouterParts) {
@@ -100,6 +103,9 @@ export class Router {
       receipts: parts.receipts,
       queuesServeAll,
     })
+    this.#connectors = new ConnectorDelivery(parts, this.#backlog, (tenant, target, matched) =>
+      this.#removeStale(tenant, target, { inboxes: matched, groups: [] }),
+    )
     this.#retainer = new Retainer({ ...parts, quotas: table.quotas })
   }
 
@@ -217,20 +223,24 @@ export class Router {
   /**
    * Publishes a message that did not come from a packet, such as a will or an HTTP publish. Always waits until its
    * writes are committed.
+   * @param dedup set only for a will
+   * @param origin the inbox prefix of the connector that publishes the message
    */
-  publishMessage(tenant: TenantId, message: Message, dedup: DedupKey = null): Promise<number> {
+  publishMessage(
+    tenant: TenantId,
+    message: Message,
+    dedup: DedupKey = null,
+    origin: string | null = null,
+  ): Promise<number> {
     return new Promise((resolve, reject) => {
       this.awaitMatchLease(tenant, message, (refusal) => {
         if (refusal !== null) return reject(refusal)
         this.#stored.fromMessage(message)
         const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
-        this.#send(
-          tenant,
-          this.#stored,
-          this.match(tenant, message.topic),
-          dedup,
-          new PublishCompletion('quorum-sync', done),
-        )
+        const waiter = new PublishCompletion('quorum-sync', done)
+        waiter.origin = origin
+        waiter.refusable = dedup === null
+        this.#send(tenant, this.#stored, this.match(tenant, message.topic), dedup, waiter)
       })
     })
   }
@@ -269,10 +279,12 @@ export class Router {
   ): void {
     const fanout = this.fanout(entry)
     const excess = fanout.transientOnly ? null : this.#excess(tenant, publication, entry)
-    if (excess !== null && waiter.waits) {
-      // Reject a message over the fan-out limits before any subscriber gets it, because the publisher will send it
-      // again.
-      waiter.expect()(excess)
+    const { connectors } = fanout
+    const refusal = excess ?? (connectors && this.#connectors.refusal(tenant, publication, connectors, waiter))
+    if (refusal !== null && waiter.waits) {
+      // Reject a message that is over the fan-out limits, or for a full connector, before any subscriber gets it,
+      // because the publisher will send it again.
+      waiter.expect()(refusal)
       return waiter.close()
     }
     if (!(dedup?.repeated ?? false)) {
@@ -284,6 +296,7 @@ export class Router {
     if (publication.retain) this.#retain(tenant, publication, waiter)
     if (!fanout.transientOnly && excess === null)
       this.#deliverToInboxesAndGroups(tenant, publication, entry, dedup, waiter)
+    if (connectors !== null && excess === null) this.#connectors.deliver(tenant, publication, connectors, dedup, waiter)
     waiter.close()
   }
 
@@ -490,6 +503,7 @@ const NO_IDS: readonly number[] = []
 function insertTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
   const targets: InsertTarget[] = []
   for (const inbox of entry.inboxes) {
+    if (isConnectorInbox(inbox.inbox)) continue
     const target = toInsertTarget(inbox, publication)
     if (target !== null) targets.push(target)
   }

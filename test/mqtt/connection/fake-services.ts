@@ -67,6 +67,10 @@ export class Gate {
 
 /** An in-memory inbox service with sessions but no queues. Its responses can be delayed or made to fail. */
 export class FakeInbox implements Inbox {
+  get connectors(): never {
+    throw new Error('The fake inbox has no connector queues')
+  }
+
   readonly sessions = new Map<string, FakeSession>()
   readonly heads = new Gate()
   readonly attaches = new Gate()

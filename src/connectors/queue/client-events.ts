@@ -1,0 +1,152 @@
+/** Appends this node's client events to the queues of the connectors that ask for them. */
+import { globMatches } from '../../auth/glob.ts'
+import { randomName, toWallMs } from '../../base/clock.ts'
+import { partitionOf } from '../../base/connector-inbox.ts'
+import type { InboxId } from '../../base/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import type { EventType } from '../../events/index.ts'
+import { type InboxKey, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
+import type { BrokerEvent } from '../../plugin/contract.ts'
+import type { Connector } from '../contract.ts'
+import { encodeEvent } from '../envelope.ts'
+import { partitionKey, type QueueParts } from './parts.ts'
+
+/** The events that a connector can carry. The pattern `client.*` selects all of them. */
+export const CLIENT_EVENT_TYPES: readonly EventType[] = [
+  'client.connected',
+  'client.disconnected',
+  'subscribe.acknowledged',
+  'unsubscribe.acknowledged',
+]
+
+/** Returns the client event types that any of the patterns selects. */
+export function clientEventTypes(patterns: readonly string[]): EventType[] {
+  return CLIENT_EVENT_TYPES.filter((type) => patterns.some((each) => each === 'client.*' || globMatches(each, type)))
+}
+
+/** Maximum events of one connector that wait in this node's memory, by count and size. Further ones are dropped. */
+const WAITING_MAX = 10_000
+const WAITING_BYTES_MAX = 8 * 1024 * 1024
+/** Maximum concurrent inserts of events into one partition. */
+const BATCH_MAX = 256
+const RETRY_MS = 500
+
+type Parts = Pick<QueueParts, 'inbox' | 'events' | 'hlc' | 'clock' | 'random'>
+
+/** The events of one connector that are not stored yet. */
+export class ClientEventFeed {
+  readonly #parts: Parts
+  readonly #connector: Connector
+  /** Identifies this feed to the queues, which drop an event that a retry sends twice. */
+  readonly #publisher: InboxId
+  /** The waiting events of each partition that has any, oldest first. */
+  readonly #waiting = new Map<number, { number: number; message: Message }[]>()
+  readonly #writers = new Set<Promise<void>>()
+  #count = 0
+  #bytes = 0
+  #numbers = 0
+  #types = ''
+  #unlisten = () => {}
+  #isStopped = false
+
+  constructor(parts: Parts, connector: Connector) {
+    this.#parts = parts
+    this.#connector = connector
+    this.#publisher = `\u0001${randomName(parts.random, 20)}` as InboxId
+  }
+
+  listen(types: readonly EventType[]): void {
+    if (types.join() === this.#types) return
+    this.#types = types.join()
+    this.#unlisten()
+    const name = `connector ${this.#connector.name}`
+    this.#unlisten = this.#parts.events.add({ name, types, report: (event) => this.#add(event) })
+  }
+
+  /** Stops listening, and resolves when the waiting events are stored. After a failed write, the rest are dropped. */
+  async stop(): Promise<void> {
+    this.#unlisten()
+    this.#isStopped = true
+    await Promise.all(this.#writers)
+  }
+
+  #add(event: BrokerEvent): void {
+    const { tenant, definition } = this.#connector
+    if (event.tenant !== tenant) return
+    const { hlc, clock } = this.#parts
+    const partition = partitionOf(event.clientId, definition.partitions)
+    const payload = encodeEvent({ ...event, timeMs: toWallMs(clock, event.timeMs) })
+    if (this.#count >= WAITING_MAX || this.#bytes + payload.length > WAITING_BYTES_MAX)
+      return this.#drop('overload', partitionKey(this.#connector, partition), event.type)
+    const message: Message = {
+      topic: event.type,
+      payload,
+      qos: 1,
+      retain: false,
+      properties: NO_BYTES,
+      expirySeconds: NO_EXPIRY,
+      timestamp: hlc.next(clock.now()),
+      publisher: event.clientId,
+    }
+    this.#count++
+    this.#bytes += payload.length
+    const numbered = { number: ++this.#numbers, message }
+    const waiting = this.#waiting.get(partition)
+    if (waiting !== undefined) return void waiting.push(numbered)
+    this.#waiting.set(partition, [numbered])
+    const writer: Promise<void> = this.#write(partition).then(() => void this.#writers.delete(writer))
+    this.#writers.add(writer)
+  }
+
+  /** Writes a partition's events batch by batch. After a failure it continues with the first event that is not stored. */
+  async #write(partition: number): Promise<void> {
+    const key = partitionKey(this.#connector, partition)
+    const waiting = this.#waiting.get(partition)!
+    while (waiting.length > 0) {
+      const floor = waiting[0]!.number
+      const batch = waiting.slice(0, BATCH_MAX)
+      const stored = await Promise.all(batch.map(({ number, message }) => this.#insert(key, message, number, floor)))
+      const failedAt = stored.indexOf(false)
+      this.#forget(waiting.splice(0, failedAt < 0 ? batch.length : failedAt))
+      if (failedAt < 0) continue
+      if (this.#isStopped) break
+      await new Promise<void>((resolve) => void this.#parts.clock.after(RETRY_MS, resolve))
+    }
+    for (const { message } of waiting) this.#drop('unavailable', key, message.topic)
+    this.#forget(waiting)
+    this.#waiting.delete(partition)
+  }
+
+  /** Resolves to false if the insert must be retried. */
+  #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
+    const { inbox } = this.#parts
+    if (inbox.connectors.isFull(key)) return Promise.resolve(false)
+    // A connector's queue gets no retained messages, so its entries use the flag `standing` to mark an event.
+    const target: InsertTarget = {
+      inbox: key.inbox,
+      incarnation: 0,
+      qos: 1,
+      retain: false,
+      standing: true,
+      subscriptionIds: [],
+    }
+    const dedup = { publisher: this.#publisher, number, floor }
+    return new Promise((resolve) => {
+      inbox.insert(key.tenant, { message, targets: [target], dedup }, (_error, results) => {
+        const result = results?.[0]
+        if (result === 'full') inbox.connectors.markFull(key)
+        else if (result === 'dropped') this.#drop('queue-full', key, message.topic)
+        resolve(result === 'ok' || result === 'repeated' || result === 'dropped')
+      })
+    })
+  }
+
+  #forget(events: readonly { message: Message }[]): void {
+    this.#count -= events.length
+    for (const { message } of events) this.#bytes -= message.payload.length
+  }
+
+  #drop(reason: 'overload' | 'unavailable' | 'queue-full', { tenant, inbox }: InboxKey, type: string): void {
+    this.#parts.events.drop(reason, tenant, ownerNameOf(inbox), type, 1)
+  }
+}

@@ -1,0 +1,137 @@
+import { connectorClientId, connectorInboxPrefix } from '../../base/connector-inbox.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { Fifo } from '../../base/fifo.ts'
+import type { Message } from '../../base/message.ts'
+import type { Connector, InboundMessage } from '../contract.ts'
+import type { QueueParts } from './parts.ts'
+
+/** Interval in ms at which a message that exceeds a tenant's rate quota is tried again, and its longest wait. */
+const THROTTLE_MS = 50
+const THROTTLE_MS_MAX = 10_000
+
+type Parts = Pick<QueueParts, 'router' | 'publisher' | 'hlc' | 'clock'>
+
+interface Pending {
+  message: Message
+  /** Null if the message is stored, an error if it failed, and undefined until then. */
+  outcome: Error | null | undefined
+  resolve(): void
+  reject(error: Error): void
+}
+
+/**
+ * Publishes the messages of one connector without waiting for each, and settles their promises in call order. The
+ * caller bounds the number of pending messages.
+ *
+ * INVALID_ARGUMENT is the only permanent failure, and affects only its own message. Any other failure is temporary and
+ * also fails every message that is pending behind it, so that none is acknowledged before an earlier one is retried.
+ */
+export class InboundPublisher {
+  readonly #parts: Parts
+  readonly #connector: Connector
+  readonly #origin: string
+  readonly #clientId: string
+  readonly #onIdle: () => void
+  readonly #pending = new Fifo<Pending>()
+  /** The pending messages that wait for the tenant's rate quota. */
+  readonly #throttled = new Fifo<Pending>()
+  #throttledSinceMs: number | null = null
+  /** The first temporary failure among the pending messages. Nothing more is routed until they have all settled. */
+  #failure: Error | null = null
+  /** The temporary failure that was last reported to a caller, which the messages behind it fail with. */
+  #reported: Error | null = null
+
+  /** @param onIdle called when no message is pending any more; the publisher is then discarded */
+  constructor(parts: Parts, connector: Connector, onIdle: () => void) {
+    this.#parts = parts
+    this.#connector = connector
+    this.#origin = connectorInboxPrefix(connector)
+    this.#clientId = connectorClientId(connector.name)
+    this.#onIdle = onIdle
+  }
+
+  publish({ topic, payload, qos, retain, properties, expirySeconds }: InboundMessage): Promise<void> {
+    // The bytes are copied because they may be views into a driver's read buffer, and the queues keep them.
+    const message: Message = {
+      topic,
+      payload: Buffer.from(payload),
+      qos,
+      retain,
+      properties: properties.length === 0 ? properties : Buffer.from(properties),
+      expirySeconds,
+      timestamp: 0,
+      publisher: this.#clientId,
+    }
+    return new Promise((resolve, reject) => {
+      const pending: Pending = { message, outcome: undefined, resolve, reject }
+      this.#pending.push(pending)
+      this.#throttled.push(pending)
+      if (this.#throttled.length === 1) this.#routeThrottled()
+    })
+  }
+
+  #routeThrottled(): void {
+    while (this.#throttled.length > 0) {
+      if (!this.#route(this.#throttled.peek()!)) {
+        this.#parts.clock.after(THROTTLE_MS, () => this.#routeThrottled())
+        return
+      }
+      this.#throttledSinceMs = null
+      this.#throttled.shift()
+    }
+  }
+
+  /** Returns false if the message must wait for the tenant's rate quota. */
+  #route(pending: Pending): boolean {
+    const { router, publisher, hlc, clock } = this.#parts
+    const { tenant } = this.#connector
+    const { message } = pending
+    try {
+      if (this.#failure !== null) throw this.#failure
+      publisher.admit(tenant, message)
+    } catch (error) {
+      this.#throttledSinceMs ??= clock.monotonic()
+      if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
+      this.#fail(pending, error as Error)
+      // Settle later, so that the messages that the caller passes next in this turn still see the failure.
+      queueMicrotask(() => this.#settle())
+      return true
+    }
+    message.timestamp = hlc.next(clock.now())
+    router.publishMessage(tenant, message, null, this.#origin).then(
+      () => {
+        pending.outcome = null
+        this.#settle()
+      },
+      (error: Error) => {
+        this.#fail(pending, error)
+        this.#settle()
+      },
+    )
+    return true
+  }
+
+  #fail(pending: Pending, error: Error): void {
+    // An operator can raise a quota and subscribers can free storage, so the message must not be set aside.
+    pending.outcome = hasCode(error, 'QUOTA_EXCEEDED')
+      ? new BrokerError('OVERLOADED', error.message, { cause: error })
+      : error
+    if (!hasCode(error, 'INVALID_ARGUMENT')) this.#failure ??= pending.outcome
+  }
+
+  #settle(): void {
+    if (this.#pending.length === 0) return
+    while (this.#pending.peek()?.outcome !== undefined) {
+      const { outcome, resolve, reject } = this.#pending.shift()!
+      if (outcome && !hasCode(outcome, 'INVALID_ARGUMENT')) this.#reported ??= outcome
+      const error = this.#reported ?? outcome
+      if (error) reject(error)
+      else resolve()
+    }
+    if (this.#pending.length === 0) this.#onIdle()
+  }
+}
+
+function hasCode(error: unknown, code: BrokerError['code']): boolean {
+  return error instanceof BrokerError && error.code === code
+}

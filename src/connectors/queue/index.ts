@@ -1,0 +1,3 @@
+export { CLIENT_EVENT_TYPES, clientEventTypes } from './client-events.ts'
+export type { QueueParts } from './parts.ts'
+export { InboxConnectorQueues } from './queues.ts'

@@ -1,0 +1,146 @@
+import { assert } from '../../base/assert.ts'
+import { randomName } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { Fifo } from '../../base/fifo.ts'
+import { remainingExpirySeconds } from '../../base/message.ts'
+import { type Feed, type FeedEntry, ownerNameOf, type SessionHandle } from '../../inbox/index.ts'
+import type { Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
+import { partitionKey, type QueueParts } from './parts.ts'
+
+/** Maximum unacknowledged messages of one partition in memory. The rest of the backlog stays on disk. */
+const IN_MEMORY = { credit: 2_048, bytesMax: 16 * 1024 * 1024 }
+
+type Parts = Pick<QueueParts, 'inbox' | 'events' | 'clock' | 'random'>
+
+/** The owner of one partition's inbox. It reads the inbox as a persistent session's connection would. */
+export class InboxPartitionQueue implements PartitionQueue {
+  readonly #parts: Parts
+  readonly #idPrefix: string
+  readonly #unread = new Fifo<FeedEntry>()
+  /** The sequence numbers of the messages that were read and are not acknowledged yet. */
+  readonly #unacknowledged = new Fifo<number>()
+  #lastAcknowledged = 0
+  #attached: { owner: SessionHandle; feed: Feed; lost: (error: Error) => void } | null = null
+  /** True while this node's lease is overdue. Another node may be about to take over, so nothing new is read. */
+  #isSuspended = false
+  #ended: Error | null = null
+  #released: Promise<void> = Promise.resolve()
+  #wake: (() => void) | null = null
+
+  private constructor(parts: Parts, idPrefix: string) {
+    this.#parts = parts
+    this.#idPrefix = idPrefix
+  }
+
+  static async open(
+    parts: Parts,
+    connector: Connector,
+    partition: number,
+    lost: (error: Error) => void,
+  ): Promise<InboxPartitionQueue> {
+    const { inbox, random } = parts
+    const queue = new InboxPartitionQueue(parts, `${connector.id}-${partition}-`)
+    const owner = await inbox.connectors.attach({
+      ...partitionKey(connector, partition),
+      connection: `connector-${randomName(random, 20)}`,
+      lost: () => queue.#lose('this node has lost its lease'),
+      suspend: (isSuspended) => {
+        queue.#isSuspended = isSuspended
+        queue.#wake?.()
+      },
+    })
+    const feed = inbox.open(owner, IN_MEMORY, {
+      entries: (entries) => {
+        for (const entry of entries) queue.#unread.push(entry)
+        queue.#wake?.()
+      },
+      lost: (reason) => queue.#lose(LOSS_CAUSES[reason]),
+    })
+    queue.#attached = { owner, feed, lost }
+    if (queue.#ended === null) return queue
+    await queue.#release()
+    throw queue.#ended
+  }
+
+  async read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]> {
+    assert(this.#wake === null, 'A partition queue has one pending read at a time')
+    const { inbox, clock } = this.#parts
+    for (;;) {
+      // A process that was paused must notice that its lease has ended before it sends anything.
+      const nowMs = clock.monotonic()
+      if (nowMs >= inbox.lease.untilMs) inbox.lease.check(nowMs)
+      if (this.#ended !== null) throw this.#ended
+      const messages = this.#isSuspended ? [] : this.#take(messagesMax, bytesMax)
+      if (messages.length > 0) return messages
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve
+      })
+      this.#wake = null
+    }
+  }
+
+  acknowledge(count: number): void {
+    if (this.#ended !== null) return
+    assert(count <= this.#unacknowledged.length, 'Only messages that were read can be acknowledged')
+    for (let i = 0; i < count; i++) {
+      this.#lastAcknowledged = this.#unacknowledged.shift()!
+      this.#attached!.feed.acknowledge(this.#lastAcknowledged)
+    }
+  }
+
+  close(): Promise<void> {
+    this.#end(new BrokerError('CLOSED', "Cannot read a connector's queue: it is closed"))
+    return this.#released
+  }
+
+  #take(messagesMax: number, bytesMax: number): OutboundMessage[] {
+    const { owner, feed } = this.#attached!
+    const nowMs = this.#parts.clock.now()
+    const messages: OutboundMessage[] = []
+    let bytes = 0
+    while (this.#unread.length > 0 && messages.length < messagesMax) {
+      const { sequence, standing } = this.#unread.peek()!
+      const message = this.#unread.peek()!.message!
+      if (messages.length > 0 && bytes + message.payload.length > bytesMax) break
+      this.#unread.shift()
+      if (remainingExpirySeconds(message, nowMs) === 0) {
+        this.#parts.events.drop('expired', owner.tenant, ownerNameOf(owner.inbox), message.topic, message.qos)
+        feed.acknowledge(sequence)
+        continue
+      }
+      bytes += message.payload.length
+      this.#unacknowledged.push(sequence)
+      messages.push({ id: this.#idPrefix + sequence, kind: standing ? 'event' : 'message', message })
+    }
+    return messages
+  }
+
+  #lose(cause: string): void {
+    const error = new BrokerError('UNAVAILABLE', `Lost the connector's queue: ${cause}`)
+    if (this.#end(error)) this.#attached?.lost(error)
+  }
+
+  /** Returns false if the queue had already ended. */
+  #end(error: Error): boolean {
+    if (this.#ended !== null) return false
+    this.#ended = error
+    this.#wake?.()
+    this.#released = this.#release()
+    return true
+  }
+
+  /** Detaches the inbox, which a new owner on another node waits for. If that fails, the lease ends the ownership. */
+  async #release(): Promise<void> {
+    if (this.#attached === null) return
+    const { owner } = this.#attached
+    const request = { owner, expirySeconds: null, discardWill: true, sentUpTo: this.#lastAcknowledged }
+    await this.#parts.inbox.detach(request).catch(() => {})
+  }
+}
+
+const LOSS_CAUSES = {
+  'taken-over': 'another owner has taken it over',
+  expired: 'it was deleted',
+  removed: 'it was deleted',
+  closed: 'this node is stopping',
+} as const

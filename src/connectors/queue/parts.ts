@@ -1,0 +1,30 @@
+import type { Clock, Random } from '../../base/clock.ts'
+import { connectorInbox } from '../../base/connector-inbox.ts'
+import type { HybridClock } from '../../base/hlc.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
+import type { Dist } from '../../dist/index.ts'
+import type { EventBus } from '../../events/index.ts'
+import type { Inbox, InboxKey } from '../../inbox/index.ts'
+import type { Router } from '../../mqtt/index.ts'
+import type { Connector } from '../contract.ts'
+
+/** The services of a node on which the connectors' queues are built. */
+export interface QueueParts {
+  inbox: Pick<Inbox, 'connectors' | 'open' | 'detach' | 'insert' | 'lease'>
+  dist: Pick<Dist, 'change'>
+  router: Pick<Router, 'publishMessage'>
+  /**
+   * Applies the tenant's rules and rate quotas to a message. It throws INVALID_ARGUMENT if the message breaks a rule,
+   * and QUOTA_EXCEEDED if a rate is exceeded.
+   */
+  publisher: { admit(tenant: TenantId, message: Message): void }
+  events: Pick<EventBus, 'add' | 'drop'>
+  hlc: HybridClock
+  clock: Clock
+  random: Random
+}
+
+export function partitionKey(connector: Connector, partition: number): InboxKey {
+  return { tenant: connector.tenant, inbox: connectorInbox(connector, partition, connector.definition.partitions) }
+}

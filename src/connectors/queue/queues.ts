@@ -1,0 +1,85 @@
+import { hlcToMs } from '../../base/hlc.ts'
+import type { Backlog, Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
+import { ClientEventFeed, clientEventTypes } from './client-events.ts'
+import { InboundPublisher } from './inbound.ts'
+import { InboxPartitionQueue } from './partition-queue.ts'
+import { partitionKey, type QueueParts } from './parts.ts'
+import { ensurePartition, removePartition } from './setup.ts'
+
+/** Keeps each partition's queue in a replicated inbox, to which the router appends the matching messages. */
+export class InboxConnectorQueues implements ConnectorQueues {
+  readonly #parts: QueueParts
+  /** The publishers that have pending messages, by connector id. */
+  readonly #publishers = new Map<string, InboundPublisher>()
+  /** The feeds of the connectors that carry client events, by connector id. */
+  readonly #eventFeeds = new Map<string, ClientEventFeed>()
+
+  constructor(parts: QueueParts) {
+    this.#parts = parts
+  }
+
+  async ensure(connector: Connector): Promise<void> {
+    await Promise.all(partitionsOf(connector).map((partition) => ensurePartition(this.#parts, connector, partition)))
+  }
+
+  async remove(connector: Connector): Promise<void> {
+    await Promise.all(partitionsOf(connector).map((partition) => removePartition(this.#parts, connector, partition)))
+  }
+
+  open(connector: Connector, partition: number, lost: (error: Error) => void): Promise<PartitionQueue> {
+    return InboxPartitionQueue.open(this.#parts, connector, partition, lost)
+  }
+
+  async backlog(connector: Connector, partition: number): Promise<Backlog> {
+    const { inbox, clock } = this.#parts
+    const stored = await inbox.connectors.backlog(partitionKey(connector, partition))
+    const { messages = 0, oldestTimestamp = null, dropped = 0 } = stored ?? {}
+    const oldestAgeMs =
+      oldestTimestamp === null ? null : Math.max(0, Math.round(clock.now() - hlcToMs(oldestTimestamp)))
+    return { messages, oldestAgeMs, dropped }
+  }
+
+  publish(connector: Connector, message: InboundMessage): Promise<void> {
+    const { id } = connector
+    let publisher = this.#publishers.get(id)
+    if (publisher === undefined) {
+      publisher = new InboundPublisher(this.#parts, connector, () => this.#publishers.delete(id))
+      this.#publishers.set(id, publisher)
+    }
+    return publisher.publish(message)
+  }
+
+  setConnectors(connectors: readonly Connector[]): void {
+    const unwanted = new Map(this.#eventFeeds)
+    for (const connector of connectors) {
+      const { id, definition } = connector
+      const types = 'events' in definition ? clientEventTypes(definition.events.types) : []
+      if (types.length === 0) continue
+      const feed = this.#eventFeeds.get(id) ?? new ClientEventFeed(this.#parts, connector)
+      this.#eventFeeds.set(id, feed)
+      unwanted.delete(id)
+      feed.listen(types)
+    }
+    for (const [id, feed] of unwanted) {
+      this.#eventFeeds.delete(id)
+      void feed.stop()
+    }
+  }
+
+  /**
+   * Stores the client events that are still in memory, waiting at most `msMax`. Call it after the node's clients are
+   * disconnected, and before its services stop.
+   */
+  async close(msMax = 2_000): Promise<void> {
+    const stopped = Promise.all([...this.#eventFeeds.values()].map((feed) => feed.stop()))
+    this.#eventFeeds.clear()
+    await new Promise<void>((resolve) => {
+      const cancel = this.#parts.clock.after(msMax, resolve)
+      void stopped.then(cancel).then(resolve)
+    })
+  }
+}
+
+function partitionsOf({ definition }: Connector): number[] {
+  return Array.from({ length: definition.partitions }, (_, partition) => partition)
+}

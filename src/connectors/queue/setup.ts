@@ -1,0 +1,64 @@
+/** Creates, updates and deletes the inbox of a partition together with its routes. Every step can be repeated. */
+import type { InboxKey, InboxLimits, InboxSubscription } from '../../inbox/index.ts'
+import type { Connector, ConnectorDefinition } from '../contract.ts'
+import { partitionKey, type QueueParts } from './parts.ts'
+
+type Parts = Pick<QueueParts, 'inbox' | 'dist'>
+
+export async function ensurePartition(parts: Parts, connector: Connector, partition: number): Promise<void> {
+  const { connectors } = parts.inbox
+  const { version, definition } = connector
+  const key = partitionKey(connector, partition)
+  const wanted = subscriptionsOf(definition)
+  const setup = { version, limits: limitsOf(definition), subscriptions: wanted }
+  const before = await connectors.configure(key, { ...setup, routed: false })
+  if (before === null || before.version > version) return
+  const { incarnation } = before
+  // Add before removing, so that a topic that both an old and a new filter match is routed throughout.
+  await changeRoutes(parts, key, incarnation, 'add', wanted)
+  await changeRoutes(parts, key, incarnation, 'remove', without(before.subscriptions, wanted))
+  const after = await connectors.configure(key, { ...setup, routed: true })
+  if (after?.version === version) return
+  // The connector was changed or deleted meanwhile, and the route changes above may have undone the newer ones.
+  const current = after?.subscriptions ?? []
+  await changeRoutes(parts, key, incarnation, 'add', current)
+  await changeRoutes(parts, key, incarnation, 'remove', without(wanted, current))
+}
+
+/** If this node crashes before it has removed the routes, the range leader or the next matching publish removes them. */
+export async function removePartition(parts: Parts, connector: Connector, partition: number): Promise<void> {
+  const key = partitionKey(connector, partition)
+  const last = await parts.inbox.connectors.retire(key)
+  if (last !== null) await changeRoutes(parts, key, last.incarnation, 'remove', last.subscriptions)
+}
+
+function changeRoutes(
+  { dist }: Parts,
+  { tenant, inbox }: InboxKey,
+  incarnation: number,
+  op: 'add' | 'remove',
+  subscriptions: readonly InboxSubscription[],
+): Promise<unknown> {
+  return Promise.all(
+    subscriptions.map(({ filter, options }) =>
+      dist.change({ op, tenant, filter, receiver: { kind: 'inbox', inbox, options }, incarnation }),
+    ),
+  )
+}
+
+function without(all: readonly InboxSubscription[], others: readonly InboxSubscription[]): InboxSubscription[] {
+  return all.filter(({ filter }) => !others.some((other) => other.filter === filter))
+}
+
+/** Returns one subscription for each distinct filter, with the highest QoS of its rules. */
+function subscriptionsOf({ out }: ConnectorDefinition): InboxSubscription[] {
+  const highest = new Map<string, 0 | 1>()
+  for (const { filter, qos } of out) highest.set(filter, qos > 0 ? 1 : (highest.get(filter) ?? 0))
+  return [...highest].map(([filter, qos]) => {
+    return { filter, options: { qos, noLocal: false, retainAsPublished: true, subscriptionId: 0 }, pending: false }
+  })
+}
+
+function limitsOf({ backlog: { messagesMax, bytesMax, whenFull } }: ConnectorDefinition): InboxLimits {
+  return { messagesMax, bytesMax, dropPolicy: whenFull === 'dropOldest' ? 'oldest' : 'newest', filtersMax: 0 }
+}

@@ -1,0 +1,61 @@
+/**
+ * The queue of one partition of a connector. It is a session that never expires, with an additional record. It is
+ * configured without being attached, so that a change does not disturb its owner. These commands are sent only while
+ * the feature gate `connectors` is open.
+ */
+import type { ConfigureCommand, Response } from './command.ts'
+import { encodeSubscription, NEVER_SECONDS, toQueueLimits } from './records.ts'
+import { PART_FILTER, partStart, textKey } from './schema.ts'
+import { create, endSession, subscriptionsOf } from './session.ts'
+import type { InboxTxn } from './transaction.ts'
+
+/**
+ * Creates the queue or updates its limits and subscriptions, unless a later version is stored. The subscriptions change
+ * in two steps, so that every route that may exist stays recorded. The first marks all that differ as pending. The
+ * second (`routed`) follows the route changes: it confirms the wanted subscriptions and deletes the rest.
+ */
+export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
+  const inbox = txn.inbox(command.key)
+  const record = inbox.connector.get() ?? { version: 0, dropped: 0, refusingUntilMs: 0, retired: false }
+  if (record.retired) return 'none'
+  const session = inbox.session.get() ?? {
+    ...create(txn, inbox, command.limits),
+    expirySeconds: NEVER_SECONDS,
+    detachedAtMs: txn.nowMs,
+  }
+  if (command.version >= record.version) {
+    inbox.connector.set({ ...record, version: command.version })
+    inbox.queue.set({ ...inbox.queue.get()!, limits: toQueueLimits(command.limits) })
+    const prefix = partStart(inbox.key, session.incarnation, PART_FILTER)
+    const stored = new Map(subscriptionsOf(txn, inbox, session).map((each) => [each.filter, each]))
+    for (const { filter, options } of command.subscriptions) {
+      const before = stored.get(filter)
+      const isRouted = command.routed || (before?.pending === false && before.options.qos === options.qos)
+      txn.put(textKey(prefix, filter), encodeSubscription(options, !isRouted))
+      stored.delete(filter)
+    }
+    for (const { filter, options } of stored.values()) {
+      if (command.routed) txn.delete(textKey(prefix, filter))
+      else txn.put(textKey(prefix, filter), encodeSubscription(options, true))
+    }
+    session.filters = command.subscriptions.length + (command.routed ? 0 : stored.size)
+    inbox.session.set(session)
+  }
+  const { version } = inbox.connector.get()!
+  const subscriptions = subscriptionsOf(txn, inbox, session)
+  return { type: 'configured', version, incarnation: session.incarnation, subscriptions }
+}
+
+/**
+ * Deletes the queue. Its connector record stays as a tombstone, so that a node with an outdated list of connectors
+ * cannot create the queue again. Nothing would drain that queue, and it would refuse publishers once it was full.
+ */
+export function retire(txn: InboxTxn, key: Uint8Array): Response {
+  const inbox = txn.inbox(key)
+  inbox.connector.set({ version: 0, dropped: 0, refusingUntilMs: 0, retired: true })
+  const session = inbox.session.get()
+  if (session === null) return 'none'
+  const subscriptions = subscriptionsOf(txn, inbox, session)
+  endSession(txn, inbox, session, 'removed', subscriptions)
+  return { type: 'configured', version: 0, incarnation: session.incarnation, subscriptions }
+}
