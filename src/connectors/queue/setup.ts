@@ -53,7 +53,10 @@ function without(all: readonly InboxSubscription[], others: readonly InboxSubscr
 /** Returns one subscription for each distinct filter, with the highest QoS of its rules. */
 function subscriptionsOf({ out }: ConnectorDefinition): InboxSubscription[] {
   const highest = new Map<string, 0 | 1>()
-  for (const { filter, qos } of out) highest.set(filter, qos > 0 ? 1 : (highest.get(filter) ?? 0))
+  for (const rule of out) {
+    const filter = ('localPrefix' in rule ? (rule.localPrefix ?? '') : '') + rule.filter
+    highest.set(filter, rule.qos > 0 ? 1 : (highest.get(filter) ?? 0))
+  }
   return [...highest].map(([filter, qos]) => {
     return { filter, options: { qos, noLocal: false, retainAsPublished: true, subscriptionId: 0 }, pending: false }
   })
