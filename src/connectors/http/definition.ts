@@ -1,5 +1,7 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
+import { CLIENT_EVENT_TYPES, clientEventTypes } from '../event-types.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
+import { checkHeaders, checkUrl } from './target.ts'
 
 /** The options of a connector of type `http`, in addition to the common ones. */
 export const HTTP_OPTIONS = {
@@ -9,13 +11,51 @@ export const HTTP_OPTIONS = {
     required: true,
     pattern: '^https?://.+$',
     allowed: 'an http or https URL',
-    sentence: 'URL to which batches of messages are posted.',
+    sentence: 'URL to which batches of messages are posted. Its path and query may have placeholders.',
   },
   headers: {
     type: 'list',
     secret: true,
     default: [],
-    sentence: "Headers of every request, such as 'Authorization: Bearer ...'.",
+    sentence: "Headers of every request, such as 'Authorization: Bearer ...'. Values may have placeholders.",
+  },
+  signingSecret: {
+    type: 'secret',
+    default: null,
+    absent: 'requests are not signed',
+    sentence: 'Key of the HMAC-SHA256 signature in the FlockMQ-Signature header.',
+  },
+  batch: {
+    type: 'group',
+    sentence: 'Limits of one request. A request carries the messages that are queued, and does not wait for more.',
+    options: {
+      messagesMax: {
+        type: 'integer',
+        default: 100,
+        min: 1,
+        max: 1_000,
+        unit: 'count',
+        sentence: 'Maximum messages in one request.',
+      },
+      bytesMax: {
+        type: 'integer',
+        default: 1024 * 1024,
+        min: 1024,
+        max: 16 * 1024 * 1024,
+        unit: 'bytes',
+        sentence: 'Maximum size of a request body. A larger message is sent alone.',
+      },
+    },
+  },
+  rejectStatuses: {
+    type: 'list',
+    default: ['400', '413', '414', '422', '431'],
+    sentence: 'Statuses with which the endpoint rejects a message permanently. Every other failure is retried.',
+  },
+  events: {
+    type: 'group',
+    sentence: 'Client events to post.',
+    options: { types: { type: 'list', default: [], sentence: 'Event types, such as client.*.' } },
   },
   out: { type: 'records', entryName: 'rule', max: RULES_MAX, sentence: 'Messages to post.', entries: OUT_RULE_OPTIONS },
   tls: { type: 'group', sentence: 'TLS towards the other side.', options: TLS_OPTIONS },
@@ -24,8 +64,21 @@ export const HTTP_OPTIONS = {
 export type HttpDefinition = { type: 'http' } & CommonOptions & OptionValues<typeof HTTP_OPTIONS>
 
 /** Checks the rules that involve several options. Each option on its own is already valid. */
-export function checkHttpDefinition({ tls }: HttpDefinition): DefinitionProblem[] {
-  return (tls.cert === null) === (tls.key === null)
-    ? []
-    : [{ key: 'tls.key', problem: 'must be set together with tls.cert' }]
+export function checkHttpDefinition(definition: HttpDefinition): DefinitionProblem[] {
+  const { url, headers, rejectStatuses, out, events, tls } = definition
+  const problems = [...checkUrl(url), ...checkHeaders(headers)]
+  const report = (key: string, problem: string): void => void problems.push({ key, problem })
+  if (out.length === 0 && events.types.length === 0) report('out', 'needs a rule, unless events.types is set')
+  for (const [index, type] of events.types.entries()) {
+    if (clientEventTypes([type]).length > 0) continue
+    report(`events.types.${index}`, `must be client.* or one of ${CLIENT_EVENT_TYPES.join(', ')}`)
+  }
+  if (rejectStatuses.some((status) => !/^[45]\d\d$/.test(status))) {
+    report('rejectStatuses', 'must be a list of HTTP statuses from 400 to 599')
+  }
+  if ((tls.cert === null) !== (tls.key === null)) report('tls.key', 'must be set together with tls.cert')
+  if ((tls.ca !== null || tls.cert !== null) && !url.startsWith('https:')) {
+    report('url', 'must start with https:// if tls.ca or tls.cert is set')
+  }
+  return problems
 }

@@ -1,5 +1,4 @@
 /** Appends this node's client events to the queues of the connectors that ask for them. */
-import { globMatches } from '../../auth/glob.ts'
 import { randomName, toWallMs } from '../../base/clock.ts'
 import { partitionOf } from '../../base/connector-inbox.ts'
 import type { InboxId } from '../../base/ids.ts'
@@ -10,19 +9,6 @@ import type { BrokerEvent } from '../../plugin/contract.ts'
 import type { Connector } from '../contract.ts'
 import { encodeEvent } from '../envelope.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
-
-/** The events that a connector can carry. The pattern `client.*` selects all of them. */
-export const CLIENT_EVENT_TYPES: readonly EventType[] = [
-  'client.connected',
-  'client.disconnected',
-  'subscribe.acknowledged',
-  'unsubscribe.acknowledged',
-]
-
-/** Returns the client event types that any of the patterns selects. */
-export function clientEventTypes(patterns: readonly string[]): EventType[] {
-  return CLIENT_EVENT_TYPES.filter((type) => patterns.some((each) => each === 'client.*' || globMatches(each, type)))
-}
 
 /** Maximum events of one connector that wait in this node's memory, by count and size. Further ones are dropped. */
 const WAITING_MAX = 10_000

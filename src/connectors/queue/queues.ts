@@ -1,6 +1,7 @@
 import { hlcToMs } from '../../base/hlc.ts'
 import type { Backlog, Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
-import { ClientEventFeed, clientEventTypes } from './client-events.ts'
+import { clientEventTypes } from '../event-types.ts'
+import { ClientEventFeed } from './client-events.ts'
 import { InboundPublisher } from './inbound.ts'
 import { InboxPartitionQueue } from './partition-queue.ts'
 import { partitionKey, type QueueParts } from './parts.ts'

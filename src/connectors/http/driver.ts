@@ -1,0 +1,175 @@
+import { createHash, createHmac } from 'node:crypto'
+import { wallClock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { describeStatus, HttpClient, isRedirect } from '../../base/io/http-client.ts'
+import type { Message } from '../../base/message.ts'
+import {
+  type ConnectorDriver,
+  type DriverContext,
+  type OutboundMessage,
+  type RemoteConnection,
+  RetryAfterError,
+  type SendLimits,
+  type SendResult,
+} from '../contract.ts'
+import { eventEnvelope, messageEnvelope } from '../envelope.ts'
+import { hasPlaceholders } from '../template.ts'
+import { loadTls } from '../tls.ts'
+import type { HttpDefinition } from './definition.ts'
+import { compileTarget, type RequestTarget, SAMPLE_MESSAGE, splitUrl, targetProblem } from './target.ts'
+
+/** A response body is read only to keep the connection alive. It is never shown, because it may repeat a secret. */
+const RESPONSE_BYTES_MAX = 64 * 1024
+/** JSON escapes can make a payload six times as long, and V8 limits a string to 512 MiB. */
+const PAYLOAD_BYTES_MAX = 32 * 1024 * 1024
+
+export const httpDriver: ConnectorDriver<HttpDefinition> = {
+  async open(context) {
+    return new HttpConnection(context, await createClient(context))
+  },
+
+  /** Sends OPTIONS, because even an empty POST may trigger an action. Endpoints need not implement that method. */
+  async test(context) {
+    const { tenant, definition } = context.connector
+    const client = await createClient(context)
+    const close = (): void => client.close()
+    context.signal.addEventListener('abort', close)
+    try {
+      const target = compileTarget(tenant, definition.url, definition.headers)(SAMPLE_MESSAGE)
+      const { status } = await client.call(null, { ...target, method: 'OPTIONS' })
+      if (isRedirect(status) || status === 401 || status === 403 || (status >= 500 && status !== 501)) {
+        throw new BrokerError('UNAVAILABLE', `${describeResponse(status)} to an OPTIONS request`)
+      }
+    } finally {
+      context.signal.removeEventListener('abort', close)
+      close()
+    }
+  },
+}
+
+async function createClient(context: DriverContext<HttpDefinition>): Promise<HttpClient> {
+  const { url, tls: tlsOptions, timeoutMs } = context.connector.definition
+  const tls = await loadTls(tlsOptions)
+  context.signal.throwIfAborted()
+  return new HttpClient({
+    clock: context.clock,
+    environment: context.httpEnvironment,
+    url: splitUrl(url).server,
+    tls,
+    deadlineMs: timeoutMs,
+    connectionsMax: 1,
+    responseBytesMax: RESPONSE_BYTES_MAX,
+    truncatesResponses: true,
+  })
+}
+
+interface BatchRequest {
+  target: RequestTarget
+  /** For each message of the request, its position in the runner's batch, its id and its JSON envelope. */
+  items: { index: number; id: string; json: string }[]
+}
+
+/**
+ * Posts one request at a time, because concurrent requests could be processed out of order. Each `send` makes at most
+ * one request and defers the messages that do not belong in it.
+ */
+class HttpConnection implements RemoteConnection {
+  readonly limits: SendLimits
+  readonly #context: DriverContext<HttpDefinition>
+  readonly #client: HttpClient
+  readonly #targetOf: (message: Message) => RequestTarget
+  /** The target of every request if the definition has no placeholders. */
+  readonly #fixedTarget: RequestTarget | null
+  /** Maximum messages in the next request. It halves when a request is rejected, which isolates the bad message. */
+  #requestMessagesMax: number
+
+  constructor(context: DriverContext<HttpDefinition>, client: HttpClient) {
+    const { url, headers, batch } = context.connector.definition
+    this.limits = { ...batch, batchesMax: 1 }
+    this.#context = context
+    this.#client = client
+    this.#targetOf = compileTarget(context.connector.tenant, url, headers)
+    this.#fixedTarget = [url, ...headers].some(hasPlaceholders) ? null : this.#targetOf(SAMPLE_MESSAGE)
+    this.#requestMessagesMax = batch.messagesMax
+  }
+
+  async send(messages: readonly OutboundMessage[]): Promise<readonly SendResult[]> {
+    const results = messages.map((): SendResult => 'deferred')
+    const request = this.#nextRequest(messages, results)
+    if (request === null) return results
+    const { items } = request
+    const { status, outcome, retryAfterMs } = await this.#post(request)
+    if (outcome === 'ok') {
+      for (const { index } of items) results[index] = null
+      this.#requestMessagesMax = Math.min(this.limits.messagesMax, this.#requestMessagesMax * 2)
+    } else if (!this.#context.connector.definition.rejectStatuses.includes(String(status))) {
+      throw new RetryAfterError(describeResponse(status), retryAfterMs)
+    } else if (items.length === 1) results[items[0]!.index] = { rejected: describeResponse(status) }
+    else this.#requestMessagesMax = Math.ceil(items.length / 2)
+    return results
+  }
+
+  close(): void {
+    this.#client.close()
+  }
+
+  /** Collects the messages that have the same target as the first. Rejects, in `results`, those that cannot be sent. */
+  #nextRequest(messages: readonly OutboundMessage[], results: SendResult[]): BatchRequest | null {
+    const { tenant } = this.#context.connector
+    const deferredTopics = new Set<string>()
+    let request: BatchRequest | null = null
+    let bytes = 0
+    for (const [index, { id, kind, message }] of messages.entries()) {
+      if (deferredTopics.has(message.topic)) continue
+      const target = this.#fixedTarget ?? this.#targetOf(message)
+      if (request !== null && !isSameTarget(request.target, target)) {
+        deferredTopics.add(message.topic)
+        continue
+      }
+      const problem = payloadProblem(message) ?? (request === null ? targetProblem(target) : null)
+      if (problem !== null) {
+        results[index] = { rejected: problem }
+        continue
+      }
+      const json = JSON.stringify(kind === 'event' ? eventEnvelope(id, message) : messageEnvelope(id, tenant, message))
+      bytes += Buffer.byteLength(json) + 1
+      if (request !== null && bytes + EMPTY_BODY_BYTES > this.limits.bytesMax) break
+      request ??= { target, items: [] }
+      if (request.items.push({ index, id, json }) === this.#requestMessagesMax) break
+    }
+    return request
+  }
+
+  #post({ target, items }: BatchRequest): ReturnType<HttpClient['call']> {
+    const { connector, clock } = this.#context
+    const { signingSecret } = connector.definition
+    const body = Buffer.from(bodyOf(items.map(({ json }) => json)))
+    const ids = JSON.stringify(items.map(({ id }) => id))
+    const headers = { ...target.headers }
+    headers['idempotency-key'] = createHash('sha256').update(ids).digest('hex')
+    if (signingSecret !== null) {
+      const seconds = Math.floor(wallClock(clock).now() / 1_000)
+      const signature = createHmac('sha256', signingSecret).update(`${seconds}.`).update(body).digest('hex')
+      headers['flockmq-signature'] = `t=${seconds},v1=${signature}`
+    }
+    return this.#client.call(body, { path: target.path, headers })
+  }
+}
+
+const EMPTY_BODY_BYTES = bodyOf([]).length
+
+function bodyOf(envelopes: readonly string[]): string {
+  return `{"messages":[${envelopes.join(',')}]}`
+}
+
+function payloadProblem({ payload }: Message): string | null {
+  return payload.length > PAYLOAD_BYTES_MAX ? `The payload is larger than ${PAYLOAD_BYTES_MAX} bytes` : null
+}
+
+function isSameTarget(a: RequestTarget, b: RequestTarget): boolean {
+  return a === b || (a.path === b.path && Object.keys(a.headers).every((name) => a.headers[name] === b.headers[name]))
+}
+
+function describeResponse(status: number): string {
+  return `The endpoint returned ${describeStatus(status)}`
+}
