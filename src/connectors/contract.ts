@@ -130,6 +130,8 @@ export interface PartitionQueue {
   read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]>
   /** Removes the oldest `count` messages that were read and are not yet acknowledged. */
   acknowledge(count: number): void
+  /** Counts a message as dropped because it expired before it could be sent. It must still be acknowledged. */
+  reportExpired(message: Message): void
   /** Persists the acknowledgements, if possible, and releases the queue. Never rejects. */
   close(): Promise<void>
 }
@@ -163,8 +165,6 @@ export interface PartitionStatus {
   sent: number
   received: number
   deadLetters: number
-  /** Messages that were dropped because their Message Expiry Interval ended in the queue. */
-  expired: number
   retries: number
 }
 

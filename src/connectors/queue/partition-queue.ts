@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts'
 import { randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
-import { remainingExpirySeconds } from '../../base/message.ts'
+import type { Message } from '../../base/message.ts'
 import { type Feed, type FeedEntry, ownerNameOf, type SessionHandle } from '../../inbox/index.ts'
 import type { Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
@@ -88,14 +88,17 @@ export class InboxPartitionQueue implements PartitionQueue {
     }
   }
 
+  reportExpired({ topic, qos }: Message): void {
+    const { tenant, inbox } = this.#attached!.owner
+    this.#parts.events.drop('expired', tenant, ownerNameOf(inbox), topic, qos)
+  }
+
   close(): Promise<void> {
     this.#end(new BrokerError('CLOSED', "Cannot read a connector's queue: it is closed"))
     return this.#released
   }
 
   #take(messagesMax: number, bytesMax: number): OutboundMessage[] {
-    const { owner, feed } = this.#attached!
-    const nowMs = this.#parts.clock.now()
     const messages: OutboundMessage[] = []
     let bytes = 0
     while (this.#unread.length > 0 && messages.length < messagesMax) {
@@ -103,11 +106,6 @@ export class InboxPartitionQueue implements PartitionQueue {
       const message = this.#unread.peek()!.message!
       if (messages.length > 0 && bytes + message.payload.length > bytesMax) break
       this.#unread.shift()
-      if (remainingExpirySeconds(message, nowMs) === 0) {
-        this.#parts.events.drop('expired', owner.tenant, ownerNameOf(owner.inbox), message.topic, message.qos)
-        feed.acknowledge(sequence)
-        continue
-      }
       bytes += message.payload.length
       this.#unacknowledged.push(sequence)
       messages.push({ id: this.#idPrefix + sequence, kind: standing ? 'event' : 'message', message })

@@ -158,11 +158,13 @@ export class Sender {
 
   #withoutExpired(entries: Entry[]): Entry[] {
     const nowMs = this.#options.clock.now()
-    for (const entry of entries) entry.isDone = remainingExpirySeconds(entry.outbound.message, nowMs) === 0
-    const live = entries.filter((entry) => !entry.isDone)
-    this.#options.status.current.expired += entries.length - live.length
+    for (const entry of entries) {
+      if (remainingExpirySeconds(entry.outbound.message, nowMs) !== 0) continue
+      entry.isDone = true
+      this.#queue.reportExpired(entry.outbound.message)
+    }
     this.#acknowledge()
-    return live
+    return entries.filter((entry) => !entry.isDone)
   }
 
   async #send(connection: RemoteConnection, entries: Entry[]): Promise<void> {

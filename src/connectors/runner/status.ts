@@ -28,7 +28,6 @@ export class StatusRecorder {
       sent: 0,
       received: 0,
       deadLetters: 0,
-      expired: 0,
       retries: 0,
     }
   }
