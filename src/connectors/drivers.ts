@@ -2,7 +2,9 @@ import { BrokerError } from '../base/errors.ts'
 import type { ConnectorDriver, ConnectorTypeName } from './contract.ts'
 
 /** Drivers are imported on first use, so that a node does not load the libraries of types that it does not run. */
-const DRIVERS: Partial<Record<ConnectorTypeName, () => Promise<ConnectorDriver>>> = {}
+const DRIVERS: Partial<Record<ConnectorTypeName, () => Promise<ConnectorDriver>>> = {
+  mqtt: async () => (await import('./mqtt/driver.ts')).mqttDriver,
+}
 
 export async function loadDriver(type: ConnectorTypeName): Promise<ConnectorDriver> {
   const load = DRIVERS[type]
