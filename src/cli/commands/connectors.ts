@@ -22,8 +22,6 @@ const ALL_TENANTS = ['--all-tenants', 'list the connectors of all tenants'] as c
 const FILE_HELP = 'definition in YAML or JSON, or - for standard input'
 /** A change writes to the meta range and to the queue of each partition, and then reads the status. */
 const CHANGE_MS_MAX = 60_000
-/** Longer than the maximum `timeoutMs` of a connector, so that the user gets the node's error. */
-const TEST_MS_MAX = 610_000
 
 /** Adds the commands that manage connectors. */
 export function addConnectors(program: Command, finish: (exitCode: number) => void): void {
@@ -148,7 +146,7 @@ function describeBacklog(messages: number | null): string {
 async function test(name: string, file: string | undefined, flags: Flags): Promise<number> {
   const body = file === undefined ? {} : { definition: await readDefinition(file, name) }
   const path = `${pathOf(tenantOf(body.definition ?? {}, flags), name)}/test`
-  const request = { to: 'test a connector', method: 'POST', path, body, msMax: TEST_MS_MAX } as const
+  const request = { to: 'test a connector', method: 'POST', path, body, msMax: CHANGE_MS_MAX } as const
   const result = await apiRequest<ConnectorTest>(flags, request)
   const { ok, node, error } = result
   if (!ok && !flags.json) {
