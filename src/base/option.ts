@@ -109,6 +109,8 @@ export interface MapOption extends Described {
    * apply the defaults itself.
    */
   readonly sparse?: boolean
+  /** Further options of an entry, by the value of its `type` option. */
+  readonly variants?: { readonly [type: string]: OptionTable }
 }
 
 /** An ordered list of mappings that have the same options, such as a connector's rules. It is empty by default. */
@@ -150,3 +152,15 @@ export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
 
 /** The type of the parsed configuration for an option table. */
 export type OptionValues<Table extends OptionTable> = { -readonly [Name in keyof Table]: OptionValue<Table[Name]> }
+
+/** Whether the option is a secret, whose value is never printed. */
+export function isSecret(spec: OptionSpec): boolean {
+  return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
+}
+
+/** Returns the options of a map's entry whose `type` option has the given value. */
+export function entryOptions(map: MapOption | RecordsOption, type: unknown): OptionTable {
+  const variants = map.type === 'map' ? map.variants : undefined
+  if (variants === undefined || typeof type !== 'string' || !Object.hasOwn(variants, type)) return map.entries
+  return { ...map.entries, ...variants[type] }
+}

@@ -2,14 +2,15 @@ import { isIP } from 'node:net'
 import { isTenantName } from '../auth/identity.ts'
 import { checkJwtOptions } from '../auth/jwt/options.ts'
 import { isLoopback } from '../base/io/loopback.ts'
+import { maskUrl } from '../base/redaction.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import { isTag, TAGS_MAX } from '../cluster/tags.ts'
 import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { SECRETS_MAX } from '../cluster/underlay/shell/keyring.ts'
+import { CONNECTORS_MAX, checkDefinition, isConnectorName, NAME_RULE } from '../connectors/definition.ts'
 import { checkSink } from '../events/sinks/filter.ts'
 import { checkTrustedProxies } from '../mqtt/listener/trusted-proxies.ts'
 import type { Config, ListenerConfig } from './schema.ts'
-import { maskUrl } from './secrets.ts'
 
 const TENANT_NAME = '1 to 64 letters, digits and _ . : @ -'
 
@@ -26,6 +27,7 @@ export function checkRules(config: Config): string[] {
   problems.push(...checkHosts(config, listeners), ...checkUrls(config))
   problems.push(...checkAddresses(config, listeners), ...checkExposure(config, listeners))
   problems.push(...checkApi(config), ...checkCluster(config), ...checkRoles(config), ...checkTags(config))
+  problems.push(...checkConnectors(config))
   if (config.plugins.auth === 'file' && config.plugins.authFile.path === null) {
     problems.push("plugins.authFile.path: is required with plugins.auth: 'file'; create the file with `flockmq passwd`")
   }
@@ -47,6 +49,16 @@ export function checkRules(config: Config): string[] {
     if (isTenantName(name)) continue
     problems.push(`tenants.${name}: the name is not allowed; must be ${TENANT_NAME}`)
   }
+  return problems
+}
+
+function checkConnectors({ connectors }: Config): string[] {
+  const entries = Object.entries(connectors)
+  const problems = entries.flatMap(([name, definition]) => {
+    if (!isConnectorName(name)) return [`connectors.${name}: the name is not allowed; must be ${NAME_RULE}`]
+    return checkDefinition(definition).map(({ key, problem }) => `connectors.${name}.${key}: ${problem}`)
+  })
+  if (entries.length > CONNECTORS_MAX) problems.push(`connectors: must have at most ${CONNECTORS_MAX} entries`)
   return problems
 }
 

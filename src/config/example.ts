@@ -70,6 +70,13 @@ function exampleTable({ table, path, defaults, given }: Section, indent: string)
  * every possible key. Each further entry shows only the keys for which it has its own default.
  */
 function exampleMap(spec: MapOption, path: Path, indent: string): string[] {
+  if (spec.variants !== undefined) {
+    const types = Object.keys(spec.variants).join(', ')
+    return comment(
+      `One key for each ${spec.entryName}. docs/configuration-reference.md lists the options of each type (${types}).`,
+      indent,
+    )
+  }
   const names = Object.keys(spec.default)
   const entry = { table: spec.entries, path, given: {} }
   if (names.length === 0 && !spec.sparse) {

@@ -85,7 +85,8 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   else if (file !== null) layers.addFile(file)
   for (const object of request.objects ?? []) layers.addFile(configObject(object))
   addEnvironment(layers, environment)
-  for (const text of settings) layers.addSetting(text)
+  for (const text of typesFirst(settings, (setting) => /^connectors\.[^.=]+\.type=/.test(setting)))
+    layers.addSetting(text)
   const { values, origins, changed, hidden, unresolved } = layers.build()
   const config = complete(values as unknown as Config, request.machine)
   const problems = layers.problems()
@@ -125,8 +126,14 @@ function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
   return [`node.data: using the existing data directory "${literal}"; stop the node and move it to "${expanded}"`]
 }
 
+/** Moves the settings of connector types to the front, because a connector's type decides which other keys it has. */
+function typesFirst<Setting>(settings: readonly Setting[], isType: (setting: Setting) => boolean): Setting[] {
+  return [...settings.filter(isType), ...settings.filter((setting) => !isType(setting))]
+}
+
 function addEnvironment(layers: Layers, environment: Environment): void {
-  for (const [name, text] of Object.entries(environment).sort(([a], [b]) => (a < b ? -1 : 1))) {
+  const variables = Object.entries(environment).sort(([a], [b]) => (a < b ? -1 : 1))
+  for (const [name, text] of typesFirst(variables, ([key]) => /^FLOCKMQ_CONNECTORS_.+_TYPE$/i.test(key))) {
     if (text === undefined || !name.startsWith(PREFIX)) continue
     if (name === CONFIG_FILE_VARIABLE || name === API_URL_VARIABLE || isServiceLink(name, text)) continue
     layers.addVariable(name.slice(PREFIX.length), text, PREFIX)

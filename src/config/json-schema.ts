@@ -1,6 +1,13 @@
-import type { GroupOption, OptionSpec, OptionTable, OptionUnit } from '../base/option.ts'
+import {
+  entryOptions,
+  type GroupOption,
+  isSecret,
+  type MapOption,
+  type OptionSpec,
+  type OptionTable,
+  type OptionUnit,
+} from '../base/option.ts'
 import { INPUT_ROOT } from './input-schema.ts'
-import { isSecret } from './secrets.ts'
 
 /** The schema of a value that contains a `${...}` reference, whose type is known only after expansion. */
 const REFERENCE = { type: 'string', pattern: '\\$\\{.+\\}' }
@@ -24,6 +31,21 @@ function ofTable(table: OptionTable): object {
   return { type: ['object', 'null'], additionalProperties: false, properties }
 }
 
+function ofEntry(map: MapOption): object {
+  if (map.variants === undefined) return ofTable(map.entries)
+  const anyOf = Object.keys(map.variants).map((type) => ({
+    allOf: [
+      {
+        type: 'object',
+        required: ['type'],
+        properties: { type: { anyOf: [{ const: type }, anyCase([type]), REFERENCE] } },
+      },
+      ofTable(entryOptions(map, type)),
+    ],
+  }))
+  return { anyOf }
+}
+
 function ofOption(spec: OptionSpec): object {
   if (spec.type === 'group') return ofGroup(spec)
   if (spec.type === 'map') {
@@ -31,7 +53,7 @@ function ofOption(spec: OptionSpec): object {
       description: spec.sentence,
       type: ['object', 'null'],
       default: spec.default,
-      additionalProperties: ofTable(spec.entries),
+      additionalProperties: ofEntry(spec),
     }
   }
   if (spec.type === 'records') {

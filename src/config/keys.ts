@@ -1,4 +1,4 @@
-import type { GroupOption, MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/option.ts'
+import type { GroupOption, MapOption, OptionSpec, OptionTable, RecordsOption, ScalarOption } from '../base/option.ts'
 import { isSecretFile } from './secrets.ts'
 
 /** The path of an option from the root, such as `['mqtt', 'listeners', 'tcp', 'port']`. */
@@ -30,26 +30,34 @@ export const ENVIRONMENT: Naming = {
   entryName: (text) => text.toLowerCase(),
 }
 
+/** The entries of the maps and lists that the configuration sources have defined so far. */
+export interface KnownEntries {
+  /** Returns the names of the entries of the map at `path`. */
+  names(path: Path): string[]
+  /** Returns the options of the entry at `path`, which may depend on its type. */
+  options(spec: MapOption | RecordsOption, path: Path): OptionTable
+}
+
 export function isScalar(spec: OptionSpec): spec is ScalarOption {
   return spec.type !== 'group' && spec.type !== 'map' && spec.type !== 'records'
 }
 
 /**
  * Finds the configuration option for a key that was split into `words`, or returns null. A name may itself contain the
- * separator, so every way of joining the leading words is tried. `known` returns the existing entries of a map.
+ * separator, so every way of joining the leading words is tried.
  */
 export function findOption(
   table: OptionTable,
   words: readonly string[],
   naming: Naming,
-  known: (path: Path) => string[],
+  known: KnownEntries,
 ): FoundOption | null {
   return findInTable(table, words, [], { naming, known })
 }
 
 interface Search {
   naming: Naming
-  known: (path: Path) => string[]
+  known: KnownEntries
 }
 
 function findInTable(table: OptionTable, words: readonly string[], path: Path, search: Search): FoundOption | null {
@@ -64,19 +72,23 @@ function findInTable(table: OptionTable, words: readonly string[], path: Path, s
 
 function findInOption(spec: OptionSpec, words: readonly string[], path: Path, search: Search): FoundOption | null {
   if (isScalar(spec)) return words.length === 0 ? { path, spec } : null
-  if (spec.type === 'records') return null
   return spec.type === 'group' ? findInTable(spec.options, words, path, search) : findInMap(spec, words, path, search)
 }
 
-function findInMap(spec: MapOption, words: readonly string[], path: Path, search: Search): FoundOption | null {
+function findInMap(
+  spec: MapOption | RecordsOption,
+  words: readonly string[],
+  path: Path,
+  search: Search,
+): FoundOption | null {
   const { naming } = search
-  const known = search.known(path)
+  const known = search.known.names(path)
   let fresh: FoundOption | null = null
   for (let count = 1; count < words.length; count++) {
     const text = words.slice(0, count).join(naming.joiner)
     const old = known.find((name) => naming.normal(name) === naming.normal(text))
     const name = old ?? naming.entryName(text)
-    const found = findInTable(spec.entries, words.slice(count), [...path, name], search)
+    const found = findInTable(search.known.options(spec, [...path, name]), words.slice(count), [...path, name], search)
     if (found && old !== undefined) return found
     fresh ??= found
   }
@@ -84,7 +96,7 @@ function findInMap(spec: MapOption, words: readonly string[], path: Path, search
 }
 
 /** Builds the error text for an unknown key: the most similar key, and the valid keys at that level. */
-export function describeUnknown(root: GroupOption, words: readonly string[]): string {
+export function describeUnknown(root: GroupOption, words: readonly string[], known: KnownEntries): string {
   let table = root.options
   let depth = 0
   const place: string[] = []
@@ -93,8 +105,8 @@ export function describeUnknown(root: GroupOption, words: readonly string[]): st
     if (spec === undefined) break
     if (isScalar(spec)) return `${join(words.slice(0, depth + 1))} is a single value and has no nested keys`
     place.push(words[depth]!)
-    if (spec.type === 'map' && depth + 1 < words.length) place.push(words[++depth]!)
-    table = spec.type === 'group' ? spec.options : spec.entries
+    if (spec.type !== 'group' && depth + 1 < words.length) place.push(words[++depth]!)
+    table = spec.type === 'group' ? spec.options : known.options(spec, place)
   }
   if (depth >= words.length) return `is a section, not a value (keys of ${join(place)}: ${keysOf(table)})`
   const nearest = nearestKey(root, table, place, words[depth])

@@ -1,11 +1,30 @@
 import { isDeepStrictEqual } from 'node:util'
 import { withoutValue } from '../base/io/yaml-document.ts'
-import type { GroupOption, MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/option.ts'
+import {
+  entryOptions,
+  type GroupOption,
+  isSecret,
+  type MapOption,
+  type OptionSpec,
+  type OptionTable,
+  type RecordsOption,
+  type ScalarOption,
+} from '../base/option.ts'
 import type { OptionScalar } from '../base/option-value.ts'
 import type { ConfigFile } from './config-file.ts'
-import { DOTTED, describeUnknown, ENVIRONMENT, findOption, isScalar, join, keysOf, type Path } from './keys.ts'
+import {
+  DOTTED,
+  describeUnknown,
+  ENVIRONMENT,
+  findOption,
+  isScalar,
+  join,
+  type KnownEntries,
+  keysOf,
+  type Path,
+} from './keys.ts'
 import type { Environment } from './references.ts'
-import { isSecret, isSecretFile } from './secrets.ts'
+import { isSecretFile } from './secrets.ts'
 import { type ReadValue, readSecretValue, readValue } from './values.ts'
 
 /** The source of a configuration value, listed in increasing precedence. */
@@ -67,6 +86,10 @@ export class Layers {
    * defined.
    */
   readonly #entries = new Map<string, Set<string>>()
+  readonly #known: KnownEntries = {
+    names: (path) => this.#names(this.#mapAt(path), path),
+    options: (spec, path) => entryOptions(spec, this.#typeOf(path)),
+  }
 
   /** @param root the configuration schema, including the `...File` variant of every secret key */
   constructor(root: GroupOption, environment: Environment) {
@@ -108,15 +131,15 @@ export class Layers {
     }
     const key = text.slice(0, equals)
     const words = key.split('.')
-    const found = findOption(this.#root.options, words, DOTTED, (path) => this.#names(this.#mapAt(path), path))
-    if (!found) this.#problems.push(`${withoutValue(key)} (--set): ${describeUnknown(this.#root, words)}`)
+    const found = findOption(this.#root.options, words, DOTTED, this.#known)
+    if (!found) this.#problems.push(`${withoutValue(key)} (--set): ${describeUnknown(this.#root, words, this.#known)}`)
     else this.#assign(found.path, found.spec, text.slice(equals + 1), { source: '--set', place: '--set' })
   }
 
   /** Adds one environment variable as a configuration source. `name` is its name without the `FLOCKMQ_` prefix. */
   addVariable(name: string, text: string, prefix: string): void {
     const words = name.split('_')
-    const found = findOption(this.#root.options, words, ENVIRONMENT, (path) => this.#names(this.#mapAt(path), path))
+    const found = findOption(this.#root.options, words, ENVIRONMENT, this.#known)
     const place = `environment ${prefix}${name}`
     if (found) {
       // A generated secret may contain any characters, so it is expanded only if its whole value is one `${...}`
@@ -126,7 +149,7 @@ export class Layers {
       this.#assign(found.path, found.spec, raw, { source: 'env', place })
     } else {
       const dotted = words.map((word) => word.toLowerCase())
-      const problem = `${join(dotted)} (${place}): ${describeUnknown(this.#root, dotted)}`
+      const problem = `${join(dotted)} (${place}): ${describeUnknown(this.#root, dotted, this.#known)}`
       this.#problems.push(problem)
       this.#unknownVariables.set(problem, prefix + name)
     }
@@ -162,7 +185,7 @@ export class Layers {
       if (spec) this.#walkOption(spec, value, own, file)
       else {
         const shown = join([...path, withoutValue(name)])
-        this.#problems.push(`${shown} (${file.where(own)}): ${describeUnknown(this.#root, own)}`)
+        this.#problems.push(`${shown} (${file.where(own)}): ${describeUnknown(this.#root, own, this.#known)}`)
       }
     }
   }
@@ -178,7 +201,8 @@ export class Layers {
         )
       }
       this.#assign(path, spec, file.isLiteral ? escapeReferences(value) : value, { source: 'file', place })
-    } else if (!isMapping(value)) {
+    } else if (spec.type === 'records') this.#walkRecords(spec, value, path, file)
+    else if (!isMapping(value)) {
       this.#problems.push(
         `${join(path)} (${file.where(path)}): must be a mapping from ${spec.entryName} names to their options`,
       )
@@ -187,9 +211,40 @@ export class Layers {
         const own = [...path, name]
         if (!this.#checkName(name, own, file.where(own))) continue
         this.#entriesOf(path).add(name)
-        this.#walkGroup({ type: 'group', sentence: '', options: spec.entries }, entry, own, file)
+        this.#walkEntry(spec, entry, own, file)
       }
     }
+  }
+
+  /** Adds the entries of a list under their indexes, so that `--set` can address one as in `out.0.filter`. */
+  #walkRecords(spec: RecordsOption, value: unknown, path: Path, file: ConfigFile): void {
+    if (!Array.isArray(value) || value.length > spec.max) {
+      const allowed = `a list of at most ${spec.max} mappings with these keys: ${keysOf(spec.entries)}`
+      this.#problems.push(`${join(path)} (${file.where(path)}): must be ${allowed}`)
+      return
+    }
+    for (const [index, entry] of value.entries()) {
+      this.#entriesOf(path).add(String(index))
+      this.#walkEntry(spec, entry, [...path, String(index)], file)
+    }
+  }
+
+  #walkEntry(spec: MapOption | RecordsOption, entry: unknown, path: Path, file: ConfigFile): void {
+    let content = entry
+    if (spec.type === 'map' && spec.variants !== undefined && isMapping(entry)) {
+      // The type decides which other keys exist, so it is read first. Without it they cannot be checked.
+      const { type, ...rest } = entry
+      this.#walkOption(spec.entries.type!, type, [...path, 'type'], file)
+      if (this.#typeOf(path) === null) return
+      content = rest
+    }
+    this.#walkGroup({ type: 'group', sentence: '', options: this.#known.options(spec, path) }, content, path, file)
+  }
+
+  /** Returns the `type` option of the entry at `path`, or null if no source has set a valid one. */
+  #typeOf(path: Path): OptionScalar {
+    const result = this.#given.get(join([...path, 'type']))?.read()
+    return result?.kind === 'value' ? result.value : null
   }
 
   #assign(path: Path, spec: ScalarOption, raw: unknown, origin: Origin): void {
@@ -208,6 +263,12 @@ export class Layers {
       const map = this.#mapAt(path.slice(0, depth))
       if (!map) continue
       if (!this.#checkName(path[depth]!, path, origin.place)) return
+      if (map.type === 'records' && !(/^(0|[1-9]\d*)$/.test(path[depth]!) && Number(path[depth]) < map.max)) {
+        this.#problems.push(
+          `${written} (${origin.place}): a ${map.entryName} is named by its index, from 0 to ${map.max - 1}`,
+        )
+        return
+      }
       this.#entriesOf(path.slice(0, depth)).add(path[depth]!)
     }
     if (this.#looksLikeVariable(spec, raw)) {
@@ -253,9 +314,9 @@ export class Layers {
     return good
   }
 
-  #mapAt(path: Path): MapOption | null {
+  #mapAt(path: Path): MapOption | RecordsOption | null {
     const spec = this.#specAt(path)
-    return spec?.type === 'map' ? spec : null
+    return spec?.type === 'map' || spec?.type === 'records' ? spec : null
   }
 
   #specAt(path: Path): OptionSpec | null {
@@ -264,8 +325,8 @@ export class Layers {
       const spec = Object.hasOwn(table, path[depth]!) ? table[path[depth]!]! : null
       if (depth === path.length - 1) return spec
       if (spec === null || isScalar(spec)) return null
-      if (spec.type === 'map') depth++
-      table = spec.type === 'group' ? spec.options : spec.entries
+      if (spec.type !== 'group') depth++
+      table = spec.type === 'group' ? spec.options : this.#known.options(spec, path.slice(0, depth + 1))
     }
     return null
   }
@@ -277,8 +338,8 @@ export class Layers {
     return names
   }
 
-  #names(map: MapOption | null, path: Path): string[] {
-    return [...new Set([...Object.keys(map?.default ?? {}), ...this.#entriesOf(path)])]
+  #names(map: MapOption | RecordsOption | null, path: Path): string[] {
+    return [...new Set([...Object.keys(map?.type === 'map' ? map.default : {}), ...this.#entriesOf(path)])]
   }
 
   #buildTable(
@@ -296,7 +357,10 @@ export class Layers {
         result[name] = this.#buildTable(spec.options, own, isMapping(given) ? given : {}, built)
       } else if (spec.type === 'map') {
         result[name] = this.#buildMap(spec, own, built)
-      } else if (isScalar(spec)) {
+      } else if (spec.type === 'records') {
+        const indexes = this.#names(spec, own).sort((a, b) => Number(a) - Number(b))
+        result[name] = indexes.map((index) => this.#buildTable(spec.entries, [...own, index], {}, built))
+      } else {
         const key = join(own)
         const fallback = given ?? spec.default
         built.origins.set(key, 'default')
@@ -313,7 +377,7 @@ export class Layers {
       const own = [...path, name]
       if (!spec.sparse) {
         const defaults = Object.hasOwn(spec.default, name) ? spec.default[name]! : {}
-        result[name] = this.#buildTable(spec.entries, own, defaults, built)
+        result[name] = this.#buildTable(this.#known.options(spec, own), own, defaults, built)
         continue
       }
       const entry: Record<string, unknown> = {}

@@ -1,10 +1,9 @@
 import { stringify } from 'yaml'
-import type { OptionSpec, OptionTable } from '../base/option.ts'
-import { MASK } from '../base/redaction.ts'
+import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../base/option.ts'
+import { MASK, maskUrls } from '../base/redaction.ts'
 import { join, type Path } from './keys.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import { SCHEMA } from './schema.ts'
-import { isSecret, maskUrl } from './secrets.ts'
 
 /** Formats the configuration as YAML or JSON, with the source of each value. Secrets are masked. */
 export function printConfig(loaded: LoadedConfig, format: 'yaml' | 'json'): string {
@@ -33,10 +32,14 @@ function maskOption(spec: OptionSpec, value: unknown, path: Path, hidden: Readon
     return Array.isArray(value) ? value.map(() => MASK) : value === null ? null : MASK
   }
   if (spec.type === 'group') return maskTable(spec.options, value as Record<string, unknown>, path, hidden)
-  if (spec.type !== 'map') return typeof value === 'string' && value.includes('://') ? maskUrl(value) : value
+  if (spec.type === 'records') {
+    const entries = value as Record<string, unknown>[]
+    return entries.map((entry, index) => maskTable(spec.entries, entry, [...path, String(index)], hidden))
+  }
+  if (spec.type !== 'map') return maskUrls(value)
   const entries = Object.entries(value as Record<string, Record<string, unknown>>)
   return Object.fromEntries(
-    entries.map(([name, entry]) => [name, maskTable(spec.entries, entry, [...path, name], hidden)]),
+    entries.map(([name, entry]) => [name, maskTable(entryOptions(spec, entry.type), entry, [...path, name], hidden)]),
   )
 }
 
@@ -55,7 +58,14 @@ function printTable(table: OptionTable, values: Record<string, unknown>, path: P
       lines.push(`${indent(path)}${name}:${entries.length === 0 ? ' {}' : ''}\n`)
       for (const [entryName, entry] of entries) {
         lines.push(`${indent(own)}${scalar(entryName)}:${Object.keys(entry).length === 0 ? ' {}' : ''}\n`)
-        lines.push(...printTable(spec.entries, entry, [...own, entryName], loaded))
+        lines.push(...printTable(entryOptions(spec, entry.type), entry, [...own, entryName], loaded))
+      }
+    } else if (spec.type === 'records') {
+      const entries = value as Record<string, unknown>[]
+      lines.push(`${indent(path)}${name}:${entries.length === 0 ? ' []' : ''}\n`)
+      for (const [index, entry] of entries.entries()) {
+        const [first, ...rest] = printTable(spec.entries, entry, [...own, String(index)], loaded)
+        lines.push(`${indent(own)}- ${first!.trimStart()}`, ...rest)
       }
     } else {
       lines.push(`${indent(path)}${name}: ${scalar(value)} # ${loaded.origins.get(join(own)) ?? 'default'}\n`)

@@ -2,6 +2,8 @@ import { FLAPPING_OPTIONS } from '../auth/flapping.ts'
 import { LOG_LEVELS } from '../base/logging.ts'
 import type { GroupOption, OptionTable, OptionValues } from '../base/option.ts'
 import { ROLES } from '../cluster/roles.ts'
+import type { ConnectorDefinition } from '../connectors/contract.ts'
+import { CONNECTORS_OPTION } from '../connectors/definition.ts'
 import { SETTINGS } from '../tenant/settings.ts'
 import { API_OPTIONS } from './schema-api.ts'
 import { CLUSTER_OPTIONS, RPC_OPTIONS } from './schema-cluster.ts'
@@ -115,6 +117,7 @@ export const SCHEMA = {
       'Authentication, event sinks and plugin modules. A module is a package name, or a path (./my.js) relative to the working directory.',
     options: PLUGIN_OPTIONS,
   },
+  connectors: CONNECTORS_OPTION,
   dist: { type: 'group', sentence: 'Replication of subscriptions.', options: RANGE_OPTIONS },
   inbox: { type: 'group', sentence: 'Replication of persistent sessions and their queues.', options: RANGE_OPTIONS },
   retain: { type: 'group', sentence: 'Replication of retained messages.', options: RANGE_OPTIONS },
@@ -157,7 +160,8 @@ type RawListener = Raw['mqtt']['listeners'][string]
 export type ListenerConfig = Omit<RawListener, 'port'> & { port: number }
 
 /** The configuration of one node: complete, validated, with every default filled in. */
-export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc'> & {
+export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc' | 'connectors'> & {
+  connectors: Record<string, ConnectorDefinition>
   node: Omit<Raw['node'], 'name'> & { name: string }
   rpc: Omit<Raw['rpc'], 'host'> & { host: string }
   mqtt: {

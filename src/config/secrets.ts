@@ -1,10 +1,4 @@
-import type { OptionSpec, OptionTable, StringOption } from '../base/option.ts'
-import { MASK, PUBLIC_PARAMETERS } from '../base/redaction.ts'
-
-/** Whether the option is a secret, whose value is never printed. */
-export function isSecret(spec: OptionSpec): boolean {
-  return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
-}
+import { isSecret, type OptionSpec, type OptionTable, type StringOption } from '../base/option.ts'
 
 /**
  * A key such as `tokenFile`, which reads a secret from a file. The loaded configuration holds only the secret, not this
@@ -27,7 +21,11 @@ export function withSecretFiles(table: OptionTable): OptionTable {
   const result: Record<string, OptionSpec> = {}
   for (const [name, spec] of Object.entries(table)) {
     if (spec.type === 'group') result[name] = { ...spec, options: withSecretFiles(spec.options) }
-    else if (spec.type === 'map') result[name] = { ...spec, entries: withSecretFiles(spec.entries) }
+    else if (spec.type === 'map' && spec.variants !== undefined) {
+      const variants = Object.entries(spec.variants).map(([type, options]) => [type, withSecretFiles(options)])
+      result[name] = { ...spec, entries: withSecretFiles(spec.entries), variants: Object.fromEntries(variants) }
+    } else if (spec.type === 'map' || spec.type === 'records')
+      result[name] = { ...spec, entries: withSecretFiles(spec.entries) }
     else result[name] = spec
     if (!isSecret(spec)) continue
     const file: SecretFileOption = {
@@ -40,21 +38,4 @@ export function withSecretFiles(table: OptionTable): OptionTable {
     result[`${name}File`] = file
   }
   return result
-}
-
-/**
- * Masks what may be a credential in a URL: the user information, query values, and path segments that look like tokens, as in
- * Slack and Discord webhooks. Works on the text, because error messages also show URLs that cannot be parsed.
- */
-export function maskUrl(text: string): string {
-  const [, scheme = '', rest = ''] = /^(\s*[a-z][\w+.-]*:\/+)?([\s\S]*)$/i.exec(text)!
-  if (scheme === '' && !/:.*@|\?.*=/.test(rest)) return text
-  const masked = rest
-    .replace(/^[\s\S]*@/, `${MASK}@`)
-    .replaceAll(/([?&#])(?:([^=&#]*)=)?[^&#]*/g, (parameter, separator: string, name: string | undefined) => {
-      if (name === undefined) return separator + MASK
-      return PUBLIC_PARAMETERS.has(name) ? parameter : `${separator}${name}=${MASK}`
-    })
-    .replaceAll(/(?<=\/)(?=[\w:-]*[\dA-Z])[\w:-]{20,}(?=[/?#]|$)/g, MASK)
-  return scheme + masked
 }

@@ -1,7 +1,8 @@
-import type { ScalarOption } from '../base/option.ts'
+import { isSecret, type ScalarOption } from '../base/option.ts'
 import { type OptionScalar, parseOption } from '../base/option-value.ts'
+import { maskUrl } from '../base/redaction.ts'
 import { type Environment, expandHome, expandReferences, readSecretFile, UnresolvedReference } from './references.ts'
-import { isSecret, isSecretFile, maskUrl } from './secrets.ts'
+import { isSecretFile } from './secrets.ts'
 
 export type ReadValue =
   /** A valid value. `hidden` is true if it came from a file and must not be printed. */

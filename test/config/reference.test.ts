@@ -1,12 +1,17 @@
 /** Generates conf/*.yml and docs/configuration-reference.md from the schema. Run this file with `-u` to update them. */
 import { expect, test } from 'vitest'
-import type { GroupOption, MapOption, ScalarOption } from '../../src/base/option.ts'
+import {
+  type GroupOption,
+  isSecret,
+  type MapOption,
+  type RecordsOption,
+  type ScalarOption,
+} from '../../src/base/option.ts'
 import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
 import { exampleFile } from '../../src/config/index.ts'
 import { INPUT_ROOT } from '../../src/config/input-schema.ts'
 import { isScalar } from '../../src/config/keys.ts'
 import { scalar } from '../../src/config/print.ts'
-import { isSecret } from '../../src/config/secrets.ts'
 import { markdownTable, markdownText } from './markdown.ts'
 
 const INTRODUCTION = `# Configuration reference
@@ -15,7 +20,7 @@ const INTRODUCTION = `# Configuration reference
 
 Every configuration key, by section. [Configuration](configuration.md) explains the sources of a value, units, variables and secrets.
 The key \`port\` in the section \`api\` is \`api: { port: 9000 }\` in YAML, \`--set api.port=9000\` on the command line, and
-\`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice.`
+\`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice, and \`INDEX\` for a position in a list, from 0.`
 
 function typeOf(spec: ScalarOption): string {
   if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
@@ -36,22 +41,30 @@ function typeOf(spec: ScalarOption): string {
 }
 
 function defaultOf(spec: ScalarOption): string {
+  if (spec.required) return 'required'
   if (spec.default === null) return spec.absent === undefined ? 'unset' : `unset: ${markdownText(spec.absent)}`
   return `\`${spec.type === 'integer' ? formatInteger(spec, spec.default) : scalar(spec.default)}\``
 }
 
-function sections(key: string, spec: GroupOption | MapOption): string[] {
-  const path = spec.type === 'map' ? `${key}.NAME` : key
-  const options = Object.entries(spec.type === 'map' ? spec.entries : spec.options)
+function sections(key: string, spec: GroupOption | MapOption | RecordsOption, suffix = ''): string[] {
+  const path = spec.type === 'map' ? `${key}.NAME` : spec.type === 'records' ? `${key}.INDEX` : key
+  const options = Object.entries(spec.type === 'group' ? spec.options : spec.entries)
   const rows = options.flatMap(([name, option]) =>
     isScalar(option) ? [[`\`${name}\``, typeOf(option), defaultOf(option), markdownText(option.sentence)]] : [],
   )
   const hasDefaults = spec.type === 'map' && Object.keys(spec.default).length > 0
   return [
-    `${key.includes('.') ? '###' : '##'} ${path}`,
+    `${key.includes('.') ? '###' : '##'} ${path}${suffix}`,
     markdownText(spec.sentence) + (hasDefaults ? ` Default entries: \`${scalar(spec.default)}\`.` : ''),
     ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'description'], rows)]),
-    ...options.flatMap(([name, option]) => (isScalar(option) ? [] : sections(`${path}.${name}`, option))),
+    ...options.flatMap(([name, option]) => (isScalar(option) ? [] : sections(`${path}.${name}`, option, suffix))),
+    ...Object.entries((spec.type === 'map' && spec.variants) || {}).flatMap(([type, variant]) =>
+      sections(
+        path,
+        { type: 'group', sentence: `Further options with \`type: ${type}\`.`, options: variant },
+        ` (${type})`,
+      ),
+    ),
   ]
 }
 

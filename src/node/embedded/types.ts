@@ -1,5 +1,13 @@
 import type { QoS } from '../../base/message.ts'
-import type { GroupOption, IntegerOption, MapOption, OptionSpec, OptionTable, OptionValue } from '../../base/option.ts'
+import type {
+  GroupOption,
+  IntegerOption,
+  MapOption,
+  OptionSpec,
+  OptionTable,
+  OptionValue,
+  RecordsOption,
+} from '../../base/option.ts'
 import type { SCHEMA } from '../../config/schema.ts'
 import type {
   AuthPlugin,
@@ -97,9 +105,18 @@ type TableInput<Table extends OptionTable> = {
   [Name in keyof Table & string as Table[Name] extends Secret ? `${Name}File` : never]?: string | undefined
 }
 
+type VariantInput<Variants> =
+  Variants extends Record<string, OptionTable>
+    ? { [Type in keyof Variants]: { type: Type } & TableInput<Variants[Type]> }[keyof Variants]
+    : unknown
+
 /** An integer with a unit also accepts text, such as `10MiB`. */
 type OptionInput<Spec extends OptionSpec> = Spec extends GroupOption
   ? TableInput<Spec['options']>
   : Spec extends MapOption
-    ? Record<string, TableInput<Spec['entries']>>
-    : OptionValue<Spec> | (Spec extends IntegerOption & { unit: string } ? string : never)
+    ? Record<string, TableInput<Spec['entries']> & VariantInput<Spec['variants']>>
+    : Spec extends RecordsOption
+      ? readonly TableInput<Spec['entries']>[]
+      : Spec extends { type: 'list' }
+        ? readonly string[] | string
+        : OptionValue<Spec> | (Spec extends IntegerOption & { unit: string } ? string : never)

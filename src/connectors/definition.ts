@@ -1,0 +1,252 @@
+/** Parses, validates and masks connector definitions. The options of each type are in `<type>/definition.ts`. */
+import { isTenantName } from '../auth/identity.ts'
+import { BrokerError } from '../base/errors.ts'
+import { withoutValue } from '../base/io/yaml-document.ts'
+import {
+  entryOptions,
+  isSecret,
+  type MapOption,
+  type OptionSpec,
+  type OptionTable,
+  type ScalarOption,
+} from '../base/option.ts'
+import { describeAllowed, findChoice, parseOption } from '../base/option-value.ts'
+import { MASK, maskUrls } from '../base/redaction.ts'
+import { isShared, isValidTopicFilter } from '../base/topic.ts'
+import type { ConnectorDefinition } from './contract.ts'
+import { checkHttpDefinition, HTTP_OPTIONS } from './http/definition.ts'
+import { checkKafkaDefinition, KAFKA_OPTIONS } from './kafka/definition.ts'
+import { checkMqttDefinition, MQTT_OPTIONS } from './mqtt/definition.ts'
+import { COMMON_OPTIONS, type DefinitionProblem } from './options.ts'
+
+/** Maximum connectors in a cluster. */
+export const CONNECTORS_MAX = 256
+/** Maximum size of a definition as JSON. The rest of a 64 KiB metadata value is for the connector's state. */
+const DEFINITION_BYTES_MAX = 48 * 1024
+/** Maximum problems in one error message. */
+const PROBLEMS_MAX = 20
+
+export const NAME_RULE = '1 to 64 letters, digits, _ and -'
+
+/** The `connectors` section of the configuration. */
+export const CONNECTORS_OPTION = {
+  type: 'map',
+  entryName: 'connector',
+  sentence:
+    'Bridges to other MQTT brokers, to Kafka and to HTTP endpoints, each with a name of your choice. They are stored in the cluster at start-up.',
+  default: {},
+  entries: {
+    type: {
+      type: 'choice',
+      default: null,
+      required: true,
+      choices: ['mqtt', 'kafka', 'http'],
+      sentence: 'What the connector connects to. It cannot be changed later.',
+    },
+    ...COMMON_OPTIONS,
+  },
+  variants: { mqtt: MQTT_OPTIONS, kafka: KAFKA_OPTIONS, http: HTTP_OPTIONS },
+} as const satisfies MapOption
+
+type Values = Record<string, unknown>
+
+export function isConnectorName(name: string): boolean {
+  return /^[\w-]{1,64}$/.test(name)
+}
+
+/**
+ * Validates a definition and fills in its defaults. Throws INVALID_ARGUMENT with the key and cause of each problem.
+ * @param previous the definition that is being replaced; it supplies the secrets that `input` omits or has masked
+ */
+export function parseDefinition(input: unknown, previous?: ConnectorDefinition): ConnectorDefinition {
+  const problems: DefinitionProblem[] = []
+  const definition = readDefinition(input, previous, problems)
+  if (problems.length === 0) problems.push(...checkDefinition(definition))
+  if (problems.length > 0) throw invalidDefinition(problems)
+  return definition
+}
+
+/**
+ * Reads a stored definition, filling in the options that were added since it was written. The rules between options are
+ * not checked again, so that a stricter release does not disable it. Returns null if this release cannot read it.
+ */
+export function restoreDefinition(stored: unknown): ConnectorDefinition | null {
+  const problems: DefinitionProblem[] = []
+  const definition = readDefinition(stored, stored, problems)
+  return problems.length === 0 ? definition : null
+}
+
+export function invalidDefinition(problems: readonly DefinitionProblem[]): BrokerError {
+  const lines = problems.slice(0, PROBLEMS_MAX).map(({ key, problem }) => (key === '' ? problem : `${key}: ${problem}`))
+  return new BrokerError('INVALID_ARGUMENT', `Invalid connector definition: ${lines.join('\n')}`)
+}
+
+/** Checks the required options and the rules between options. Each option on its own must already be valid. */
+export function checkDefinition(definition: ConnectorDefinition): DefinitionProblem[] {
+  const missing = findMissing(optionsOf(definition.type), definition, '')
+  if (missing.length > 0) return missing
+  const problems: DefinitionProblem[] = []
+  const { tenant, retry, out } = definition
+  if (!isTenantName(tenant)) problems.push({ key: 'tenant', problem: 'must be 1 to 64 letters, digits and _ . : @ -' })
+  if (retry.delayMsMax < retry.delayMsMin) {
+    problems.push({ key: 'retry.delayMsMax', problem: `must be at least retry.delayMsMin (${retry.delayMsMin} ms)` })
+  }
+  for (const [index, { filter }] of out.entries()) {
+    const key = `out.${index}.filter`
+    if (isShared(filter))
+      problems.push({ key, problem: 'must not be a shared subscription; use partitions to spread the load' })
+    else if (!isValidTopicFilter(filter)) {
+      problems.push({
+        key,
+        problem: 'is not a valid topic filter: + and # must fill a whole level, and # must be last',
+      })
+    }
+  }
+  const bytes = Buffer.byteLength(JSON.stringify(definition))
+  if (bytes > DEFINITION_BYTES_MAX) {
+    problems.push({
+      key: 'out',
+      problem: `the definition has ${bytes} bytes, more than ${DEFINITION_BYTES_MAX}; split its rules over several connectors`,
+    })
+  }
+  const reported = new Set(problems.map(({ key }) => key))
+  return [...problems, ...checkByType(definition).filter(({ key }) => !reported.has(key))]
+}
+
+/** Returns the definition with its secrets, and the credentials in its URLs, masked. */
+export function redactDefinition(definition: ConnectorDefinition): Values {
+  return redactTable(optionsOf(definition.type), definition)
+}
+
+function checkByType(definition: ConnectorDefinition): DefinitionProblem[] {
+  switch (definition.type) {
+    case 'mqtt':
+      return checkMqttDefinition(definition)
+    case 'kafka':
+      return checkKafkaDefinition(definition)
+    case 'http':
+      return checkHttpDefinition(definition)
+  }
+}
+
+function optionsOf(type: unknown): OptionTable {
+  return entryOptions(CONNECTORS_OPTION, type)
+}
+
+function readDefinition(input: unknown, previous: unknown, problems: DefinitionProblem[]): ConnectorDefinition {
+  const spec = CONNECTORS_OPTION.entries.type
+  const type = isMapping(input) ? findChoice(spec.choices, input.type) : undefined
+  if (!isMapping(input)) problems.push({ key: '', problem: 'it must be a mapping with a type and its options' })
+  else if (type === undefined) problems.push({ key: 'type', problem: `must be ${describeAllowed(spec)}` })
+  return (type === undefined ? {} : readTable(optionsOf(type), input, previous, '', problems)) as ConnectorDefinition
+}
+
+function readTable(
+  table: OptionTable,
+  input: unknown,
+  previous: unknown,
+  path: string,
+  problems: DefinitionProblem[],
+): Values {
+  const keys = Object.keys(table).join(', ')
+  const given = input ?? {}
+  if (!isMapping(given)) {
+    problems.push({ key: path, problem: `must be a mapping with these keys: ${keys}` })
+    return {}
+  }
+  for (const name of Object.keys(given)) {
+    if (Object.hasOwn(table, name)) continue
+    const isFileKey = name.endsWith('File') && Object.hasOwn(table, name.slice(0, -'File'.length))
+    const problem = isFileKey
+      ? 'a value can be read from a file only in the configuration file'
+      : `unknown key (known keys: ${keys})`
+    problems.push({ key: keyOf(path, withoutValue(name).slice(0, 100)), problem })
+  }
+  const before = isMapping(previous) ? previous : {}
+  return Object.fromEntries(
+    Object.entries(table).map(([name, spec]) => [
+      name,
+      readOption(spec, given[name], before[name], keyOf(path, name), problems),
+    ]),
+  )
+}
+
+function readOption(
+  spec: OptionSpec,
+  input: unknown,
+  previous: unknown,
+  key: string,
+  problems: DefinitionProblem[],
+): unknown {
+  if (spec.type === 'group') return readTable(spec.options, input, previous, key, problems)
+  if (spec.type === 'map') throw new TypeError(`${key}: a connector definition cannot have a map option`)
+  if (spec.type !== 'records') return readScalar(spec, input, previous, key, problems)
+  const entries = input ?? []
+  if (Array.isArray(entries) && entries.length <= spec.max) {
+    const before: unknown[] = Array.isArray(previous) ? previous : []
+    return entries.map((entry, index) => readTable(spec.entries, entry, before[index], keyOf(key, index), problems))
+  }
+  const keys = Object.keys(spec.entries).join(', ')
+  problems.push({ key, problem: `must be a list of at most ${spec.max} mappings with these keys: ${keys}` })
+  return []
+}
+
+function readScalar(
+  spec: ScalarOption,
+  input: unknown,
+  previous: unknown,
+  key: string,
+  problems: DefinitionProblem[],
+): unknown {
+  if (input === undefined && isSecret(spec)) return previous ?? spec.default
+  if (input === undefined || input === null) return spec.default
+  const parsed = parseOption(spec, input)
+  if (!parsed.ok) {
+    problems.push({ key, problem: `must be ${parsed.allowed}${parsed.cause === null ? '' : ` (${parsed.cause})`}` })
+    return spec.default
+  }
+  const stored = [previous ?? []].flat()
+  const unmask = (item: unknown, index = 0): unknown => {
+    if (typeof item !== 'string' || !item.includes(MASK)) return item
+    // The same position is preferred, because several items of a list can have the same masked form.
+    const original = [stored[index], ...stored].find(
+      (old) => old === item || (old !== undefined && redactValue(spec, old) === item),
+    )
+    if (original !== undefined && (index < stored.length || !isSecret(spec))) return original
+    problems.push({ key, problem: `contains ${MASK}, which stands for no stored secret; write the whole value` })
+    return item
+  }
+  return Array.isArray(parsed.value) ? parsed.value.map(unmask) : unmask(parsed.value)
+}
+
+function findMissing(table: OptionTable, values: Values, path: string): DefinitionProblem[] {
+  return Object.entries(table).flatMap(([name, spec]): DefinitionProblem[] => {
+    const key = keyOf(path, name)
+    const value = values[name]
+    if (spec.type === 'group') return findMissing(spec.options, value as Values, key)
+    if (spec.type === 'records') {
+      return (value as Values[]).flatMap((entry, index) => findMissing(spec.entries, entry, keyOf(key, index)))
+    }
+    if (spec.type === 'map' || !spec.required || [value ?? []].flat().length > 0) return []
+    return [{ key, problem: spec.type === 'choice' ? `is required; must be ${describeAllowed(spec)}` : 'is required' }]
+  })
+}
+
+function redactTable(table: OptionTable, values: Values): Values {
+  return Object.fromEntries(Object.entries(table).map(([name, spec]) => [name, redactValue(spec, values[name])]))
+}
+
+function redactValue(spec: OptionSpec, value: unknown): unknown {
+  if (spec.type === 'group') return redactTable(spec.options, value as Values)
+  if (spec.type === 'records') return (value as Values[]).map((entry) => redactTable(spec.entries, entry))
+  if (!isSecret(spec) || value === null) return maskUrls(value)
+  return Array.isArray(value) ? value.map(() => MASK) : MASK
+}
+
+function keyOf(path: string, name: string | number): string {
+  return path === '' ? String(name) : `${path}.${name}`
+}
+
+export function isMapping(value: unknown): value is Values {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}

@@ -1,0 +1,232 @@
+import { isDeepStrictEqual } from 'node:util'
+import { type Clock, type Random, randomName } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import type { MetaChange, MetaObserver, Setting, SettingChange } from '../../kv/meta/index.ts'
+import type { Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
+import { CONNECTORS_MAX, invalidDefinition, redactDefinition } from '../definition.ts'
+import {
+  CONNECTORS_GATE,
+  CONNECTORS_SECTION,
+  type ConnectorRecord,
+  decodeRecord,
+  encodeRecord,
+  keyOf,
+  TOMBSTONES_SECTION,
+} from './records.ts'
+
+export interface CatalogOptions {
+  meta: Pick<MetaRanges, 'mutate' | 'query'>
+  /** This node's copy of the cluster metadata, which may lag behind the leader's. */
+  local: Pick<MetaObserver, 'state' | 'watch'>
+  queues: Pick<ConnectorQueues, 'ensure' | 'remove'>
+  clock: Clock
+  random: Random
+  log: Logger
+}
+
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+const ANY_KEY = new Uint8Array(1)
+/** Maximum attempts of a change that conflicts with concurrent ones. Nodes that start together all write the same record. */
+const ATTEMPTS_MAX = 16
+/** How long a change waits to appear in this node's copy of the metadata. */
+const CATCH_UP_MS_MAX = 2_000
+const ID_LENGTH = 12
+
+/** The stored connectors: a local copy for reading, and compare-and-set changes that keep the queues in step. */
+export class ConnectorCatalog {
+  readonly #options: CatalogOptions
+  readonly #records = new Map<string, ConnectorRecord>()
+  readonly #tombstones = new Map<string, ConnectorRecord>()
+
+  constructor(options: CatalogOptions) {
+    this.#options = options
+  }
+
+  /** This node's copy of the connectors, by `<tenant>/<name>`. */
+  get records(): ReadonlyMap<string, ConnectorRecord> {
+    return this.#records
+  }
+
+  /** This node's copy of the tombstones, by connector id. */
+  get tombstones(): ReadonlyMap<string, ConnectorRecord> {
+    return this.#tombstones
+  }
+
+  get isEnabled(): boolean {
+    return this.#options.local.state.isOpen(CONNECTORS_GATE)
+  }
+
+  /** Keeps the local copy current, and calls `changed` after each change. Returns a function that stops it. */
+  follow(changed: () => void): () => void {
+    return this.#options.local.watch((change) => {
+      if (this.#copy(change)) changed()
+    })
+  }
+
+  /** The nodes that have the connector in their configuration and have not been decommissioned. */
+  declarers({ declaredBy }: ConnectorRecord): NodeId[] {
+    return declaredBy.filter((node) => !this.#options.local.state.gone.has(node))
+  }
+
+  connectorOf(record: ConnectorRecord): Connector {
+    const { id, name, version, paused, definition } = record
+    const source = this.declarers(record).length > 0 ? 'config' : 'api'
+    return { tenant: definition.tenant as TenantId, name, id, version, source, paused, definition }
+  }
+
+  /** Reads a connector from the leader of the metadata range. */
+  async read(key: string): Promise<ConnectorRecord | null> {
+    return (await this.#readVersioned(key)).record
+  }
+
+  /** Returns the record of a new connector, for {@link change}. */
+  created(name: string, definition: ConnectorDefinition): ConnectorRecord {
+    if (this.#records.size >= CONNECTORS_MAX) {
+      throw new BrokerError(
+        'QUOTA_EXCEEDED',
+        `Cannot create connector "${name}": the cluster has the maximum of ${CONNECTORS_MAX}; delete one first`,
+      )
+    }
+    const id = randomName(this.#options.random, ID_LENGTH)
+    return { id, name, version: 1, paused: false, applied: false, declaredBy: [], definition }
+  }
+
+  /** Returns the record with another definition, for {@link change}. Refuses what would lose or reorder the backlog. */
+  redefined(record: ConnectorRecord, definition: ConnectorDefinition): ConnectorRecord {
+    if (isDeepStrictEqual(record.definition, definition)) return record
+    for (const key of ['type', 'partitions'] as const) {
+      if (record.definition[key] === definition[key]) continue
+      const problem = `cannot be changed from ${record.definition[key]} to ${definition[key]}; create a connector with another name, and delete this one once its backlog is empty`
+      throw invalidDefinition([{ key, problem }])
+    }
+    return { ...record, version: record.version + 1, applied: false, definition }
+  }
+
+  /**
+   * Replaces a connector with what `edit` returns for the stored one. Null deletes it and leaves a tombstone, and the
+   * same object changes nothing. `edit` is called again after a concurrent change.
+   */
+  async change<Result extends ConnectorRecord | null>(
+    key: string,
+    edit: (stored: ConnectorRecord | null) => Result,
+  ): Promise<Result> {
+    await this.#requireGate()
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const { record, version } = await this.#readVersioned(key)
+      const next = edit(record)
+      if (next === record) return next
+      const changes: SettingChange[] = [
+        { section: CONNECTORS_SECTION, name: key, value: next && encodeRecord(next), expected: version },
+      ]
+      if (next === null && record !== null) {
+        const definition = redactDefinition(record.definition) as ConnectorDefinition
+        changes.push({
+          section: TOMBSTONES_SECTION,
+          name: record.id,
+          value: encodeRecord({ ...record, definition }),
+          expected: null,
+        })
+      }
+      if (await this.#write(changes)) return next
+    }
+    throw busy(key)
+  }
+
+  /**
+   * Brings a connector's queues and routes into effect and marks it as applied. If the connector was changed or deleted
+   * meanwhile, this call may have undone the work of that change, so it repeats that work.
+   */
+  async apply(first: ConnectorRecord): Promise<void> {
+    const { queues } = this.#options
+    let record = first
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      await queues.ensure(this.connectorOf(record))
+      const { id, definition } = record
+      const isSame = (stored: ConnectorRecord) => isDeepStrictEqual(stored.definition, definition)
+      const latest = await this.change(keyOf(record), (stored) => {
+        if (stored?.id !== id || stored.applied === isSame(stored)) return stored
+        return { ...stored, applied: isSame(stored) }
+      })
+      if (latest?.id !== id) return queues.remove(this.connectorOf(record))
+      if (latest.applied) return
+      record = latest
+    }
+    throw busy(keyOf(first))
+  }
+
+  removeQueues(record: ConnectorRecord): Promise<void> {
+    return this.#options.queues.remove(this.connectorOf(record))
+  }
+
+  async removeTombstone(id: string): Promise<void> {
+    await this.#write([{ section: TOMBSTONES_SECTION, name: id, value: null, expected: null }])
+  }
+
+  /** Applies a metadata change to the local copy. Returns false if it does not concern connectors. */
+  #copy(change: MetaChange): boolean {
+    if (change.type === 'gate') return change.gate === CONNECTORS_GATE
+    if (change.type !== 'setting' && change.type !== 'setting-removed') return false
+    const { section, name } = change.type === 'setting' ? change.setting : change
+    if (section !== CONNECTORS_SECTION && section !== TOMBSTONES_SECTION) return false
+    const copy = section === CONNECTORS_SECTION ? this.#records : this.#tombstones
+    const record = change.type === 'setting' ? decodeRecord(change.setting.value) : null
+    if (record !== null) copy.set(name, record)
+    else copy.delete(name)
+    if (record === null && change.type === 'setting') {
+      this.#options.log.warn({ connector: name }, 'Ignoring a connector that this version cannot read')
+    }
+    return true
+  }
+
+  async #requireGate(): Promise<void> {
+    // In a new cluster, the gate opens just after the node has started.
+    await this.#until(() => this.isEnabled)
+    if (this.isEnabled) return
+    throw new BrokerError(
+      'UNAVAILABLE',
+      `Connectors are not enabled yet: the feature gate "${CONNECTORS_GATE}" opens once the cluster has formed and every node supports it`,
+    )
+  }
+
+  async #readVersioned(key: string): Promise<{ record: ConnectorRecord | null; version: number }> {
+    const result = await this.#options.meta.query(ANY_KEY, { type: 'setting', section: CONNECTORS_SECTION, name: key })
+    const setting: Setting | null = result.type === 'setting' ? result.setting : null
+    if (setting === null) return { record: null, version: 0 }
+    const record = decodeRecord(setting.value)
+    if (record !== null) return { record, version: setting.version }
+    throw new BrokerError('CONFLICT', `Connector "${key}" was stored by a newer version; use a node that runs it`)
+  }
+
+  /** Returns false after a version conflict. */
+  async #write(changes: readonly SettingChange[]): Promise<boolean> {
+    const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes })
+    if (response.type === 'done') {
+      await this.#until(() => this.#options.local.state.revision >= response.revision)
+      return true
+    }
+    if (response.reason === 'conflict') return false
+    const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
+    throw new BrokerError(code, `Cannot store connector "${changes[0]!.name}": ${response.detail}`)
+  }
+
+  /** Waits until this node's copy of the metadata meets the condition, for at most {@link CATCH_UP_MS_MAX}. */
+  async #until(condition: () => boolean): Promise<void> {
+    if (condition()) return
+    const { local, clock } = this.#options
+    const cancels: (() => void)[] = []
+    await new Promise<void>((resolve) => {
+      cancels.push(
+        clock.after(CATCH_UP_MS_MAX, resolve),
+        local.watch(() => condition() && resolve()),
+      )
+    })
+    for (const cancel of cancels) cancel()
+  }
+}
+
+function busy(key: string): BrokerError {
+  return new BrokerError('OVERLOADED', `Connector "${key}" is being changed concurrently; try again`)
+}

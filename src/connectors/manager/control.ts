@@ -1,0 +1,178 @@
+import { checkTenantName } from '../../auth/identity.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type {
+  Backlog,
+  Connector,
+  ConnectorControl,
+  ConnectorDefinition,
+  ConnectorQueues,
+  ConnectorView,
+  PartitionStatus,
+} from '../contract.ts'
+import {
+  invalidDefinition,
+  isConnectorName,
+  isMapping,
+  NAME_RULE,
+  parseDefinition,
+  redactDefinition,
+} from '../definition.ts'
+import type { ConnectorCatalog } from './catalog.ts'
+import type { ConnectorManager } from './manager.ts'
+import { type ConnectorRecord, keyOf, recordKey } from './records.ts'
+
+export interface ControlOptions {
+  catalog: ConnectorCatalog
+  manager: Pick<ConnectorManager, 'nodesOf' | 'localStatus'>
+  queues: Pick<ConnectorQueues, 'backlog'>
+  /** Checks that the other side is reachable and accepts the credentials. */
+  test(connector: Connector): Promise<void>
+  nodeName(node: string): string
+}
+
+/** Validates users' operations on connectors and carries them out on the catalog. */
+export class ConnectorOperations implements ConnectorControl {
+  readonly #options: ControlOptions
+  readonly #catalog: ConnectorCatalog
+
+  constructor(options: ControlOptions) {
+    this.#options = options
+    this.#catalog = options.catalog
+  }
+
+  known(): ConnectorView[] {
+    const records = [...this.#catalog.records].sort(([a], [b]) => (a < b ? -1 : 1))
+    return records.map(([, record]) => this.#viewOf(record))
+  }
+
+  localStatus(): PartitionStatus[] {
+    return this.#options.manager.localStatus()
+  }
+
+  async list(tenant: TenantId | null): Promise<ConnectorView[]> {
+    return this.known().filter((view) => tenant === null || view.tenant === tenant)
+  }
+
+  async get(tenant: TenantId, name: string): Promise<ConnectorView> {
+    return this.#viewOf(await this.#find(tenant, name))
+  }
+
+  async backlogs(tenant: TenantId, name: string): Promise<Backlog[]> {
+    const connector = this.#catalog.connectorOf(await this.#find(tenant, name))
+    const { partitions: length } = connector.definition
+    return Promise.all(Array.from({ length }, (_, partition) => this.#options.queues.backlog(connector, partition)))
+  }
+
+  async create(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView> {
+    const key = checkedKey(tenant, name)
+    const definition = parseFor(tenant, input)
+    const record = await this.#catalog.change(key, (stored) => {
+      if (stored === null) return this.#catalog.created(name, definition)
+      throw new BrokerError('CONFLICT', `Connector "${name}" already exists in tenant "${tenant}"`)
+    })
+    return this.#applied(record)
+  }
+
+  async update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView> {
+    const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
+      const current = this.#editable(stored ?? notFound(tenant, name))
+      return this.#catalog.redefined(current, parseFor(tenant, input, current.definition))
+    })
+    return this.#applied(record)
+  }
+
+  async setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView> {
+    const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
+      const current = stored ?? notFound(tenant, name)
+      return current.paused === paused ? current : { ...current, paused, version: current.version + 1 }
+    })
+    return this.#viewOf(record)
+  }
+
+  async delete(tenant: TenantId, name: string): Promise<void> {
+    let deleted!: ConnectorRecord
+    await this.#catalog.change(checkedKey(tenant, name), (stored) => {
+      deleted = this.#editable(stored ?? notFound(tenant, name))
+      return null
+    })
+    await this.#catalog
+      .removeQueues(deleted)
+      .catch((error) => unfinished(`Connector "${name}" is deleted, but its backlog is not removed yet`, error))
+  }
+
+  async test(tenant: TenantId, name: string, input?: unknown): Promise<void> {
+    if (input === undefined) return this.#options.test(this.#catalog.connectorOf(await this.#find(tenant, name)))
+    const stored = this.#catalog.records.get(checkedKey(tenant, name))
+    const definition = parseFor(tenant, input, stored?.definition)
+    return this.#options.test({
+      tenant,
+      name,
+      id: stored?.id ?? 'test',
+      version: 0,
+      source: 'api',
+      paused: false,
+      definition,
+    })
+  }
+
+  /** Prefers this node's copy, which needs no quorum. A connector that another node has just created may be missing there. */
+  async #find(tenant: TenantId, name: string): Promise<ConnectorRecord> {
+    const key = checkedKey(tenant, name)
+    return this.#catalog.records.get(key) ?? (await this.#catalog.read(key)) ?? notFound(tenant, name)
+  }
+
+  #editable(record: ConnectorRecord): ConnectorRecord {
+    const nodes = this.#catalog.declarers(record).map((node) => this.#options.nodeName(node))
+    if (nodes.length === 0) return record
+    throw new BrokerError(
+      'CONFLICT',
+      `Connector "${record.name}" is defined in the configuration of ${nodes.sort().join(', ')}: change or remove it there and restart. Until then it can only be paused and resumed`,
+    )
+  }
+
+  async #applied(record: ConnectorRecord): Promise<ConnectorView> {
+    if (!record.applied) {
+      await this.#catalog
+        .apply(record)
+        .catch((error) => unfinished(`Connector "${keyOf(record)}" is stored, but not in effect yet`, error))
+    }
+    return this.#viewOf(record)
+  }
+
+  #viewOf(record: ConnectorRecord): ConnectorView {
+    const { definition } = record
+    const nodes = this.#options.manager.nodesOf(record)
+    return {
+      ...this.#catalog.connectorOf(record),
+      type: definition.type,
+      definition: redactDefinition(definition),
+      nodes,
+    }
+  }
+}
+
+function checkedKey(tenant: TenantId, name: string): string {
+  checkTenantName(tenant)
+  if (isConnectorName(name)) return recordKey(tenant, name)
+  throw new BrokerError(
+    'INVALID_ARGUMENT',
+    `${JSON.stringify(name.slice(0, 100))} is not a valid connector name: it must be ${NAME_RULE}`,
+  )
+}
+
+function parseFor(tenant: TenantId, input: unknown, previous?: ConnectorDefinition): ConnectorDefinition {
+  const definition = parseDefinition(isMapping(input) ? { ...input, tenant: input.tenant ?? tenant } : input, previous)
+  if (definition.tenant === tenant) return definition
+  throw invalidDefinition([
+    { key: 'tenant', problem: `is "${definition.tenant}", but the request is for tenant "${tenant}"` },
+  ])
+}
+
+function notFound(tenant: TenantId, name: string): never {
+  throw new BrokerError('NOT_FOUND', `There is no connector "${name}" in tenant "${tenant}"`)
+}
+
+function unfinished(what: string, cause: unknown): never {
+  throw new BrokerError('UNAVAILABLE', `${what}; the cluster keeps trying. Cause: ${errorMessage(cause)}`, { cause })
+}

@@ -1,0 +1,27 @@
+import type { NodeId } from '../../base/ids.ts'
+import type { ConnectorControl, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
+import { type CatalogOptions, ConnectorCatalog } from './catalog.ts'
+import { ConfiguredConnectors } from './configured.ts'
+import { ConnectorOperations, type ControlOptions } from './control.ts'
+import { ConnectorManager, type ManagerOptions } from './manager.ts'
+
+export { CONNECTORS_GATE } from './records.ts'
+export type { ConnectorManager }
+
+export interface ConnectorsOptions
+  extends Omit<CatalogOptions, 'queues'>,
+    Pick<ManagerOptions, 'startRunner' | 'nodes'>,
+    Pick<ControlOptions, 'test' | 'nodeName'> {
+  self: NodeId
+  /** The `connectors` section of this node's configuration. */
+  definitions: Readonly<Record<string, ConnectorDefinition>>
+  queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog' | 'setConnectors'>
+}
+
+/** Builds the manager of one node, and the operations that it offers to the admin layer. */
+export function createConnectors(options: ConnectorsOptions): { manager: ConnectorManager; control: ConnectorControl } {
+  const catalog = new ConnectorCatalog(options)
+  const configured = new ConfiguredConnectors(options.definitions, catalog, options.self, options.log)
+  const manager = new ConnectorManager({ ...options, catalog, configured })
+  return { manager, control: new ConnectorOperations({ ...options, catalog, manager }) }
+}

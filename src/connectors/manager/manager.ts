@@ -1,0 +1,241 @@
+import type { Clock } from '../../base/clock.ts'
+import { DeadlineTimer } from '../../base/deadline-timer.ts'
+import { errorMessage } from '../../base/errors.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { ConnectorQueues, PartitionRunner, PartitionStatus, StartRunner } from '../contract.ts'
+import { assignPartitions } from './assignment.ts'
+import type { ConnectorCatalog } from './catalog.ts'
+import type { ConfiguredConnectors } from './configured.ts'
+import { CONNECTORS_GATE, type ConnectorRecord, keyOf } from './records.ts'
+
+export interface ManagerOptions {
+  self: NodeId
+  catalog: ConnectorCatalog
+  configured: ConfiguredConnectors
+  queues: Pick<ConnectorQueues, 'setConnectors'>
+  startRunner: StartRunner
+  /** The nodes that may run partitions now. */
+  nodes(): readonly NodeId[]
+  clock: Clock
+  log: Logger
+}
+
+/** The interval at which the assignment is checked, while the cluster has connectors. */
+const CHECK_MS = 500
+/** How long the node that changed a connector has to apply the change, before the responsible node does it. */
+const APPLY_GRACE_MS = 2_000
+const RETRY_MS = 1_000
+/**
+ * How long a tombstone is kept. The queues are removed again at the end, in case an overlapping update recreated them
+ * and its node died before it noticed the deletion.
+ */
+export const TOMBSTONE_MS = 60_000
+/** The minimum interval between warnings about one failing task. The first is also delayed, because failures during start-up are normal. */
+const WARN_MS = 15_000
+/** How long a shutdown waits for the runners to persist their acknowledgements. */
+const STOP_MS_MAX = 2_000
+
+interface Running {
+  runner: PartitionRunner
+  version: number
+  stopped: Promise<void> | null
+}
+
+/** Work on the cluster's state that is repeated for as long as it is wanted. */
+interface Task {
+  dueMs: number
+  warnMs: number
+  isRunning: boolean
+}
+
+interface WantedTask {
+  delayMs: number
+  run(): Promise<void>
+}
+
+/**
+ * Reconciles this node with the stored connectors: it runs the partitions that are assigned to it, stores its
+ * configuration, and finishes the changes that other nodes left incomplete. Without connectors it has no timer.
+ */
+export class ConnectorManager {
+  readonly #options: ManagerOptions
+  readonly #timer: DeadlineTimer
+  /** By `<connector id>/<partition>`. */
+  readonly #running = new Map<string, Running>()
+  readonly #tasks = new Map<string, Task>()
+  /** The tombstones whose queues this node has removed once. */
+  readonly #swept = new Set<string>()
+  readonly #assignments = new WeakMap<ConnectorRecord, { nodes: string; owners: (NodeId | null)[] }>()
+  readonly #onConfigured: (() => void)[] = []
+  #unfollow = () => {}
+  #state: 'new' | 'running' | 'stopped' = 'new'
+
+  constructor(options: ManagerOptions) {
+    this.#options = options
+    this.#timer = new DeadlineTimer(options.clock, () => this.#reconcile())
+  }
+
+  /** Starts following the stored connectors. Call it before clients can publish, because routing depends on them. */
+  follow(): void {
+    const { catalog, queues } = this.#options
+    this.#unfollow = catalog.follow(() => {
+      queues.setConnectors([...catalog.records.values()].map((record) => catalog.connectorOf(record)))
+      this.#schedule(0)
+    })
+  }
+
+  /** Starts running partitions and tasks. */
+  start(): void {
+    this.#state = 'running'
+    this.#reconcile()
+  }
+
+  /** Resolves when the connectors of this node's configuration are in effect, or after `waitMsMax`. */
+  async configured(waitMsMax: number): Promise<void> {
+    if (this.#state === 'stopped' || this.#options.configured.pending().length === 0) return
+    await this.#within(waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
+  }
+
+  async stop(): Promise<void> {
+    if (this.#state === 'stopped') return
+    this.#state = 'stopped'
+    this.#timer.cancel()
+    for (const resolve of this.#onConfigured.splice(0)) resolve()
+    await this.#within(STOP_MS_MAX, Promise.all([...this.#running.keys()].map((key) => this.#stopRunner(key))))
+  }
+
+  /** Stops following the stored connectors. Call it after the clients have left. */
+  unfollow(): void {
+    this.#unfollow()
+  }
+
+  nodesOf(record: ConnectorRecord): (NodeId | null)[] {
+    return this.#ownersOf(record, this.#options.nodes()).map((node) => (record.paused ? null : node))
+  }
+
+  localStatus(): PartitionStatus[] {
+    return [...this.#running.values()].filter(({ stopped }) => stopped === null).map(({ runner }) => runner.status())
+  }
+
+  #schedule(delayMs: number): void {
+    if (this.#state === 'running') this.#timer.at(this.#options.clock.monotonic() + delayMs)
+  }
+
+  #reconcile(): void {
+    const { catalog, configured } = this.#options
+    const pending = configured.pending()
+    const isIdle = pending.length + catalog.records.size + catalog.tombstones.size === 0
+    const nodes = isIdle ? [] : this.#options.nodes()
+    this.#reconcileRunners(nodes)
+    this.#reconcileTasks(this.#wantedTasks(pending, nodes))
+    if (pending.length === 0) for (const resolve of this.#onConfigured.splice(0)) resolve()
+    if (!isIdle) this.#schedule(CHECK_MS)
+  }
+
+  #reconcileRunners(nodes: readonly NodeId[]): void {
+    const { catalog, self, startRunner } = this.#options
+    const kept = new Set<string>()
+    for (const record of catalog.records.values()) {
+      if (record.paused) continue
+      for (const [partition, owner] of this.#ownersOf(record, nodes).entries()) {
+        if (owner !== self) continue
+        const key = `${record.id}/${partition}`
+        if (record.applied && !this.#running.has(key)) {
+          const runner = startRunner(catalog.connectorOf(record), partition)
+          this.#running.set(key, { runner, version: record.version, stopped: null })
+        }
+        // The runner of the previous version continues until the queues match the new one.
+        if (!record.applied || this.#running.get(key)?.version === record.version) kept.add(key)
+      }
+    }
+    for (const key of this.#running.keys()) if (!kept.has(key)) void this.#stopRunner(key)
+  }
+
+  /** The runner keeps its place until it has stopped, so that its successor on this node does not fence it. */
+  #stopRunner(key: string): Promise<void> {
+    const running = this.#running.get(key)!
+    running.stopped ??= running.runner.stop().then(() => {
+      this.#running.delete(key)
+      this.#schedule(0)
+    })
+    return running.stopped
+  }
+
+  /** Returns the tasks that this node should run, by a name that the log shows. */
+  #wantedTasks(pending: readonly string[], nodes: readonly NodeId[]): Map<string, WantedTask> {
+    const { catalog, configured, self } = this.#options
+    const wanted = new Map<string, WantedTask>()
+    // The node of the first partition is responsible for a connector, also while it is paused.
+    const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, nodes)[0] ?? self) === self
+    for (const key of pending) wanted.set(`store ${key}`, { delayMs: 0, run: () => configured.store(key) })
+    for (const record of catalog.records.values()) {
+      if (record.applied || !isResponsible(record)) continue
+      wanted.set(`apply ${keyOf(record)}`, { delayMs: APPLY_GRACE_MS, run: () => catalog.apply(record) })
+    }
+    for (const [id, record] of catalog.tombstones) {
+      if (!isResponsible(record)) continue
+      const isLast = this.#swept.has(id)
+      wanted.set(`${isLast ? 'forget' : 'remove'} ${keyOf(record)} (${id})`, {
+        delayMs: isLast ? TOMBSTONE_MS : APPLY_GRACE_MS,
+        run: async () => {
+          await catalog.removeQueues(record)
+          if (isLast) await catalog.removeTombstone(id)
+          else this.#swept.add(id)
+        },
+      })
+    }
+    for (const id of this.#swept) if (!catalog.tombstones.has(id)) this.#swept.delete(id)
+    return wanted
+  }
+
+  #reconcileTasks(wanted: ReadonlyMap<string, WantedTask>): void {
+    const nowMs = this.#options.clock.monotonic()
+    for (const [name, task] of this.#tasks) if (!wanted.has(name) && !task.isRunning) this.#tasks.delete(name)
+    for (const [name, { delayMs, run }] of wanted) {
+      let task = this.#tasks.get(name)
+      if (task === undefined) {
+        task = { dueMs: nowMs + delayMs, warnMs: nowMs + delayMs + WARN_MS, isRunning: false }
+        this.#tasks.set(name, task)
+      }
+      if (task.isRunning || task.dueMs > nowMs) continue
+      if (this.#options.catalog.isEnabled) void this.#runTask(name, task, run)
+      else this.#warn(name, task, `the feature gate "${CONNECTORS_GATE}" is not open yet`)
+    }
+  }
+
+  async #runTask(name: string, task: Task, run: WantedTask['run']): Promise<void> {
+    task.isRunning = true
+    try {
+      await run()
+    } catch (error) {
+      this.#warn(name, task, errorMessage(error))
+    }
+    task.isRunning = false
+    task.dueMs = this.#options.clock.monotonic() + RETRY_MS
+    this.#schedule(0)
+  }
+
+  #warn(name: string, task: Task, reason: string): void {
+    const nowMs = this.#options.clock.monotonic()
+    if (nowMs < task.warnMs || this.#state !== 'running') return
+    task.warnMs = nowMs + WARN_MS
+    this.#options.log.warn({ task: name, reason }, 'Connector change is not in effect yet: retrying')
+  }
+
+  /** The assignment is cached, because it is checked twice a second and rarely changes. */
+  #ownersOf(record: ConnectorRecord, nodes: readonly NodeId[]): (NodeId | null)[] {
+    const cached = this.#assignments.get(record)
+    const key = nodes.join()
+    if (cached?.nodes === key) return cached.owners
+    const owners = assignPartitions(record.id, record.definition.partitions, nodes)
+    this.#assignments.set(record, { nodes: key, owners })
+    return owners
+  }
+
+  async #within(waitMsMax: number, work: Promise<unknown>): Promise<void> {
+    let cancel = () => {}
+    await Promise.race([work, new Promise<void>((resolve) => (cancel = this.#options.clock.after(waitMsMax, resolve)))])
+    cancel()
+  }
+}

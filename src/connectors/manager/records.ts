@@ -1,0 +1,71 @@
+/**
+ * How connectors are stored in the cluster metadata. Both sections hold a {@link ConnectorRecord} as JSON.
+ *
+ *     connectors           <tenant>/<name>   a connector
+ *     connectors-deleted   <id>              a tombstone: a deleted connector, without secrets, whose queues may still exist
+ */
+import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { ConnectorDefinition } from '../contract.ts'
+import { isMapping, restoreDefinition } from '../definition.ts'
+
+/** Feature gate: connectors may be stored, and their queues may exist in the session store. */
+export const CONNECTORS_GATE = 'connectors'
+
+export const CONNECTORS_SECTION = 'connectors'
+export const TOMBSTONES_SECTION = 'connectors-deleted'
+
+export interface ConnectorRecord {
+  id: string
+  name: string
+  version: number
+  paused: boolean
+  /** False from a change of the definition until its queues and routes are in effect. */
+  applied: boolean
+  /** The nodes whose configuration had this connector when they last started. */
+  declaredBy: readonly NodeId[]
+  definition: ConnectorDefinition
+}
+
+export function recordKey(tenant: string, name: string): string {
+  return `${tenant}/${name}`
+}
+
+export function keyOf({ definition, name }: Pick<ConnectorRecord, 'definition' | 'name'>): string {
+  return recordKey(definition.tenant, name)
+}
+
+/** The log fields that identify a connector. */
+export function logFields({ definition, name }: Pick<ConnectorRecord, 'definition' | 'name'>): {
+  connector: string
+  tenant: TenantId
+} {
+  return { connector: name, tenant: definition.tenant as TenantId }
+}
+
+export function encodeRecord({
+  id,
+  name,
+  version,
+  paused,
+  applied,
+  declaredBy,
+  definition,
+}: ConnectorRecord): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify({ id, name, version, paused, applied, declaredBy, definition }))
+}
+
+/** Returns null if this release cannot read the record. */
+export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
+  let record: unknown
+  try {
+    record = JSON.parse(new TextDecoder().decode(value))
+  } catch {
+    return null
+  }
+  if (!isMapping(record)) return null
+  const { id, name, version, paused, applied, declaredBy } = record
+  const definition = restoreDefinition(record.definition)
+  if (typeof id !== 'string' || typeof name !== 'string' || typeof version !== 'number') return null
+  if (definition === null || !Array.isArray(declaredBy)) return null
+  return { id, name, version, paused: paused === true, applied: applied === true, declaredBy, definition }
+}
