@@ -405,6 +405,12 @@ plugins:
   # denied. (an integer from 10 to 60000 ms)
   #deadlineMs: 5000
 
+# Bridges to other MQTT brokers, to Kafka and to HTTP endpoints, each with a name of your choice. They are
+# stored in the cluster at start-up.
+connectors:
+  # One key for each connector. docs/configuration-reference.md lists the options of each type (mqtt, kafka,
+  # http).
+
 # Replication of subscriptions.
 dist:
   # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. (an integer from

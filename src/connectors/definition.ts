@@ -1,4 +1,5 @@
 /** Parses, validates and masks connector definitions. The options of each type are in `<type>/definition.ts`. */
+import { unescape as unescapeUrl } from 'node:querystring'
 import { isTenantName } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import { withoutValue } from '../base/io/yaml-document.ts'
@@ -25,6 +26,9 @@ export const CONNECTORS_MAX = 256
 const DEFINITION_BYTES_MAX = 48 * 1024
 /** Maximum problems in one error message. */
 const PROBLEMS_MAX = 20
+
+/** Shorter secrets are not searched for in error messages, where they would match ordinary text. */
+const SECRET_LENGTH_MIN = 4
 
 export const NAME_RULE = '1 to 64 letters, digits, _ and -'
 
@@ -116,6 +120,23 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
 /** Returns the definition with its secrets, and the credentials in its URLs, masked. */
 export function redactDefinition(definition: ConnectorDefinition): Values {
   return redactTable(optionsOf(definition.type), definition)
+}
+
+/** Masks the definition's secrets in a text, such as an error in which the other side has echoed a credential. */
+export function maskSecrets(definition: ConnectorDefinition, text: string): string {
+  const secrets = secretsOf(optionsOf(definition.type), definition).filter(({ length }) => length >= SECRET_LENGTH_MIN)
+  return secrets.sort((a, b) => b.length - a.length).reduce((masked, secret) => masked.replaceAll(secret, MASK), text)
+}
+
+function secretsOf(table: OptionTable, values: Values): string[] {
+  return Object.entries(table).flatMap(([name, spec]) => {
+    if (spec.type === 'group') return secretsOf(spec.options, values[name] as Values)
+    const texts = [values[name]].flat().filter((item) => typeof item === 'string')
+    // The last word of a header such as `Authorization: Bearer abc` may be echoed on its own.
+    if (isSecret(spec)) return texts.flatMap((text) => [text, text.split(/[\s:]/).at(-1)!])
+    const urls = texts.filter((text) => text.includes('://') && URL.canParse(text)).map((text) => new URL(text))
+    return urls.flatMap(({ password, searchParams }) => [password, unescapeUrl(password), ...searchParams.values()])
+  })
 }
 
 function checkByType(definition: ConnectorDefinition): DefinitionProblem[] {

@@ -9,6 +9,7 @@ import { proxyFor } from '../base/io/http-proxy.ts'
 import { decodeText, describeFileError } from '../base/io/text-file.ts'
 import { silentLogger } from '../base/logging.ts'
 import type { Config } from '../config/index.ts'
+import { loadTls } from '../connectors/tls.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
@@ -48,6 +49,9 @@ export async function checkFiles(config: Config): Promise<string[]> {
   problems.push(...(await checkCertificates('rpc', rpc.tls)))
   problems.push(...(await checkAuth(plugins)), ...(await checkModules(plugins)), ...(await checkSinks(plugins)))
   problems.push(...(await checkOutgoingHttp(config)))
+  for (const [name, { tls }] of node.roles.includes('mqtt') ? Object.entries(config.connectors) : []) {
+    problems.push(...(await attempt(`connectors.${name}`, () => loadTls(tls))))
+  }
   return problems
 }
 

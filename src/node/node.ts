@@ -26,6 +26,7 @@ import type { startPlugins } from './plugins.ts'
 import { RangeNode } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
+import { openConnectors } from './wiring/connectors.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
@@ -44,6 +45,12 @@ const DRAIN_MS_MAX = 3_000
  * responds.
  */
 const REST_MS_MAX = 4_000
+
+/**
+ * How long the start-up announcement waits for the configured connectors to be in effect, so that they carry the first
+ * messages. Without a quorum they follow later.
+ */
+const CONNECTORS_MS_MAX = 3_000
 
 export interface Assembly {
   config: Config
@@ -107,6 +114,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   // to clear the data directory's record of the loss.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
+  const connectors = openConnectors({ ...core, services, log })
+  stops.push(() => connectors.close())
 
   const { balancer, routes: trafficRoutes } = openTraffic({ cluster, ranges, plugin: plugins.balancer, log })
   const mqtt = config.node.roles.includes('mqtt')
@@ -147,14 +156,10 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
   const maintenanceRoutes = serveNodeService({ ...parts, rebalance, status })
+  metrics.push(connectors.metrics)
+  const adminRoutes = [...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes, ...connectors.routes]
   const routes = withNodeNamesInErrors(
-    [
-      ...clusterRoutes(cluster, status),
-      ...nodeRoutes(parts),
-      ...rebalanceRoutes(rebalance),
-      ...trafficRoutes,
-      ...maintenanceRoutes,
-    ],
+    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...adminRoutes],
     new NodeNames(() => cluster.memberList.list().members),
   )
   const api = await startHttp(core, { services, health, routes, metrics, clientsLog }, stops)
@@ -162,16 +167,22 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
   rangeAdmin.decommissioner.start()
+  connectors.manager.start()
   stops.push(async () => {
     rangeAdmin.decommissioner.stop()
     rebalance.stop()
     cluster.control.serving = false
     cluster.stopServices()
     cluster.announce(true)
-    await ranges.drain(DRAIN_MS_MAX)
+    await Promise.all([connectors.manager.stop(), ranges.drain(DRAIN_MS_MAX)])
   })
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
-  const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
+  const admitted = async () => {
+    await Promise.all([
+      waitForAdmission(cluster.underlay, ranges, clock),
+      connectors.manager.configured(CONNECTORS_MS_MAX),
+    ])
+  }
   return { listeners, health, metrics, messagePath, admitted, left, stop }
 }
 

@@ -8,6 +8,7 @@ import { identityOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
+import { CONNECTORS_GATE } from '../connectors/manager/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
 import { LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
@@ -62,7 +63,7 @@ export interface RangeNodeOptions {
 }
 
 /** The features that this version supports. A feature gate opens once every node has its feature. */
-const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES]
+const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES, CONNECTORS_GATE]
 /** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
 

@@ -135,34 +135,25 @@ export class ConnectorCatalog {
     throw busy(key)
   }
 
-  /**
-   * Brings a connector's queues and routes into effect and marks it as applied. If the connector was changed or deleted
-   * meanwhile, this call may have undone the work of that change, so it repeats that work.
-   */
+  /** Brings a connector's queues and routes into effect and marks it as applied. A concurrent change is applied too. */
   async apply(first: ConnectorRecord): Promise<void> {
-    const { queues } = this.#options
     let record = first
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      await queues.ensure(this.connectorOf(record))
-      const { id, definition } = record
-      const isSame = (stored: ConnectorRecord) => isDeepStrictEqual(stored.definition, definition)
-      const latest = await this.change(keyOf(record), (stored) => {
-        if (stored?.id !== id || stored.applied === isSame(stored)) return stored
-        return { ...stored, applied: isSame(stored) }
-      })
-      if (latest?.id !== id) return queues.remove(this.connectorOf(record))
-      if (latest.applied) return
+      await this.#options.queues.ensure(this.connectorOf(record))
+      const { id, version } = record
+      const latest = await this.change(keyOf(record), (stored) =>
+        stored?.id === id && stored.version === version && !stored.applied ? { ...stored, applied: true } : stored,
+      )
+      if (latest?.id !== id || latest.applied) return
       record = latest
     }
     throw busy(keyOf(first))
   }
 
-  removeQueues(record: ConnectorRecord): Promise<void> {
-    return this.#options.queues.remove(this.connectorOf(record))
-  }
-
-  async removeTombstone(id: string): Promise<void> {
-    await this.#write([{ section: TOMBSTONES_SECTION, name: id, value: null, expected: null }])
+  /** Removes the queues of a deleted connector, and then its tombstone. */
+  async purge(record: ConnectorRecord): Promise<void> {
+    await this.#options.queues.remove(this.connectorOf(record))
+    await this.#write([{ section: TOMBSTONES_SECTION, name: record.id, value: null, expected: null }])
   }
 
   /** Applies a metadata change to the local copy. Returns false if it does not concern connectors. */

@@ -1,4 +1,4 @@
-import { checkTenantName } from '../../auth/identity.ts'
+import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type {
@@ -97,7 +97,7 @@ export class ConnectorOperations implements ConnectorControl {
       return null
     })
     await this.#catalog
-      .removeQueues(deleted)
+      .purge(deleted)
       .catch((error) => unfinished(`Connector "${name}" is deleted, but its backlog is not removed yet`, error))
   }
 
@@ -153,7 +153,7 @@ export class ConnectorOperations implements ConnectorControl {
 }
 
 function checkedKey(tenant: TenantId, name: string): string {
-  checkTenantName(tenant)
+  validateTenant(tenant)
   if (isConnectorName(name)) return recordKey(tenant, name)
   throw new BrokerError(
     'INVALID_ARGUMENT',

@@ -26,11 +26,6 @@ const CHECK_MS = 500
 /** How long the node that changed a connector has to apply the change, before the responsible node does it. */
 const APPLY_GRACE_MS = 2_000
 const RETRY_MS = 1_000
-/**
- * How long a tombstone is kept. The queues are removed again at the end, in case an overlapping update recreated them
- * and its node died before it noticed the deletion.
- */
-export const TOMBSTONE_MS = 60_000
 /** The minimum interval between warnings about one failing task. The first is also delayed, because failures during start-up are normal. */
 const WARN_MS = 15_000
 /** How long a shutdown waits for the runners to persist their acknowledgements. */
@@ -64,8 +59,6 @@ export class ConnectorManager {
   /** By `<connector id>/<partition>`. */
   readonly #running = new Map<string, Running>()
   readonly #tasks = new Map<string, Task>()
-  /** The tombstones whose queues this node has removed once. */
-  readonly #swept = new Set<string>()
   readonly #assignments = new WeakMap<ConnectorRecord, { nodes: string; owners: (NodeId | null)[] }>()
   readonly #onConfigured: (() => void)[] = []
   #unfollow = () => {}
@@ -175,17 +168,8 @@ export class ConnectorManager {
     }
     for (const [id, record] of catalog.tombstones) {
       if (!isResponsible(record)) continue
-      const isLast = this.#swept.has(id)
-      wanted.set(`${isLast ? 'forget' : 'remove'} ${keyOf(record)} (${id})`, {
-        delayMs: isLast ? TOMBSTONE_MS : APPLY_GRACE_MS,
-        run: async () => {
-          await catalog.removeQueues(record)
-          if (isLast) await catalog.removeTombstone(id)
-          else this.#swept.add(id)
-        },
-      })
+      wanted.set(`purge ${keyOf(record)} (${id})`, { delayMs: APPLY_GRACE_MS, run: () => catalog.purge(record) })
     }
-    for (const id of this.#swept) if (!catalog.tombstones.has(id)) this.#swept.delete(id)
     return wanted
   }
 

@@ -2,6 +2,7 @@ import { type Clock, toWallMs } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { Connector, PartitionStatus } from '../contract.ts'
+import { maskSecrets } from '../definition.ts'
 
 const ERROR_LENGTH_MAX = 1_000
 /** Each distinct log message of a partition is written in a burst of at most 3, and then once a minute. */
@@ -11,11 +12,13 @@ const LOGS_PER_SECOND = 1 / 60
 /** Keeps a partition's status and writes its rate-limited log lines. */
 export class StatusRecorder {
   readonly current: PartitionStatus
+  readonly #definition: Connector['definition']
   readonly #clock: Clock
   readonly #logger: Logger
   readonly #logLimits = new Map<string, { bucket: TokenBucket; suppressed: number }>()
 
-  constructor({ tenant, name }: Connector, partition: number, clock: Clock, logger: Logger) {
+  constructor({ tenant, name, definition }: Connector, partition: number, clock: Clock, logger: Logger) {
+    this.#definition = definition
     this.#clock = clock
     this.#logger = logger
     this.current = {
@@ -41,7 +44,7 @@ export class StatusRecorder {
 
   /** Records `problem` as the last error and logs it as a warning. */
   warn(message: string, problem: string, fields: object = {}): void {
-    const text = problem.slice(0, ERROR_LENGTH_MAX)
+    const text = maskSecrets(this.#definition, problem).slice(0, ERROR_LENGTH_MAX)
     this.current.lastError = { message: text, timeMs: this.#nowMs() }
     this.#log('warn', { ...fields, problem: text }, message)
   }

@@ -1,0 +1,27 @@
+import { BrokerError, errorMessage } from '../base/errors.ts'
+import type { ConnectorDriver, DriverContext } from './contract.ts'
+import { maskSecrets } from './definition.ts'
+
+/** Keeps a test shorter than the timeout of the API request that asks for it. */
+const PROBE_MS_MAX = 10_000
+
+/** Checks that the other side is reachable and accepts the credentials. Throws UNAVAILABLE with the cause. */
+export async function probe(driver: ConnectorDriver, context: Omit<DriverContext, 'signal'>): Promise<void> {
+  const { definition } = context.connector
+  const timeoutMs = Math.min(definition.timeoutMs, PROBE_MS_MAX)
+  const abort = new AbortController()
+  let cancel = () => {}
+  const timeout = new Promise<never>((_, reject) => {
+    cancel = context.clock.after(timeoutMs, () =>
+      reject(new Error(`The other side did not respond within ${timeoutMs} ms`)),
+    )
+  })
+  try {
+    await Promise.race([driver.test({ ...context, signal: abort.signal }), timeout])
+  } catch (error) {
+    throw new BrokerError('UNAVAILABLE', maskSecrets(definition, errorMessage(error)))
+  } finally {
+    cancel()
+    abort.abort()
+  }
+}

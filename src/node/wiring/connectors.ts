@@ -1,0 +1,99 @@
+import { ApiPublisher } from '../../admin/messages/publisher.ts'
+import { NodeNames } from '../../admin/node-names.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { type Clock, systemRandom } from '../../base/clock.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSource } from '../../base/metrics.ts'
+import type { Config } from '../../config/index.ts'
+import { loadDriver } from '../../connectors/drivers.ts'
+import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
+import { probe } from '../../connectors/probe.ts'
+import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
+import { startRunner } from '../../connectors/runner/index.ts'
+import type { EventBus } from '../../events/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import { httpEnvironment } from '../http-environment.ts'
+import type { RangeNode } from '../range-node.ts'
+import type { Services } from '../services.ts'
+import { startConnectorAdmin } from './connector-admin.ts'
+
+export interface ConnectorParts {
+  config: Config
+  cluster: ClusterNode
+  ranges: RangeNode
+  services: Services
+  plugins: { settings: SettingsSource; events: EventBus }
+  clock: Clock
+  log: Logger
+}
+
+export interface NodeConnectors {
+  manager: Pick<ConnectorManager, 'start' | 'configured' | 'stop'>
+  routes: ApiRoute[]
+  metrics: MetricSource
+  /** Call it after the clients have left, so that their last events are queued, and before the services stop. */
+  close(): Promise<void>
+}
+
+/** Wires the connectors' queues, runners and manager. No partition runs until the manager is started. */
+export function openConnectors({
+  config,
+  cluster,
+  ranges,
+  services,
+  plugins,
+  clock,
+  log,
+}: ConnectorParts): NodeConnectors {
+  const { inbox, dist, router, table, hlc, traffic } = services.parts
+  const { settings, events } = plugins
+  const { packetBytesMax } = config.mqtt.limits
+  const random = systemRandom
+  const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
+  const queues = new InboxConnectorQueues({ inbox, dist, router, hlc, publisher, events, clock, random })
+  const names = new NodeNames(() => cluster.memberList.list().members)
+  const driverContext = () => ({
+    clusterId: ranges.meta.state.cluster?.id ?? '',
+    clock,
+    logger: log,
+    httpEnvironment: httpEnvironment(),
+  })
+  let alive: readonly NodeId[] = []
+  const unwatch = cluster.watchAlive('mqtt', (nodes) => {
+    alive = nodes
+  })
+  const { manager, control } = createConnectors({
+    self: cluster.underlay.self.id,
+    definitions: config.connectors,
+    meta: ranges.metaRanges,
+    local: ranges.meta,
+    queues,
+    clock,
+    random,
+    log,
+    nodes: () => withoutDraining(alive, cluster),
+    nodeName: (node) => names.of(node),
+    startRunner: (connector, partition) =>
+      startRunner({ ...driverContext(), queues, loadDriver, random }, connector, partition),
+    test: async (connector) => probe(await loadDriver(connector.definition.type), { ...driverContext(), connector }),
+  })
+  manager.follow()
+  const { routes, metrics } = startConnectorAdmin({ control, cluster, roles: config.node.roles, clock, log })
+  const close = async () => {
+    metrics.stop()
+    await manager.stop()
+    manager.unfollow()
+    unwatch()
+    await queues.close()
+  }
+  return { manager, routes, metrics, close }
+}
+
+/** If every node is draining, they keep their partitions, because no other node could take them. */
+function withoutDraining(alive: readonly NodeId[], { registry }: ClusterNode): readonly NodeId[] {
+  const draining = new Set(registry.instances('mqtt').flatMap(({ node, draining }) => (draining ? [node] : [])))
+  const serving = alive.filter((node) => !draining.has(node))
+  return serving.length > 0 ? serving : alive
+}
