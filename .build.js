@@ -14,6 +14,8 @@ const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-off
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */
 const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
+/** The Kafka client's checksum and compression code. This entry point has its WebAssembly inline, not in a file. */
+const ALIASES = { '@platformatic/wasm-utils': '@platformatic/wasm-utils/bundled' }
 
 const NODE = 'node --max-semi-space-size=32 --initial-heap-size=256'
 /** Debian's /bin/sh drops variables with `-` or `.` in their names. This passes them on to src/main.ts, from Linux's copy. */
@@ -51,6 +53,7 @@ async function bundle() {
     // hdr-histogram-js has an eval() in its code for compressed histograms, which is not used here.
     checks: { eval: false },
     external: [...WITH_BINARIES, ...UNUSED],
+    resolve: { alias: ALIASES },
     output: {
       dir: 'build',
       postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),

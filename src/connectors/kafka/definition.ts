@@ -1,5 +1,15 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
+import { isValidTopicName } from '../../base/topic.ts'
+import { CLIENT_EVENT_TYPES, clientEventTypes } from '../event-types.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
+import { hasPlaceholders, messagePlaceholders, type Placeholders, templateProblem } from '../template.ts'
+import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'
+
+const BROKERS_MAX = 16
+const HEADERS_MAX = 32
+export const TOPIC_NAME_RULE = '1 to 249 letters, digits, ".", "_" and "-"'
+
+const HEADERS = { type: 'list', default: [], sentence: "Record headers, each as 'name: template'." } as const
 
 /** The options of a connector of type `kafka`, in addition to the common ones. */
 export const KAFKA_OPTIONS = {
@@ -11,7 +21,27 @@ export const KAFKA_OPTIONS = {
     sentence: 'Messages to send to Kafka.',
     entries: {
       ...OUT_RULE_OPTIONS,
+      topic: { type: 'string', default: null, required: true, sentence: 'Template of the Kafka topic.' },
+      key: { type: 'string', default: '{topic}', sentence: 'Template of the record key. An empty key is omitted.' },
+      headers: HEADERS,
+      format: {
+        type: 'choice',
+        default: 'raw',
+        choices: ['raw', 'json'],
+        sentence: "The record's value: the payload as it is, or a JSON envelope.",
+      },
+    },
+  },
+  in: {
+    type: 'records',
+    entryName: 'rule',
+    max: RULES_MAX,
+    sentence: 'Kafka topics to publish in FlockMQ.',
+    entries: {
       topic: { type: 'string', default: null, required: true, sentence: 'Kafka topic.' },
+      mqttTopic: { type: 'string', default: '{topic}', sentence: 'Template of the MQTT topic.' },
+      qos: { type: 'choice', default: 1, choices: [0, 1, 2], sentence: 'QoS of the published messages.' },
+      retain: { type: 'boolean', default: false, sentence: 'Whether the published messages are retained.' },
     },
   },
   events: {
@@ -19,17 +49,161 @@ export const KAFKA_OPTIONS = {
     sentence: 'Client events to send to Kafka.',
     options: {
       types: { type: 'list', default: [], sentence: 'Event types, such as client.*.' },
-      topic: { type: 'string', default: null, absent: 'required with types', sentence: 'Kafka topic of the events.' },
+      topic: { type: 'string', default: null, absent: 'required with types', sentence: 'Template of the Kafka topic.' },
+      key: { type: 'string', default: '{clientId}', sentence: 'Template of the record key.' },
+      headers: HEADERS,
     },
   },
-  tls: { type: 'group', sentence: 'TLS towards the other side.', options: TLS_OPTIONS },
+  groupId: {
+    type: 'string',
+    default: null,
+    absent: 'flockmq.TENANT.NAME',
+    pattern: '^[!-~]{1,255}$',
+    allowed: '1 to 255 printable ASCII characters without spaces',
+    sentence: 'Consumer group of the inbound rules.',
+  },
+  startFrom: {
+    type: 'choice',
+    default: 'earliest',
+    choices: ['earliest', 'latest'],
+    sentence: 'Where reading starts in a Kafka partition for which the group has no offset.',
+  },
+  createTopics: {
+    type: 'boolean',
+    default: true,
+    sentence: 'Whether Kafka is asked to create missing topics. Kafka needs auto.create.topics.enable for it.',
+  },
+  compression: {
+    type: 'choice',
+    default: 'none',
+    choices: ['none', 'gzip', 'snappy', 'lz4'],
+    sentence: 'Compression of the record batches that are sent.',
+  },
+  recordBytesMax: {
+    type: 'integer',
+    default: 16 << 20,
+    min: 1024,
+    max: 64 << 20,
+    unit: 'bytes',
+    sentence:
+      "Largest record that is offered to Kafka. A larger one is a dead letter, as is one above the topic's limit.",
+  },
+  tls: {
+    type: 'group',
+    sentence: 'TLS towards Kafka.',
+    options: { enabled: { type: 'boolean', default: false, sentence: 'Whether TLS is used.' }, ...TLS_OPTIONS },
+  },
+  sasl: {
+    type: 'group',
+    sentence: 'SASL authentication at Kafka.',
+    options: {
+      mechanism: {
+        type: 'choice',
+        default: null,
+        absent: 'no authentication',
+        choices: ['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512'],
+        sentence: 'SASL mechanism.',
+      },
+      username: { type: 'string', default: null, absent: 'required with mechanism', sentence: 'User name.' },
+      password: { type: 'secret', default: null, absent: 'required with mechanism', sentence: 'Password.' },
+    },
+  },
 } as const satisfies OptionTable
 
 export type KafkaDefinition = { type: 'kafka' } & CommonOptions & OptionValues<typeof KAFKA_OPTIONS>
 
+/** The templates from which an outbound record is built. */
+export interface RecordTemplates {
+  topic: string
+  key: string
+  headers: readonly string[]
+}
+
+export interface BrokerAddress {
+  host: string
+  port: number
+}
+
+/** Parses `host`, `host:port` or `[IPv6]:port`. Returns null for anything else. */
+export function parseBrokerAddress(text: string): BrokerAddress | null {
+  const [, name, ipv6, port = '9092'] = /^(?:([\w.-]{1,253})|\[([\da-f:.]{2,45})\])(?::(\d{1,5}))?$/i.exec(text) ?? []
+  const host = name ?? ipv6
+  return host === undefined || Number(port) < 1 || Number(port) > 65_535 ? null : { host, port: Number(port) }
+}
+
+/** Parses `name: template`. Returns null for anything else. */
+export function parseHeader(text: string): { name: string; template: string } | null {
+  const [, name, template] = /^([^\s:{}]{1,255}): *(.*)$/s.exec(text) ?? []
+  return name === undefined || template === undefined ? null : { name, template }
+}
+
+export function isKafkaTopicName(name: string): boolean {
+  return /^[\w.-]{1,249}$/.test(name) && name !== '.' && name !== '..'
+}
+
 /** Checks the rules that involve several options. Each option on its own is already valid. */
-export function checkKafkaDefinition({ tls }: KafkaDefinition): DefinitionProblem[] {
-  return (tls.cert === null) === (tls.key === null)
-    ? []
-    : [{ key: 'tls.key', problem: 'must be set together with tls.cert' }]
+export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionProblem[] {
+  const { tenant, brokers, out, events } = definition
+  const problems = checkSecurity(definition)
+  const report = (key: string, problem: string | null): void =>
+    void (problem !== null && problems.push({ key, problem }))
+
+  if (brokers.length > BROKERS_MAX) report('brokers', `must have at most ${BROKERS_MAX} addresses`)
+  for (const [index, address] of brokers.entries()) {
+    if (parseBrokerAddress(address) === null) report(`brokers.${index}`, 'must be host:port, such as kafka1:9092')
+  }
+  for (const [index, rule] of out.entries()) {
+    problems.push(...checkTemplates(`out.${index}`, rule, messagePlaceholders(tenant)))
+  }
+  for (const [index, { topic, mqttTopic }] of definition.in.entries()) {
+    if (!isKafkaTopicName(topic)) report(`in.${index}.topic`, `must be ${TOPIC_NAME_RULE}`)
+    const problem = isValidTopicName(mqttTopic) ? null : 'must be a topic name without wildcards'
+    report(`in.${index}.mqttTopic`, templateProblem(mqttTopic, recordPlaceholders(tenant)) ?? problem)
+  }
+  if (out.length + definition.in.length + events.types.length === 0) {
+    report('out', 'needs a rule, unless in or events.types is set')
+  }
+  for (const [index, type] of events.types.entries()) {
+    if (clientEventTypes([type]).length > 0) continue
+    report(`events.types.${index}`, `must be client.* or one of ${CLIENT_EVENT_TYPES.join(', ')}`)
+  }
+  if (events.topic !== null) {
+    if (events.types.length === 0) report('events.types', 'is required with events.topic')
+    problems.push(...checkTemplates('events', { ...events, topic: events.topic }, eventPlaceholders(tenant)))
+  } else if (events.types.length > 0) report('events.topic', 'is required with events.types')
+  return problems
+}
+
+function checkSecurity({ tls, sasl }: KafkaDefinition): DefinitionProblem[] {
+  const problems: DefinitionProblem[] = []
+  if ((tls.cert === null) !== (tls.key === null)) {
+    problems.push({ key: 'tls.key', problem: 'must be set together with tls.cert' })
+  }
+  if (!tls.enabled && ((tls.ca ?? tls.cert ?? tls.serverName) !== null || !tls.verify)) {
+    problems.push({ key: 'tls.enabled', problem: 'must be true when other TLS options are set' })
+  }
+  if ((sasl.mechanism ?? sasl.username ?? sasl.password) !== null) {
+    const unset = (['mechanism', 'username', 'password'] as const).filter((name) => sasl[name] === null)
+    problems.push(...unset.map((name) => ({ key: `sasl.${name}`, problem: 'is required for SASL' })))
+  }
+  return problems
+}
+
+function checkTemplates<Input>(
+  path: string,
+  { topic, key, headers }: RecordTemplates,
+  placeholders: Placeholders<Input>,
+): DefinitionProblem[] {
+  const problems: Record<string, string | null> = {
+    topic: templateProblem(topic, placeholders),
+    key: templateProblem(key, placeholders),
+    headers: headers.length > HEADERS_MAX ? `must have at most ${HEADERS_MAX} entries` : null,
+  }
+  const sample = problems.topic === null && hasPlaceholders(topic) ? topic.replaceAll(/\{[^{}]*\}/g, 'x') : topic
+  if (!isKafkaTopicName(sample)) problems.topic ??= `must be ${TOPIC_NAME_RULE}`
+  for (const [index, text] of headers.entries()) {
+    const header = parseHeader(text)
+    problems[`headers.${index}`] = header ? templateProblem(header.template, placeholders) : "must be 'name: template'"
+  }
+  return Object.entries(problems).flatMap(([name, problem]) => (problem ? [{ key: `${path}.${name}`, problem }] : []))
 }

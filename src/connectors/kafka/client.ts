@@ -1,0 +1,229 @@
+/**
+ * Connections to a Kafka cluster. @platformatic/kafka provides the sockets, SASL, version negotiation and wire format.
+ * Its Producer and message stream are not used: they fail a whole request for one bad topic or record, and the stream's
+ * filter lets records of aborted transactions through. A client is discarded after its first failure.
+ */
+import { isIP } from 'node:net'
+import type { ConnectionOptions } from 'node:tls'
+import {
+  Base,
+  type BaseOptions,
+  type Connection,
+  kGetApi,
+  kGetConnection,
+  type metadataV12,
+  ProtocolError,
+  protocolErrorsCodesById,
+  ResponseError,
+} from '@platformatic/kafka'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { type BrokerAddress, type KafkaDefinition, parseBrokerAddress } from './definition.ts'
+
+/** The longest that Kafka holds a request on purpose. The library's own timeout is set above it. */
+export const HOLD_MS_MAX = 15_000
+
+export interface ClientSettings {
+  definition: KafkaDefinition
+  clientId: string
+  tls: ConnectionOptions | undefined
+  clock: Clock
+}
+
+export interface TopicMetadata {
+  name: string
+  id: string
+  /** The name of Kafka's error code, such as UNKNOWN_TOPIC_OR_PARTITION, or null. */
+  error: string | null
+  /** The leader of each partition, or undefined while it has none. */
+  leaders: (BrokerAddress | undefined)[]
+}
+
+/** The type of one version of a request, such as `typeof produceV9`. The versions that may be negotiated share it. */
+interface Api {
+  createRequest(...args: never[]): unknown
+  parseResponse(...args: never[]): unknown
+}
+
+export class KafkaClient<Library extends Base = Base> {
+  readonly library: Library
+  readonly #settings: ClientSettings
+  readonly #bootstrap: BrokerAddress
+  readonly #connections = new Set<Connection>()
+  /** Rejects each pending operation. */
+  readonly #pending = new Set<(error: Error) => void>()
+  #failure: Error | null = null
+
+  /** Connects to all bootstrap brokers and keeps the first that responds, so that a hung one delays nothing. */
+  static async connect(settings: ClientSettings, signal: AbortSignal): Promise<KafkaClient> {
+    signal.throwIfAborted()
+    const addresses = settings.definition.brokers.flatMap((text) => parseBrokerAddress(text) ?? [])
+    const clients = addresses.map((address) => new KafkaClient(settings, address, (options) => new Base(options)))
+    let chosen: KafkaClient | undefined
+    const closeOthers = (): void => {
+      for (const client of clients) if (client !== chosen) client.close()
+    }
+    signal.addEventListener('abort', closeOthers)
+    try {
+      chosen = await Promise.any(clients.map((client) => client.topics([], false).then(() => client)))
+      return chosen
+    } catch (error) {
+      signal.throwIfAborted()
+      throw new BrokerError('UNAVAILABLE', (error as AggregateError).errors.map(({ message }) => message).join('; '))
+    } finally {
+      signal.removeEventListener('abort', closeOthers)
+      closeOthers()
+    }
+  }
+
+  private constructor(settings: ClientSettings, bootstrap: BrokerAddress, create: (options: BaseOptions) => Library) {
+    const { definition, clientId, tls } = settings
+    const { mechanism, username, password } = definition.sasl
+    this.#settings = settings
+    this.#bootstrap = bootstrap
+    this.library = create({
+      clientId,
+      bootstrapBrokers: [bootstrap],
+      connectTimeout: definition.timeoutMs,
+      requestTimeout: definition.timeoutMs + HOLD_MS_MAX,
+      retries: 0,
+      // SNI must not carry an IP address.
+      ...(tls && { tls, tlsServerName: definition.tls.serverName ?? isIP(bootstrap.host) === 0 }),
+      ...(mechanism && { sasl: { mechanism, username: username ?? '', password: password ?? '' } }),
+    })
+    this.library.connections.on('connecting', ({ connection }) => this.#watch(connection))
+  }
+
+  /** Why the client was closed, or null. */
+  get failure(): Error | null {
+    return this.#failure
+  }
+
+  /** Returns a client with its own connections. Kafka serves one request at a time on a connection. */
+  sibling<Other extends Base>(create: (options: BaseOptions) => Other): KafkaClient<Other> {
+    return new KafkaClient(this.#settings, this.#bootstrap, create)
+  }
+
+  /** Returns the metadata of the topics. With `create`, Kafka starts to create those that are missing. */
+  async topics(names: readonly string[], create: boolean): Promise<TopicMetadata[]> {
+    const response = await this.request<typeof metadataV12>('Metadata', this.#bootstrap, [[...names], create, false])
+    const brokers = new Map(response.brokers.map(({ nodeId, host, port }) => [nodeId, { host, port }]))
+    return response.topics.map(({ name, topicId, errorCode, partitions }) => ({
+      name: name ?? '',
+      id: topicId,
+      error: errorName(errorCode),
+      leaders: partitions
+        .sort((a, b) => a.partitionIndex - b.partitionIndex)
+        .map(({ leaderId }) => brokers.get(leaderId)),
+    }))
+  }
+
+  /** Sends a request. The caller must check the error codes in the response, which apply to single topics or partitions. */
+  request<Version extends Api>(
+    name: string,
+    broker: BrokerAddress,
+    args: Parameters<Version['createRequest']>,
+    holdMs = 0,
+  ): Promise<ReturnType<Version['parseResponse']>> {
+    type Response = ReturnType<Version['parseResponse']>
+    const send = async (): Promise<Response> => {
+      const api = await fromCallback<{ async(connection: Connection, ...args: unknown[]): Promise<Response> }>((done) =>
+        this.library[kGetApi]<unknown[], Response>(name, done),
+      )
+      const connection = await fromCallback<Connection>((done) => this.library[kGetConnection](broker, done))
+      return api.async(connection, ...args).catch((error) => {
+        if (error instanceof ResponseError) return error.response as Response
+        throw error
+      })
+    }
+    return this.run(`${name} request to ${broker.host}:${broker.port}`, send, holdMs)
+  }
+
+  /**
+   * Runs an operation of the library until it ends, times out or the client is closed.
+   *
+   * @param holdMs how long Kafka may delay its response on purpose, in addition to the timeout
+   */
+  run<Result>(what: string, operation: () => Promise<Result>, holdMs = 0): Promise<Result> {
+    return this.#race((resolve, reject) => {
+      const { clock, definition } = this.#settings
+      const fail = (cause: string): void => reject(new BrokerError('UNAVAILABLE', `Kafka ${what} failed: ${cause}`))
+      operation().then(resolve, (error) => fail(describeError(error)))
+      return clock.after(definition.timeoutMs + holdMs, () => fail(`no response in ${definition.timeoutMs} ms`))
+    })
+  }
+
+  /** Waits, and rejects early if the client is closed. */
+  delay(delayMs: number): Promise<void> {
+    return this.#race((resolve) => this.#settings.clock.after(delayMs, resolve))
+  }
+
+  /** Rejects all pending and future operations, and destroys the sockets. */
+  close(cause: Error = new BrokerError('CLOSED', 'The connection to Kafka was closed')): void {
+    this.#failure ??= cause
+    for (const reject of this.#pending) reject(this.#failure)
+    // The method of Base closes the connection pool without waiting for Kafka, which that of a Consumer does.
+    Base.prototype.close.call(this.library).catch(() => {})
+    for (const connection of this.#connections) connection.socket?.destroy()
+  }
+
+  /** @param start starts the operation, and returns a function that cancels its timer */
+  async #race<Result>(start: (resolve: (result: Result) => void, reject: (error: Error) => void) => () => void) {
+    if (this.#failure) throw this.#failure
+    let cleanUp = (): void => {}
+    try {
+      return await new Promise<Result>((resolve, reject) => {
+        const cancelTimer = start(resolve, reject)
+        this.#pending.add(reject)
+        cleanUp = () => {
+          cancelTimer()
+          this.#pending.delete(reject)
+        }
+      })
+    } finally {
+      cleanUp()
+    }
+  }
+
+  /** Keeps the failures of a connection from becoming uncaught exceptions, which would stop the node. */
+  #watch(connection: Connection): void {
+    this.#connections.add(connection)
+    // The library also reports each of these errors to the requests that it affects.
+    connection.on('error', () => {})
+    // The socket exists only after this event.
+    queueMicrotask(() => {
+      const { socket } = connection
+      socket?.once('close', () => this.#connections.delete(connection)).on('error', () => {})
+      if (!socket) return
+      // The library's listener throws when a response is shorter than a header.
+      const emit = socket.emit.bind(socket)
+      socket.emit = (event: string, ...args: unknown[]): boolean => {
+        try {
+          return emit(event, ...args)
+        } catch (error) {
+          const peer = `${connection.host}:${connection.port}`
+          this.close(new BrokerError('UNAVAILABLE', `Invalid Kafka response from ${peer}: ${describeError(error)}`))
+          return true
+        }
+      }
+    })
+  }
+}
+
+/** Returns the name of a Kafka error code, or null for success. */
+export function errorName(code: number): string | null {
+  return code === 0 ? null : (protocolErrorsCodesById[code] ?? `error ${code}`)
+}
+
+/** Returns the innermost causes of an error of the library, whose outer messages say only that something failed. */
+export function describeError(error: unknown): string {
+  if (error instanceof ProtocolError) return [error.apiId, error.serverErrorMessage ?? error.message].join(': ')
+  if (error instanceof AggregateError) return [...new Set(error.errors.filter(Boolean).map(describeError))].join('; ')
+  if (!(error instanceof Error)) return String(error)
+  if (error.message === 'Connection closed') return 'Kafka closed the connection (check the tls and sasl options)'
+  return error.cause === undefined ? error.message.trim() : describeError(error.cause)
+}
+
+function fromCallback<Result>(call: (done: (error: Error | null, result?: Result) => void) => void): Promise<Result> {
+  return new Promise((resolve, reject) => call((error, result) => (error ? reject(error) : resolve(result as Result))))
+}

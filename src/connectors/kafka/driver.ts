@@ -1,0 +1,107 @@
+/** The driver of the Kafka connector. It is the only entry to the modules that import the Kafka library. */
+import { BrokerError } from '../../base/errors.ts'
+import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
+import { hasPlaceholders } from '../template.ts'
+import { loadTls } from '../tls.ts'
+import { KafkaClient, type TopicMetadata } from './client.ts'
+import { KafkaConsumer } from './consumer.ts'
+import type { KafkaDefinition } from './definition.ts'
+import { inboundMapping, outboundMapping } from './mapping.ts'
+import { KafkaProducer, mayAppear } from './producer.ts'
+
+/** One batch at a time keeps the order. The throughput comes from its size. */
+const LIMITS: SendLimits = { messagesMax: 2048, bytesMax: 1 << 20, batchesMax: 1 }
+const CREATION_POLL_MS = 100
+
+export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
+  async open(context: OpenContext<KafkaDefinition>): Promise<RemoteConnection> {
+    const { definition } = context.connector
+    const recordsOf = outboundMapping(definition)
+    const client = await connect(context)
+    const consumer = await closeOnFailure(client, context.signal, () => startConsumer(client, context))
+    const producer = new KafkaProducer(client, definition, context.clock)
+    return {
+      limits: LIMITS,
+      async send(messages) {
+        const records = messages.map(recordsOf)
+        const rejections = await producer.produce(records.flat())
+        return records.map((ofMessage) => {
+          if (ofMessage.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
+          const rejected = ofMessage.find((record) => rejections.has(record))
+          return rejected === undefined ? null : { rejected: rejections.get(rejected)! }
+        })
+      },
+      close() {
+        consumer?.close()
+        client.close()
+      },
+    }
+  },
+
+  async test(context: DriverContext<KafkaDefinition>): Promise<void> {
+    const { out, in: inbound, events, createTopics } = context.connector.definition
+    const named = [...out, ...inbound, events].flatMap(({ topic }) => (topic && !hasPlaceholders(topic) ? [topic] : []))
+    const client = await connect(context)
+    await closeOnFailure(client, context.signal, async () => {
+      const topics = await client.topics([...new Set(named)], false)
+      requireUsable(topics.filter((topic) => !(createTopics && mayAppear(topic))))
+    })
+    client.close()
+  },
+}
+
+async function connect({ connector, clock, signal }: DriverContext<KafkaDefinition>): Promise<KafkaClient> {
+  const { definition } = connector
+  const tls = definition.tls.enabled ? await loadTls(definition.tls) : undefined
+  return KafkaClient.connect({ definition, clientId: `flockmq-${connector.name}`, tls, clock }, signal)
+}
+
+/** Closes the client if the step fails or is aborted. */
+async function closeOnFailure<Result>(client: KafkaClient, signal: AbortSignal, step: () => Promise<Result>) {
+  const close = (): void => client.close()
+  signal.addEventListener('abort', close)
+  try {
+    signal.throwIfAborted()
+    return await step()
+  } catch (error) {
+    close()
+    throw error
+  } finally {
+    signal.removeEventListener('abort', close)
+  }
+}
+
+/** Checks the inbound topics and starts to read them. Returns null if there are none. */
+async function startConsumer(
+  client: KafkaClient,
+  context: OpenContext<KafkaDefinition>,
+): Promise<KafkaConsumer | null> {
+  const { connector, clock, logger } = context
+  const { definition } = connector
+  const names = [...new Set(definition.in.map(({ topic }) => topic))]
+  if (names.length === 0) return null
+
+  const deadlineMs = clock.monotonic() + (definition.createTopics ? definition.timeoutMs / 3 : 0)
+  let topics = await client.topics(names, definition.createTopics)
+  while (topics.some(mayAppear) && clock.monotonic() < deadlineMs) {
+    await client.delay(CREATION_POLL_MS)
+    topics = await client.topics(names, false)
+  }
+  requireUsable(topics)
+
+  const messagesOf = inboundMapping(connector)
+  return new KafkaConsumer(client, {
+    groupId: definition.groupId ?? `flockmq.${connector.tenant}.${connector.name}`,
+    topics,
+    startFrom: definition.startFrom,
+    clock,
+    logger,
+    deliver: (records) => Promise.all(records.flatMap(messagesOf).map((message) => context.receive(message))),
+    lost: (error) => context.lost(error),
+  })
+}
+
+function requireUsable(topics: readonly TopicMetadata[]): void {
+  const problems = topics.flatMap(({ name, error }) => (error ? [`Cannot use Kafka topic ${name}: ${error}`] : []))
+  if (problems.length > 0) throw new BrokerError('UNAVAILABLE', problems.join('; '))
+}

@@ -1,0 +1,144 @@
+/** Converts outbound messages and client events to Kafka records, and Kafka records to inbound messages. */
+import { isUtf8 } from 'node:buffer'
+import { hlcToMs } from '../../base/hlc.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import { topicMatches } from '../../base/topic.ts'
+import { decodeForwarded, encodeForwarded, hasControlCharacters } from '../../mqtt/codec/index.ts'
+import type { Connector, InboundMessage, OutboundMessage } from '../contract.ts'
+import { eventEnvelope, messageEnvelope } from '../envelope.ts'
+import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
+import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../template.ts'
+import { type KafkaDefinition, parseHeader, type RecordTemplates } from './definition.ts'
+import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'
+
+/** The limit of an MQTT string. */
+const STRING_BYTES_MAX = 65_535
+
+export interface OutboundRecord {
+  topic: string
+  /** True if the topic comes from a placeholder, so that clients can choose it. */
+  isTopicDerived: boolean
+  key: Buffer | undefined
+  /** Selects the partition. It is the key, or for a record without one, text that keeps related records in order. */
+  partitionKey: Buffer
+  value: Buffer
+  /** Buffers are distinct as keys of a map, so a name can occur more than once. */
+  headers: Map<Buffer, Buffer> | undefined
+  timeMs: number
+}
+
+/** Returns a function that gives the records of a queued message: one for each Kafka topic that its rules name. */
+export function outboundMapping({
+  tenant,
+  out,
+  events,
+}: KafkaDefinition): (entry: OutboundMessage) => OutboundRecord[] {
+  const rules = out.map((rule) => ({ rule, build: recordBuilder(rule, messagePlaceholders(tenant)) }))
+  const buildEvent = events.topic && recordBuilder({ ...events, topic: events.topic }, eventPlaceholders(tenant))
+  return ({ id, kind, message }) => {
+    if (kind === 'event') {
+      if (!buildEvent) return []
+      const event = eventEnvelope(id, message)
+      return [buildEvent(event, event.clientId ?? '', Buffer.from(JSON.stringify(event)), event.timeMs)]
+    }
+    const records: OutboundRecord[] = []
+    const { payload } = message
+    for (const { rule, build } of rules) {
+      if (!topicMatches(rule.filter, message.topic)) continue
+      const value =
+        rule.format === 'json'
+          ? Buffer.from(JSON.stringify(messageEnvelope(id, tenant, message)))
+          : Buffer.from(payload.buffer, payload.byteOffset, payload.length)
+      const record = build(message, message.topic, value, hlcToMs(message.timestamp))
+      if (records.some(({ topic }) => topic === record.topic)) continue
+      if (message.properties.length > 0) prependUserProperties(record, message.properties)
+      records.push(record)
+    }
+    return records
+  }
+}
+
+/**
+ * Returns a function that gives the messages of a record: one for each rule of its Kafka topic. Each gets an origin mark,
+ * which outbound rules write back as a header. A record that returns with its own mark has gone round a loop, and has none.
+ */
+export function inboundMapping({
+  id,
+  definition,
+}: Connector<KafkaDefinition>): (record: ConsumedRecord) => InboundMessage[] {
+  const placeholders = recordPlaceholders(definition.tenant)
+  const rules = definition.in.map((rule) => ({ ...rule, topicOf: compileTemplate(rule.mqttTopic, placeholders) }))
+  return (record) => {
+    const userProperties = userPropertiesOf(record)
+    const marks = originMarks(userProperties)
+    const mark = originMark(id, record.topic)
+    if (marks.length >= HOPS_MAX || marks.includes(mark)) return []
+    const properties = encodeForwarded({ userProperties: [...userProperties, [ORIGIN_PROPERTY, mark]] })
+    const payload = record.value ?? NO_BYTES
+    return rules
+      .filter(({ topic }) => topic === record.topic)
+      .map(({ qos, retain, topicOf }) => ({
+        topic: topicOf(record),
+        payload,
+        qos,
+        retain,
+        properties,
+        expirySeconds: NO_EXPIRY,
+      }))
+  }
+}
+
+function recordBuilder<Input>(
+  templates: RecordTemplates,
+  placeholders: Placeholders<Input>,
+): (input: Input, orderKey: string, value: Buffer, timeMs: number) => OutboundRecord {
+  const topicOf = compileTemplate(templates.topic, placeholders)
+  const isTopicDerived = hasPlaceholders(templates.topic)
+  const keyOf = compileTemplate(templates.key, placeholders)
+  const headers = templates.headers
+    .flatMap((text) => parseHeader(text) ?? [])
+    .map(({ name, template }) => ({ name: Buffer.from(name), render: compileTemplate(template, placeholders) }))
+  return (input, orderKey, value, timeMs) => {
+    const key = keyOf(input)
+    const partitionKey = Buffer.from(key || orderKey)
+    return {
+      topic: topicOf(input),
+      isTopicDerived,
+      key: key === '' ? undefined : partitionKey,
+      partitionKey,
+      value,
+      headers:
+        headers.length === 0
+          ? undefined
+          : new Map(headers.map(({ name, render }) => [name, Buffer.from(render(input))])),
+      timeMs,
+    }
+  }
+}
+
+/** Adds the user properties as headers. A publisher cannot forge a header that the rule sets: that property is dropped. */
+function prependUserProperties(record: OutboundRecord, properties: Uint8Array): void {
+  const configured = [...(record.headers ?? [])]
+  const forwarded = (decodeForwarded(properties).userProperties ?? [])
+    .map(([name, value]): [Buffer, Buffer] => [Buffer.from(name), Buffer.from(value)])
+    .filter(([name]) => !configured.some(([taken]) => taken.equals(name)))
+  record.headers = new Map([...forwarded, ...configured])
+}
+
+/** Returns the headers as user properties, except those that an MQTT string cannot hold. */
+function userPropertiesOf({ headers }: ConsumedRecord): [string, string][] {
+  const userProperties: [string, string][] = []
+  for (const header of headers) {
+    const name = mqttString(header[0])
+    const value = mqttString(header[1])
+    if (name !== null && value !== null) userProperties.push([name, value])
+  }
+  return userProperties
+}
+
+function mqttString(bytes: Buffer | null): string | null {
+  if (bytes === null) return ''
+  if (bytes.length > STRING_BYTES_MAX || !isUtf8(bytes)) return null
+  const text = bytes.toString()
+  return hasControlCharacters(text) ? null : text
+}
