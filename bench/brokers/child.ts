@@ -81,6 +81,11 @@ export function startPinned(
   return { process: child, pid: child.pid ?? 0, output: () => output, stop }
 }
 
+/** Pins a running process, and the children that it starts later, to the generator's core. Does nothing without taskset. */
+export function moveToGeneratorCore(pid: number): void {
+  if (pinned) spawnSync('taskset', ['-a', '-p', '-c', String(generatorCore), String(pid)])
+}
+
 /**
  * Raises the priority of the process's autogroup, because Linux may divide a core between sessions before it considers
  * nice values. See sched(7).

@@ -274,7 +274,7 @@ export function payloadOf(id: string): string {
 }
 
 /** Returns the id at the start of a payload, or a `damaged:` marker if the payload is corrupted. */
-export function idOf({ payload }: IPublishPacket): string {
+export function idOf({ payload }: Pick<IPublishPacket, 'payload'>): string {
   const text = payload.toString()
   const id = text.split(' ', 1)[0]!
   return payloadOf(id) === text ? id : `damaged:${text.slice(0, 40)}`

@@ -53,6 +53,11 @@ export class Network {
     return `${this.#subnet}.${index + 1}`
   }
 
+  /** The address at which the namespaces reach this process. */
+  get outsideAddress(): string {
+    return `${this.#subnet}.254`
+  }
+
   /** Drops all packets from `from` to `to`. The other direction is unaffected. */
   cut(from: number, to: number): void {
     ip('-n', this.#space(from), 'neigh', 'replace', this.address(to), 'lladdr', '02:00:00:00:00:01', 'dev', 'eth0')
@@ -124,7 +129,7 @@ export class Network {
 
   #open(): void {
     ip('link', 'add', this.#bridge, 'type', 'bridge')
-    ip('addr', 'add', `${this.#subnet}.254/24`, 'dev', this.#bridge)
+    ip('addr', 'add', `${this.outsideAddress}/24`, 'dev', this.#bridge)
     ip('link', 'set', this.#bridge, 'up')
     for (let index = 0; index < this.#count; index++) {
       const [space, near] = [this.#space(index), this.#near(index)]

@@ -42,6 +42,8 @@ export interface KafkaOptions {
   /** Further broker properties. By default, topics are created on first use, with 3 partitions. */
   readonly properties?: Readonly<Record<string, string | number | boolean>>
   readonly javaFlags?: readonly string[]
+  /** The address of the plaintext listener. Default: 127.0.0.1. */
+  readonly host?: string
   /** Four free ports, for a caller that allocates ports itself. */
   readonly ports?: readonly number[]
 }
@@ -61,7 +63,7 @@ export class KafkaServer {
   static async start(options: KafkaOptions = {}): Promise<KafkaServer> {
     if (!existsSync(JARS))
       throw new Error("KAFKA_JARS must name the directory of Kafka's jars: see docs/contributing.md")
-    const server = new KafkaServer(options.ports ?? (await freePorts(4)), options.javaFlags ?? FAST_START)
+    const server = new KafkaServer(options.ports ?? (await freePorts(4)), options)
     try {
       await server.#format(options)
       await server.restart()
@@ -72,8 +74,8 @@ export class KafkaServer {
     return server
   }
 
-  private constructor(ports: readonly number[], javaFlags: readonly string[]) {
-    this.address = `127.0.0.1:${ports[0]}`
+  private constructor(ports: readonly number[], { host = '127.0.0.1', javaFlags = FAST_START }: KafkaOptions) {
+    this.address = `${host}:${ports[0]}`
     this.tlsAddress = `127.0.0.1:${ports[1]}`
     this.saslAddress = `127.0.0.1:${ports[2]}`
     this.#controller = `127.0.0.1:${ports[3]}`
