@@ -42,7 +42,7 @@ export function legacyDist(control: LegacyControl, idOf: (name: string) => strin
       }
       const nodes = [...filters].map(([nodeId, matched]) => ({ nodeId, filters: matched }))
       const sessions = [...subscriptions].map(([clientId, matched]) => ({ clientId, subscriptions: matched }))
-      return { nodeId: node, complete, nodes, sessions, groups, plugins, more }
+      return { nodeId: node, complete, nodes, sessions, groups, plugins, connectors: [], more }
     },
   })
 }

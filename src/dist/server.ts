@@ -1,9 +1,10 @@
+import { isConnectorInbox, parseConnectorInbox } from '../base/connector-inbox.ts'
 import type { TenantId } from '../base/ids.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import type * as proto from '../rpc/generated/dist.ts'
 import type { CallContext, Stub } from '../rpc/index.ts'
 import { invalidField, pageLimit } from '../rpc/services/validate.ts'
-import type { Dist, GroupMember, Route, RouteWatch } from './contract.ts'
+import type { Dist, GroupMember, MatchedInbox, Route, RouteWatch } from './contract.ts'
 
 const PAGE_MAX = 1_000
 /** Maximum total length of the filters and names in one Match response. A filter can have 65,535 bytes. */
@@ -41,15 +42,21 @@ export class DistServer implements proto.DistRpc {
       more += items.length - kept.length
       return kept
     }
+    const lengthOf = ({ inbox }: MatchedInbox) => inbox.length
+    const subscriptionsOf = ({ subscriptions }: MatchedInbox) =>
+      truncated(subscriptions, ({ filter }) => filter.length).map(({ filter, qos }) => ({ filter, qos }))
+    const sessions = inboxes.filter(({ inbox }) => !isConnectorInbox(inbox))
+    const connectors = inboxes.filter(({ inbox }) => isConnectorInbox(inbox))
     const receivers = {
       nodes: nodes.map(({ node, filters }) => ({ nodeId: node, filters: truncated(filters, ({ length }) => length) })),
-      sessions: truncated(inboxes, ({ inbox }) => inbox.length).map(({ inbox, subscriptions }) => ({
-        clientId: inbox,
-        subscriptions: truncated(subscriptions, ({ filter }) => filter.length).map(({ filter, qos }) => ({
-          filter,
-          qos,
-        })),
+      sessions: truncated(sessions, lengthOf).map((each) => ({
+        clientId: each.inbox,
+        subscriptions: subscriptionsOf(each),
       })),
+      connectors: truncated(connectors, lengthOf).map((each) => {
+        const { name, partition } = parseConnectorInbox(each.inbox)
+        return { name, partition, subscriptions: subscriptionsOf(each) }
+      }),
       groups: truncated(groups, ({ group, filter }) => group.length + filter.length).map(
         ({ group, filter, ordered, members }) => ({ group, filter, ordered, members: members.map(memberOf) }),
       ),
@@ -93,12 +100,16 @@ export class DistServer implements proto.DistRpc {
 }
 
 function routeOf({ filter, incarnation, receiver }: Route): proto.Route {
-  const route = { filter, incarnation, node: null, session: null, group: null, plugin: null }
+  const route = { filter, incarnation, node: null, session: null, group: null, plugin: null, connector: null }
   switch (receiver.kind) {
     case 'node':
       return { ...route, node: { nodeId: receiver.node } }
-    case 'inbox':
-      return { ...route, session: { clientId: receiver.inbox, ...receiver.options } }
+    case 'inbox': {
+      const { inbox, options } = receiver
+      if (!isConnectorInbox(inbox)) return { ...route, session: { clientId: inbox, ...options } }
+      const { name, partition } = parseConnectorInbox(inbox)
+      return { ...route, connector: { name, partition, qos: options.qos } }
+    }
     case 'group':
       return {
         ...route,

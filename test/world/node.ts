@@ -100,6 +100,7 @@ export class Node {
   readonly ranges: RangeNode
   readonly services: Services
   readonly settings: SettingsSource
+  readonly events: EventBus
   /** No quota is enforced until a test starts them. */
   readonly quotas: Quotas
   readonly mqtt: MqttServer
@@ -191,6 +192,7 @@ export class Node {
       defer,
     })
     const events = new EventBus({ clock: clock.system, logger: silentLogger })
+    this.events = events
     events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
     const settings = new SettingsSource({ configured: { default: SETTINGS }, plugin: null, logger: log })
     this.settings = settings

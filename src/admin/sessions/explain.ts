@@ -46,6 +46,8 @@ export type Receiver =
    */
   | ({ kind: 'group'; filter: string; group: string; ordered: boolean; members: GroupPart[] } & Queue)
   | { kind: 'plugin'; filter: string; broker: string; receiver: string }
+  /** An outbound rule of a connector, with the partition that queues the topic's messages. */
+  | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
 
 /**
  * The members of a shared subscription on one node or, if `node` is null, its persistent members, which share a queue.
@@ -98,6 +100,9 @@ export class Explain {
       ...match.nodes.map((node) => this.#clients(tenant, node, silent)),
       ...match.sessions.map((session) => this.#session(context, session)),
       ...match.groups.map((group) => this.#group(context, group)),
+      ...match.connectors.map(({ name: connector, partition, subscriptions }) =>
+        subscriptions.map(({ filter, qos }): Receiver => ({ kind: 'connector', filter, qos, connector, partition })),
+      ),
       ...match.plugins.map(({ broker, receiver, filter }): Receiver => ({ kind: 'plugin', broker, receiver, filter })),
     ])
     const { nodeId, complete, more } = match

@@ -121,6 +121,7 @@ const RECEIVERS = [
   }),
   receiver('group', { group: TEXT, ordered: field('boolean'), members: list(MEMBERS), ...QUEUE }),
   receiver('plugin', { broker: TEXT, receiver: TEXT }),
+  receiver('connector', { qos: COUNT, connector: TEXT, partition: COUNT }),
 ]
 export const EXPLANATION = object({
   topic: TEXT,

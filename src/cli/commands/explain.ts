@@ -30,6 +30,8 @@ export function formatExplanation({ topic, node, complete, receivers, more, sile
 function rowOf(receiver: Receiver): string[] {
   const { filter } = receiver
   switch (receiver.kind) {
+    case 'connector':
+      return [filter, `connector ${receiver.connector}`, `partition ${receiver.partition}`, '-', '-', '-', '-']
     case 'plugin':
       return [filter, `plugin ${receiver.broker}: ${receiver.receiver}`, '-', '-', '-', '-', '-']
     case 'clients':

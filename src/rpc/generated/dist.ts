@@ -45,6 +45,15 @@ export interface MatchResponse {
   plugins: readonly MatchedPlugin[]
   /** The number of receivers and filters that were left out because of a limit. */
   more: number
+  connectors: readonly MatchedConnector[]
+}
+
+/** A connector with matching outbound rules. */
+export interface MatchedConnector {
+  name: string
+  /** The partition that queues the topic's messages, from 0. */
+  partition: number
+  subscriptions: readonly MatchedSubscription[]
 }
 
 /** A node with matching clean-session subscribers. */
@@ -59,7 +68,7 @@ export interface MatchedSession {
   subscriptions: readonly MatchedSubscription[]
 }
 
-/** One matching subscription of a persistent session. */
+/** One matching subscription of a persistent session, or rule of a connector. */
 export interface MatchedSubscription {
   filter: string
   qos: number
@@ -132,6 +141,14 @@ export interface Route {
   session: SessionReceiver | null
   group: GroupReceiver | null
   plugin: PluginReceiver | null
+  connector: ConnectorReceiver | null
+}
+
+/** One partition of a connector. Every partition has a route for each filter, and receives its share of the topics. */
+export interface ConnectorReceiver {
+  name: string
+  partition: number
+  qos: number
 }
 
 /** The clean-session subscribers on one node. */
