@@ -95,6 +95,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="FlockmqConnectorDown"}', value: 1 }
 
+  - name: a backlog of large messages fills by its size
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_connector_backlog_bytes{instance="a", tenant="t", connector="c", partition="0"}', values: 900x120 }
+      - { series: 'flockmq_connector_backlog_limit_bytes{instance="a", tenant="t", connector="c"}', values: 1000x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlockmqConnectorBacklogFull"}', value: 1 }
+
   - name: each alert fires on its fault
     interval: 1m
     input_series:

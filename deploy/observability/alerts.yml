@@ -203,11 +203,13 @@ groups:
         expr: >-
           max by (tenant, connector) (flockmq_connector_backlog_messages)
           / max by (tenant, connector) (flockmq_connector_backlog_limit_messages) > 0.8
+          or max by (tenant, connector) (flockmq_connector_backlog_bytes)
+          / max by (tenant, connector) (flockmq_connector_backlog_limit_bytes) > 0.8
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: The backlog of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is {{ $value | humanizePercentage }} full
-          do: Resume the connector, repair the other side or raise backlog.messagesMax. A full backlog blocks publishers or drops messages.
+          do: Resume the connector, repair the other side or raise its backlog limits. A full backlog blocks publishers or drops messages.
       - alert: FlockmqConnectorBacklogUnknown
         expr: max by (tenant, connector) (flockmq_connector_backlog_readable) == 0
         for: 5m

@@ -1,7 +1,7 @@
 import { stringify } from 'yaml'
 import type { ConnectorDetail, ConnectorInfo, ConnectorList } from '../admin/connectors/views.ts'
 import { formatUnreachableNodes } from './session-tables.ts'
-import { formatAge, formatLine, formatTable } from './table.ts'
+import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
 
 /** Maximum characters of an error in a table cell. `connectors show` prints the whole text. */
 const ERROR_CELL_MAX = 60
@@ -28,7 +28,10 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
     ['connector', `${name} (${type}, tenant ${tenant})`],
     ['defined by', `${source === 'config' ? 'a configuration file' : 'the API'}, version ${version}`],
     ['state', state],
-    ['backlog', backlog === null ? 'cannot be read; check `flockmq ranges`' : messages],
+    [
+      'backlog',
+      backlog === null ? 'cannot be read; check `flockmq ranges`' : `${messages} (${formatBytes(backlog.bytes)})`,
+    ],
     ['oldest', oldest],
     ['last error', formatError(lastError, nowMs)],
   ])

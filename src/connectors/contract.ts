@@ -115,6 +115,8 @@ export interface ConnectorDriver<Definition extends ConnectorDefinition = Connec
 
 export interface Backlog {
   messages: number
+  /** The size that `backlog.bytesMax` limits. */
+  bytes: number
   /** Age of the oldest queued message, or null if the queue is empty. */
   oldestAgeMs: number | null
   /** Messages that a full queue has dropped. */

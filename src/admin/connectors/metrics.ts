@@ -94,7 +94,7 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
 /** @param backlogs undefined before the first poll, and null if the last poll failed */
 function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: Backlog[] | null | undefined): void {
   const labels = { tenant: connector.tenant, connector: connector.name }
-  const { messagesMax } = connector.definition.backlog as { messagesMax: number }
+  const { messagesMax, bytesMax } = connector.definition.backlog as { messagesMax: number; bytesMax: number }
   sink.gauge('flockmq_connector_partitions', 'Partitions that the connector is defined with.', connector.nodes.length, {
     ...labels,
     type: connector.type,
@@ -106,6 +106,7 @@ function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: 
     messagesMax,
     labels,
   )
+  sink.gauge('flockmq_connector_backlog_limit_bytes', 'Maximum size of the backlog of one partition.', bytesMax, labels)
   if (backlogs === undefined) return
   sink.gauge(
     'flockmq_connector_backlog_readable',
@@ -113,9 +114,10 @@ function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: 
     backlogs === null ? 0 : 1,
     labels,
   )
-  for (const [partition, { messages, oldestAgeMs, dropped }] of (backlogs ?? []).entries()) {
+  for (const [partition, { messages, bytes, oldestAgeMs, dropped }] of (backlogs ?? []).entries()) {
     const own = { ...labels, partition: String(partition) }
     sink.gauge('flockmq_connector_backlog_messages', 'Messages that wait for the other side.', messages, own)
+    sink.gauge('flockmq_connector_backlog_bytes', 'Size of the messages that wait for the other side.', bytes, own)
     sink.gauge(
       'flockmq_connector_oldest_message_age_seconds',
       'Age of the oldest message in the backlog, or 0 if it is empty.',

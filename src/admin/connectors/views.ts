@@ -90,6 +90,7 @@ export function totalBacklog(backlogs: readonly Backlog[]): Backlog {
   const ages = backlogs.flatMap(({ oldestAgeMs }) => oldestAgeMs ?? [])
   return {
     messages: backlogs.reduce((sum, { messages }) => sum + messages, 0),
+    bytes: backlogs.reduce((sum, { bytes }) => sum + bytes, 0),
     oldestAgeMs: ages.length === 0 ? null : Math.max(...ages),
     dropped: backlogs.reduce((sum, { dropped }) => sum + dropped, 0),
   }

@@ -31,6 +31,7 @@ const PROGRESS = {
   backlog: {
     ...object({
       messages: field('integer', 'Messages that wait for the other side.'),
+      bytes: field('integer', 'The size of these messages.'),
       oldestAgeMs: orNull('integer', 'Age of the oldest message. Null if the backlog is empty.'),
       dropped: field('integer', 'Messages that a full backlog has dropped.'),
     }),

@@ -34,10 +34,10 @@ export class InboxConnectorQueues implements ConnectorQueues {
   async backlog(connector: Connector, partition: number): Promise<Backlog> {
     const { inbox, clock } = this.#parts
     const stored = await inbox.connectors.backlog(partitionKey(connector, partition))
-    const { messages = 0, oldestTimestamp = null, dropped = 0 } = stored ?? {}
+    const { messages = 0, bytes = 0, oldestTimestamp = null, dropped = 0 } = stored ?? {}
     const oldestAgeMs =
       oldestTimestamp === null ? null : Math.max(0, Math.round(clock.now() - hlcToMs(oldestTimestamp)))
-    return { messages, oldestAgeMs, dropped }
+    return { messages, bytes, oldestAgeMs, dropped }
   }
 
   publish(connector: Connector, message: InboundMessage): Promise<void> {

@@ -20,7 +20,7 @@ const [N1, N2] = ['n1', 'n2'] as [NodeId, NodeId]
 const REQUEST = { tenant, name: 'hook', by: 'test' }
 const VIEW: ConnectorView = {
   ...{ tenant, name: 'hook', id: 'a1', type: 'http', version: 1, source: 'api', paused: false },
-  definition: { type: 'http', backlog: { messagesMax: 100 } },
+  definition: { type: 'http', backlog: { messagesMax: 100, bytesMax: 1_000 } },
   nodes: [N1, N2],
 }
 
@@ -31,6 +31,7 @@ function running(partition: number, changes: Partial<PartitionStatus> = {}): Par
 
 const backlog = (messages: number, oldestAgeMs: number | null = null): Backlog => ({
   messages,
+  bytes: messages * 10,
   oldestAgeMs,
   dropped: 0,
 })
