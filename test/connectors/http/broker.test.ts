@@ -1,0 +1,42 @@
+import { connectAsync } from 'mqtt'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { type ReceivedMessage, startBroker } from '../../../src/index.ts'
+import { startEndpoint } from './endpoint.ts'
+
+const until = (check: () => void): Promise<void> => vi.waitFor(check, { timeout: 30_000, interval: 10 })
+
+test('a broker posts messages and client events after an outage, and sets a rejected message aside', async () => {
+  let isDown = true
+  const { url, requests, accepted } = await startEndpoint(({ messages }) => {
+    if (isDown) return [503]
+    return [messages.some(({ payload }) => payload === 'bad') ? 422 : 200]
+  })
+  const hook = {
+    type: 'http',
+    url,
+    out: [{ filter: 'alarms/#' }, { filter: '$dead-letter/#' }],
+    events: { types: ['client.connected'] },
+    retry: { delayMsMin: 10, delayMsMax: 50 },
+  } as const
+  const broker = await startBroker({ connectors: { hook } })
+  onTestFinished(() => broker.stop())
+  const deadLetters: ReceivedMessage[] = []
+  await broker.subscribe('$dead-letter/hook', (message) => deadLetters.push(message))
+  const client = await connectAsync(broker.url, { clientId: 'pump-7', protocolVersion: 5 })
+  onTestFinished(() => client.endAsync(true))
+  for (const payload of ['1', 'bad', '2']) await client.publishAsync('alarms/a', payload, { qos: 1 })
+  await client.publishAsync('other', 'unmatched', { qos: 1 })
+  await until(() => expect(requests.length).toBeGreaterThan(1))
+
+  isDown = false
+  await until(() => expect(deadLetters).toHaveLength(1))
+  await client.publishAsync('alarms/a', '3', { qos: 1 })
+  await until(() => expect(accepted).toHaveLength(4))
+  const messages = accepted.filter(({ type }) => type === 'message')
+  expect(messages).toMatchObject(['1', '2', '3'].map((payload) => ({ topic: 'alarms/a', clientId: 'pump-7', payload })))
+  expect(accepted).toContainEqual(expect.objectContaining({ type: 'client.connected', clientId: 'pump-7' }))
+  expect(deadLetters).toMatchObject([
+    { payload: Buffer.from('bad'), userProperties: { 'dead-letter-topic': 'alarms/a' } },
+  ])
+  expect(requests.flatMap(({ messages }) => messages).filter(({ topic }) => topic === '$dead-letter/hook')).toEqual([])
+})
