@@ -3,6 +3,7 @@ import type { ConnectorDriver, ConnectorTypeName } from './contract.ts'
 
 /** Drivers are imported on first use, so that a node does not load the libraries of types that it does not run. */
 const DRIVERS: Partial<Record<ConnectorTypeName, () => Promise<ConnectorDriver>>> = {
+  http: async () => (await import('./http/driver.ts')).httpDriver,
   kafka: async () => (await import('./kafka/driver.ts')).kafkaDriver,
   mqtt: async () => (await import('./mqtt/driver.ts')).mqttDriver,
 }
