@@ -123,11 +123,6 @@ export const MQTT_OPTIONS = {
 export type MqttDefinition = { type: 'mqtt' } & CommonOptions & OptionValues<typeof MQTT_OPTIONS>
 export type MqttRule = MqttDefinition['in' | 'out'][number]
 
-/** Returns the filter in this cluster for an outbound rule of any connector type. */
-export function outboundFilter(rule: { filter: string; localPrefix?: string | null }): string {
-  return (rule.localPrefix ?? '') + rule.filter
-}
-
 export function remoteFilter(rule: MqttRule): string {
   return (rule.remotePrefix ?? '') + rule.filter
 }
