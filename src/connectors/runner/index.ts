@@ -208,6 +208,8 @@ class Runner implements PartitionRunner {
       await this.#options.queues.publish(this.#connector, message)
       this.#status.current.received++
     } catch (error) {
+      const isInvalid = error instanceof BrokerError && error.code === 'INVALID_ARGUMENT'
+      if (isInvalid && (await this.#ownership?.opened?.sender.rejectInbound(message, error.message))) return
       lost(new BrokerError('UNAVAILABLE', `Cannot publish an inbound message: ${errorMessage(error)}`))
       throw error
     }

@@ -2,12 +2,16 @@
  * Moves messages from an open queue to the current remote connection. This is a hot path: promises and timers are per
  * batch, never per message.
  */
+import { connectorClientId } from '../../base/connector-inbox.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { remainingExpirySeconds } from '../../base/message.ts'
-import type { OutboundMessage, PartitionQueue, RemoteConnection, SendResult } from '../contract.ts'
+import type { InboundMessage, OutboundMessage, PartitionQueue, RemoteConnection, SendResult } from '../contract.ts'
 import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
+
+/** Characters of an invalid inbound topic that its dead letter keeps. They fit into an MQTT string. */
+const REJECTED_TOPIC_LENGTH_MAX = 16_000
 
 /** Reads pause while this many messages or payload bytes have been read but not yet acknowledged to the queue. */
 const WINDOW_MESSAGES_MAX = 16_384
@@ -83,6 +87,15 @@ export class Sender {
     this.#restartTimeout()
     this.#cancelRateWait?.()
     this.#cancelRateWait = null
+  }
+
+  /** Publishes a dead letter for an inbound message that FlockMQ will never accept. Returns false if `close` interrupted it. */
+  async rejectInbound(message: InboundMessage, reason: string): Promise<boolean> {
+    // The dead letter has the topic in a user property, which must be a valid MQTT string.
+    const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]/gu, ' ')
+    const publisher = connectorClientId(this.#options.connector.name)
+    await this.#deadLetters.add({ ...message, topic, publisher, timestamp: 0 }, reason)
+    return !this.#isClosed
   }
 
   close(): void {
