@@ -159,6 +159,7 @@ export class KafkaServer {
       listeners: `${listeners},CONTROLLER://${this.#controller}`,
       'advertised.listeners': listeners,
       'controller.listener.names': 'CONTROLLER',
+      'listener.security.protocol.map': 'CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL',
       'controller.quorum.bootstrap.servers': this.#controller,
       'log.dirs': 'data',
       'num.partitions': 3,
