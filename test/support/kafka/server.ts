@@ -2,8 +2,10 @@
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { freePorts } from '../free-ports.js'
 
@@ -12,13 +14,9 @@ const JARS = process.env.KAFKA_JARS ?? ''
 const FAST_START = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-XX:-UsePerfData', '-Xms256m', '-Xmx512m']
 const START_TIMEOUT_MS = 120_000
 const LOG_CHARACTERS_MAX = 8000
-const LOG_CONFIG = `appender.out.type=Console
-appender.out.name=out
-rootLogger.level=warn
-rootLogger.appenderRef.out.ref=out
-logger.server.name=kafka.server.KafkaRaftServer
-logger.server.level=info
-`
+const POLL_MS = 100
+/** An ApiVersions request of version 0, without a client id. */
+const PROBE = Buffer.from('0000000a0012000000000001ffff', 'hex')
 
 /** The user of the SASL listener, for PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. */
 export const KAFKA_USER = { username: 'flock', password: 'kafka-secret' } as const
@@ -79,8 +77,7 @@ export class KafkaServer {
     this.tlsAddress = `127.0.0.1:${ports[1]}`
     this.saslAddress = `127.0.0.1:${ports[2]}`
     this.#controller = `127.0.0.1:${ports[3]}`
-    const logging = ['-Dlog4j2.configurationFile=log4j2.properties', '-Dlog4j2.disableJmx=true']
-    this.#java = [...javaFlags, ...logging, '-cp', resolve(JARS, '*')]
+    this.#java = [...javaFlags, '-cp', resolve(JARS, '*')]
     process.once('exit', this.#killOnExit)
   }
 
@@ -89,27 +86,21 @@ export class KafkaServer {
     await this.kill()
     const child = spawn('java', [...this.#java, 'kafka.Kafka', 'server.properties'], {
       cwd: this.#directory,
-      stdio: ['ignore', 'pipe', 'pipe'],
+      stdio: ['ignore', 'ignore', 'pipe'],
     })
     this.#process = child
     let log = ''
-    await new Promise<void>((started, reject) => {
-      const fail = (cause: string): void => {
-        clearTimeout(timer)
-        reject(new Error(`Kafka did not start: ${cause}\n${log}`))
-      }
-      const timer = setTimeout(fail, START_TIMEOUT_MS, 'timeout')
-      const read = (chunk: Buffer): void => {
-        log = (log + chunk).slice(-LOG_CHARACTERS_MAX)
-        if (!log.includes('Kafka Server started')) return
-        clearTimeout(timer)
-        started()
-      }
-      child.stdout.on('data', read)
-      child.stderr.on('data', read)
-      child.once('error', (error) => fail(error.message))
-      child.once('exit', (code, signal) => fail(`exit ${code ?? signal}`))
-    })
+    const record = (text: unknown): void => {
+      log = `${log}${text}`.slice(-LOG_CHARACTERS_MAX)
+    }
+    child.on('error', record).stderr.on('data', record)
+    const deadline = AbortSignal.timeout(START_TIMEOUT_MS)
+    while (!(await responds(this.address, deadline))) {
+      const exit = child.exitCode ?? child.signalCode
+      if (exit !== null) throw new Error(`Kafka exited with ${exit} while it was starting\n${log}`)
+      if (deadline.aborted) throw new Error(`Kafka did not start within ${START_TIMEOUT_MS} ms\n${log}`)
+      await delay(POLL_MS)
+    }
   }
 
   /** Freezes the process: connections stay open and new ones are accepted, but nothing responds. */
@@ -179,7 +170,6 @@ export class KafkaServer {
     }
     const write = (name: string, text: string): void => writeFileSync(join(this.#directory, name), text)
     write('server.properties', Array.from(Object.entries(settings), ([key, value]) => `${key}=${value}\n`).join(''))
-    write('log4j2.properties', LOG_CONFIG)
     if (tls) {
       write('server.pem', `${tls.key}\n${tls.cert}`)
       write('ca.pem', tls.ca)
@@ -191,5 +181,23 @@ export class KafkaServer {
     await promisify(execFile)('java', [...this.#java, 'kafka.tools.StorageTool', ...format, ...users], {
       cwd: this.#directory,
     })
+  }
+}
+
+/** Kafka accepts connections early in its start, but responds only when it is ready. */
+async function responds(address: string, signal: AbortSignal): Promise<boolean> {
+  const socket = connect(Number(address.split(':')[1]), '127.0.0.1')
+  socket.write(PROBE)
+  try {
+    await once(
+      socket.once('end', () => socket.destroy(new Error('closed'))),
+      'data',
+      { signal },
+    )
+    return true
+  } catch {
+    return false
+  } finally {
+    socket.destroy()
   }
 }
