@@ -30,13 +30,22 @@ const SETTINGS = [
   ...['put /tenants/{tenant}/settings', 'delete /tenants/{tenant}/settings/{name}'],
 ]
 
-test('changing the cluster or tenant settings requires the role admin', async () => {
+const CONNECTOR = '/tenants/{tenant}/connectors/{name}'
+const CONNECTORS = [
+  'post /tenants/{tenant}/connectors',
+  `put ${CONNECTOR}`,
+  `delete ${CONNECTOR}`,
+  `post ${CONNECTOR}/test`,
+]
+const PAUSES = [`post ${CONNECTOR}/pause`, `post ${CONNECTOR}/resume`]
+
+test('changing the cluster, connectors or tenant settings requires the role admin', async () => {
   const cluster = [
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
   ]
-  expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS].sort())
+  expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS, ...CONNECTORS].sort())
   const statusOf = async (token: string) => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
     const body = '{"settings":{"connectionsMax":5}}'
@@ -46,7 +55,9 @@ test('changing the cluster or tenant settings requires the role admin', async ()
 })
 
 test('the documentation marks the routes that need a cluster-wide token', async () => {
-  expect(await operationsWith('x-over-tenant', true)).toEqual(SETTINGS.toSorted())
+  expect(await operationsWith('x-over-tenant', true)).toEqual([...SETTINGS, ...CONNECTORS, ...PAUSES].sort())
   const page = await (await fetch(`${broker.api}/api/docs`)).text()
-  expect(page.split('Needs the role admin and a cluster-wide token.')).toHaveLength(SETTINGS.length + 1)
+  expect(page.split('Needs the role admin and a cluster-wide token.')).toHaveLength(
+    SETTINGS.length + CONNECTORS.length + 1,
+  )
 })
