@@ -122,6 +122,12 @@ describe('the tarball, installed globally', () => {
     expect((await cluster.finished).code).toBe(0)
   })
 
+  test('loads the bundled Kafka client', async () => {
+    const driver = JSON.stringify(join(root, 'build/connectors/kafka/driver.js'))
+    const script = `import(${driver}).then(({ kafkaDriver }) => console.log(typeof kafkaDriver.open))`
+    expect(await run(scratch, process.execPath, '-e', script)).toBe('function\n')
+  })
+
   test('has no dead link', () => {
     const pages = files.filter((path) => path.endsWith('.md'))
     expect(pages).toContain('docs/embedding.md')

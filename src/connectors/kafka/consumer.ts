@@ -20,6 +20,7 @@ import type { Logger } from '../../base/logging.ts'
 import { describeError, errorName, HOLD_MS_MAX, type KafkaClient, type TopicMetadata } from './client.ts'
 import type { BrokerAddress } from './definition.ts'
 import type { ConsumedRecord } from './placeholders.ts'
+import { acceptFramedSnappy } from './snappy.ts'
 
 /** Kafka reassigns the partitions of a dead node after this time, which must stay below the 15 s of a failover. */
 const SESSION_TIMEOUT_MS = 10_000
@@ -88,6 +89,7 @@ export class KafkaConsumer {
 
   /** Starts to join the group. */
   constructor(client: KafkaClient, settings: ConsumerSettings) {
+    acceptFramedSnappy()
     this.#settings = settings
     this.#fetcher = client.sibling((options) => new Base(options))
     this.#group = client.sibling((options) => {
@@ -273,7 +275,7 @@ export class KafkaConsumer {
  * Appends a partition's records from `offset` on, without transaction markers and the records of aborted transactions.
  * Returns the next offset to fetch.
  */
-export function collectRecords(
+function collectRecords(
   topic: string,
   { partitionIndex: partition, records: batches = [], abortedTransactions }: fetchV17.FetchResponsePartition,
   offset: bigint,

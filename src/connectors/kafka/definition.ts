@@ -8,7 +8,10 @@ import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 const BROKERS_MAX = 16
 const HEADERS_MAX = 32
 export const TOPIC_NAME_RULE = '1 to 249 letters, digits, ".", "_" and "-"'
+/** The value of `key` for records without a key. */
+export const NO_KEY = 'none'
 
+const KEY_SENTENCE = `Template of the record key, or ${NO_KEY}.`
 const HEADERS = { type: 'list', default: [], sentence: "Record headers, each as 'name: template'." } as const
 
 /** The options of a connector of type `kafka`, in addition to the common ones. */
@@ -22,7 +25,7 @@ export const KAFKA_OPTIONS = {
     entries: {
       ...OUT_RULE_OPTIONS,
       topic: { type: 'string', default: null, required: true, sentence: 'Template of the Kafka topic.' },
-      key: { type: 'string', default: '{topic}', sentence: 'Template of the record key. An empty key is omitted.' },
+      key: { type: 'string', default: '{topic}', keywords: [NO_KEY], sentence: KEY_SENTENCE },
       headers: HEADERS,
       format: {
         type: 'choice',
@@ -50,7 +53,7 @@ export const KAFKA_OPTIONS = {
     options: {
       types: { type: 'list', default: [], sentence: 'Event types, such as client.*.' },
       topic: { type: 'string', default: null, absent: 'required with types', sentence: 'Template of the Kafka topic.' },
-      key: { type: 'string', default: '{clientId}', sentence: 'Template of the record key.' },
+      key: { type: 'string', default: '{clientId}', keywords: [NO_KEY], sentence: KEY_SENTENCE },
       headers: HEADERS,
     },
   },

@@ -8,7 +8,7 @@ import type { Connector, InboundMessage, OutboundMessage } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
 import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
 import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../template.ts'
-import { type KafkaDefinition, parseHeader, type RecordTemplates } from './definition.ts'
+import { type KafkaDefinition, NO_KEY, parseHeader, type RecordTemplates } from './definition.ts'
 import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 
 /** The limit of an MQTT string. */
@@ -94,7 +94,7 @@ function recordBuilder<Input>(
 ): (input: Input, orderKey: string, value: Buffer, timeMs: number) => OutboundRecord {
   const topicOf = compileTemplate(templates.topic, placeholders)
   const isTopicDerived = hasPlaceholders(templates.topic)
-  const keyOf = compileTemplate(templates.key, placeholders)
+  const keyOf = compileTemplate(templates.key === NO_KEY ? '' : templates.key, placeholders)
   const headers = templates.headers
     .flatMap((text) => parseHeader(text) ?? [])
     .map(({ name, template }) => ({ name: Buffer.from(name), render: compileTemplate(template, placeholders) }))
