@@ -186,7 +186,8 @@ export class KafkaServer {
 
 /** Kafka accepts connections early in its start, but responds only when it is ready. */
 async function responds(address: string, signal: AbortSignal): Promise<boolean> {
-  const socket = connect(Number(address.split(':')[1]), '127.0.0.1')
+  const [host, port] = address.split(':')
+  const socket = connect(Number(port), host)
   socket.write(PROBE)
   try {
     await once(
