@@ -16,6 +16,7 @@ import { sessionsCommand } from './api/sessions.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { compare } from './compare.ts'
+import { connectorCommands } from './connectors/commands.ts'
 import { durableTable, goals, goalTable } from './goals.ts'
 import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
@@ -123,6 +124,7 @@ scrapeCommand(program)
 sessionsCommand(program)
 isolationCommand(program)
 overheadCommand(program)
+connectorCommands(program)
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
 await program.parseAsync().catch((error: unknown) => {

@@ -1,0 +1,41 @@
+/** Creates and reads connectors of the default tenant through the HTTP API. */
+import { until } from '../cluster/until.ts'
+
+const PATH = '/api/v1/tenants/default/connectors'
+
+export interface Api {
+  url: string
+  token?: string
+}
+
+/** The fields of the API's response that the benchmarks and the chaos run use. */
+export interface ConnectorStatus {
+  state: string
+  sent: number
+  backlog: { messages: number } | null
+  lastError: { message: string } | null
+  partitions: { node: string | null }[]
+}
+
+/** Creates a connector. Retries while the cluster is unavailable, as it is until the feature gate has opened. */
+export async function createConnector(api: Api, name: string, definition: object): Promise<void> {
+  await until(`the cluster accepts the connector ${name}`, async () => {
+    const response = await request(api, PATH, { name, definition })
+    const text = await response.text()
+    if (response.ok || response.status === 503) return response.ok
+    throw new Error(`Cannot create the connector ${name}: ${response.status} ${text}`)
+  })
+}
+
+export async function showConnector(api: Api, name: string): Promise<ConnectorStatus> {
+  const response = await request(api, `${PATH}/${name}`)
+  if (!response.ok) throw new Error(`Cannot read the connector ${name}: ${response.status} ${await response.text()}`)
+  return (await response.json()) as ConnectorStatus
+}
+
+function request({ url, token }: Api, path: string, body?: object): Promise<Response> {
+  const headers: Record<string, string> = token === undefined ? {} : { authorization: `Bearer ${token}` }
+  if (body === undefined) return fetch(url + path, { headers })
+  headers['content-type'] = 'application/json'
+  return fetch(url + path, { method: 'POST', headers, body: JSON.stringify(body) })
+}

@@ -1,0 +1,96 @@
+/** The receiving ends of the connector benchmarks. Each counts the messages that have really arrived. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { PUBACK } from '../../src/loadgen/codec.ts'
+import { Link } from '../../src/loadgen/link.ts'
+import type { Target } from '../../src/loadgen/spec.ts'
+import { kcat } from '../../test/support/kafka/kcat.ts'
+import { KafkaServer } from '../../test/support/kafka/server.ts'
+import { freePort, moveToGeneratorCore } from '../brokers/child.ts'
+import { type BrokerOptions, startBroker } from '../brokers/index.ts'
+import { FILTER } from './publishers.ts'
+
+const KAFKA_TOPIC = 'bench'
+
+export const LOCAL_BROKER: Omit<BrokerOptions, 'name'> = {
+  host: '127.0.0.1',
+  port: 0,
+  pid: 0,
+  apiPort: 0,
+  set: [],
+  mosquittoConf: [],
+}
+
+export interface Receiver {
+  /** The connector that sends to this receiver, or null if it subscribes to FlockMQ directly. */
+  definition: object | null
+  received(): Promise<number>
+  close(): Promise<void>
+}
+
+class Subscriber extends Link {
+  received = 0
+
+  override onPublish(_head: number, packetId: number): void {
+    this.received++
+    this.appendAck(PUBACK, packetId)
+  }
+
+  protected override onChunkEnd(): void {
+    this.flush()
+  }
+}
+
+export async function persistentSubscriber({ host, port }: Target): Promise<Receiver> {
+  const link = new Subscriber({ host, port, version: 4, clientId: 'subscriber', clean: false })
+  await link.open()
+  await link.subscribe([FILTER], 1)
+  return { definition: null, received: async () => link.received, close: () => link.close() }
+}
+
+/** Mosquitto with one subscriber. */
+export async function mosquitto(): Promise<Receiver> {
+  const broker = await startBroker({ ...LOCAL_BROKER, name: 'mosquitto' })
+  moveToGeneratorCore(broker.target.pid)
+  const subscriber = await persistentSubscriber(broker.target)
+  return {
+    definition: { type: 'mqtt', url: `mqtt://127.0.0.1:${broker.target.port}`, out: [{ filter: FILTER, qos: 1 }] },
+    received: subscriber.received,
+    close: () => subscriber.close().then(broker.stop),
+  }
+}
+
+/** A Kafka broker with one partition, whose end offset is the number of messages. */
+export async function kafka(): Promise<Receiver> {
+  const server = await KafkaServer.start({ properties: { 'num.partitions': 1 } })
+  // A metadata request creates the topic, so that its offset can be read before the first record.
+  await kcat(server.address, ['-L', '-t', KAFKA_TOPIC, '-X', 'allow.auto.create.topics=true'])
+  return {
+    definition: { type: 'kafka', brokers: [server.address], out: [{ filter: FILTER, topic: KAFKA_TOPIC }] },
+    received: async () => {
+      const output = await kcat(server.address, ['-Q', '-t', `${KAFKA_TOPIC}:0:-1`])
+      return Number(/offset (\d+)/.exec(output.toString())?.[1] ?? 0)
+    },
+    close: () => server.close(),
+  }
+}
+
+/** An HTTP endpoint. It refuses connections until `listen` is called. */
+export async function httpEndpoint(): Promise<Receiver & { listen(): Promise<unknown> }> {
+  const port = await freePort()
+  let received = 0
+  const server = createServer((request, response) => {
+    const chunks: Buffer[] = []
+    request.on('data', (chunk: Buffer) => chunks.push(chunk))
+    request.on('end', () => {
+      received += (JSON.parse(Buffer.concat(chunks).toString()) as { messages: unknown[] }).messages.length
+      response.writeHead(204).end()
+    })
+  })
+  return {
+    definition: { type: 'http', url: `http://127.0.0.1:${port}/`, out: [{ filter: FILTER }] },
+    listen: () => once(server.listen(port, '127.0.0.1'), 'listening'),
+    received: async () => received,
+    close: async () => server.close().closeAllConnections(),
+  }
+}
