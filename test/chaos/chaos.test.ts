@@ -1,5 +1,7 @@
 import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
+import { hasMosquittoBroker } from '../clients/programs.ts'
+import type { TargetType } from './connectors/target.ts'
 import type { Round } from './plan.ts'
 import { type ChaosReport, chaos } from './run.ts'
 
@@ -23,18 +25,22 @@ beforeAll(async () => {
   await builtMain()
 }, 60_000)
 
-function run(set: readonly string[]): Promise<ChaosReport> {
+function run(set: readonly string[], connectors: readonly TargetType[] = []): Promise<ChaosReport> {
   const options = { seed: SEED, ms: 1, roundMs: 5_000, rate: 100, nodes: 3, network: false, set, silenceMs: 12_000 }
-  return chaos({ ...options, without: [], plan: [ALONE] }, () => {})
+  return chaos({ ...options, without: [], connectors, plan: [ALONE] }, () => {})
 }
 
 test(`a node that is isolated and then killed loses no acknowledged message, seed ${SEED}`, {
   timeout: RUN_MS_MAX,
 }, async () => {
-  const { findings, counts, rounds } = await run([])
+  // Kafka takes too long to start and restart for this test, and is left to `npm run chaos`.
+  const connectors: TargetType[] = hasMosquittoBroker ? ['http', 'mqtt'] : ['http']
+  const { findings, counts, rounds, faults } = await run([], connectors)
   expect(findings).toEqual([])
   expect(rounds).toHaveLength(1)
   expect(counts.acknowledged).toBeGreaterThan(20)
+  expect(faults).toMatchObject({ 'stop targets': 1, 'restart targets': 1, 'hang targets': 1 })
+  for (const type of connectors) expect(counts[`${type}Delivered`]).toBeGreaterThanOrEqual(counts.acknowledged!)
 })
 
 test('a broker that acknowledges before a majority has the message is caught', { timeout: RUN_MS_MAX }, async () => {

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../bench/cluster/ranges.ts'
+import type { Api } from '../../bench/connectors/api.ts'
 import { rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
@@ -89,6 +90,16 @@ export class Cluster {
 
   get nodes(): readonly NodeProcess[] {
     return this.#fleet.nodes
+  }
+
+  /** The first node's HTTP API. */
+  get api(): Api {
+    return { url: this.nodes[0]!.api, token: TOKEN }
+  }
+
+  /** The address at which the nodes reach servers that this process starts. */
+  get outsideHost(): string {
+    return this.#network?.outsideAddress ?? '127.0.0.1'
   }
 
   /** Returns a function that connects clients to a node. Connections fail while the node is down. */

@@ -4,7 +4,11 @@
  */
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { hasMosquittoBroker } from '../clients/programs.ts'
+import { skipsKafka } from '../support/kafka/server.ts'
 import { type CheckName, checkNames } from './checker.ts'
+import { describeOutage, planOutages } from './connectors/outages.ts'
+import { type TargetType, targetTypes } from './connectors/target.ts'
 import { describeFault, planRound } from './plan.ts'
 import { markdown, verdict } from './report.ts'
 import { chaos } from './run.ts'
@@ -18,6 +22,7 @@ interface Given {
   network: boolean
   set: string[]
   without: CheckName[]
+  connectors?: TargetType[] | false
   report?: string
   plan?: boolean
 }
@@ -45,6 +50,13 @@ const given = new Command('chaos')
     [],
   )
   .addOption(new Option('--without <check...>', 'skip these checks').choices(checkNames).default([]))
+  .addOption(
+    new Option(
+      '--connectors <type...>',
+      'connectors to run (default: http, and the others if Mosquitto and Kafka are installed)',
+    ).choices(targetTypes),
+  )
+  .option('--no-connectors', 'run no connectors')
   .option('--report <file>', 'write the report to a file, as JSON if it ends in .json (default: Markdown on stdout)')
   .option('--plan', 'print the faults of the first rounds and exit')
   .parse()
@@ -52,16 +64,22 @@ const given = new Command('chaos')
 
 const log = (line: string) => process.stderr.write(`${(performance.now() / 1_000).toFixed(1).padStart(7)}  ${line}\n`)
 
+const isInstalled = (type: TargetType): boolean =>
+  type === 'http' || (type === 'mqtt' ? hasMosquittoBroker : !skipsKafka())
+const connectors = given.connectors === false ? [] : (given.connectors ?? targetTypes.filter(isInstalled))
+
 if (given.plan) {
   for (let round = 1; round <= Math.max(3, given.minutes); round++) {
     const powers = { cuts: given.network, slows: given.network }
     const plan = planRound(given.seed, round, { nodes: given.nodes, ms: given.round * 1_000, powers })
-    process.stdout.write(`round ${round}\n${plan.map((fault) => `  ${describeFault(fault)}\n`).join('')}`)
+    const outages = connectors.length > 0 ? planOutages(given.seed, round, plan) : []
+    const lines = [...plan.map(describeFault), ...outages.map(describeOutage)]
+    process.stdout.write(`round ${round}\n${lines.map((line) => `  ${line}\n`).join('')}`)
   }
 } else {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
   const { minutes, round, plan: _plan, ...rest } = given
-  const report = await chaos({ ...rest, ms: minutes * 60_000, roundMs: round * 1_000 }, log)
+  const report = await chaos({ ...rest, connectors, ms: minutes * 60_000, roundMs: round * 1_000 }, log)
   const text = given.report?.endsWith('.json') ? `${JSON.stringify(report, null, 2)}\n` : `${markdown(report)}\n`
   if (given.report === undefined) process.stdout.write(text)
   else writeFileSync(given.report, text)

@@ -1,6 +1,9 @@
 import type { History } from '../durability/checker.ts'
 import { ChaosChecker, type CheckName, type Finding } from './checker.ts'
 import { Cluster, type ClusterOptions } from './cluster.ts'
+import { describeOutage, planOutages } from './connectors/outages.ts'
+import type { TargetType } from './connectors/target.ts'
+import { ConnectorWorkload } from './connectors/workload.ts'
 import { describeFault, planRound, type Round } from './plan.ts'
 import { Probes } from './probes.ts'
 import { ChaosWorkload } from './workload.ts'
@@ -13,6 +16,8 @@ export interface ChaosOptions extends ClusterOptions {
   roundMs: number
   rate: number
   without: readonly CheckName[]
+  /** The connectors to run. Default: none. */
+  connectors?: readonly TargetType[]
   /**
    * At the end of a round, missing messages count as lost after this long without a delivery, in ms. It must exceed a
    * node lease plus an election.
@@ -65,6 +70,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
   const createChecker = (history: History) => new ChaosChecker(history, without, cluster.faultLog)
   const crowd = new ChaosWorkload({ cluster, seed, rate, silenceMs, createChecker, log })
   const probes = new Probes(cluster, crowd.checker, seed)
+  const connectors = new ConnectorWorkload(crowd.history, log)
   const rssMibMax = cluster.nodes.map(() => 0)
   const sampler = setInterval(() => {
     cluster.rssMib().forEach((mib, i) => {
@@ -74,12 +80,13 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
   const rounds: RoundReport[] = []
   try {
     if (cluster.noNetwork !== null) log(`network faults are disabled: ${cluster.noNetwork}`)
+    await connectors.start(cluster, options.connectors ?? [])
     await crowd.start()
     const beganMs = performance.now()
     const roundsMax = options.plan?.length ?? Number.POSITIVE_INFINITY
     for (let round = 1; round <= roundsMax && performance.now() - beganMs < options.ms; round++) {
       const at = { round, atMs: performance.now() - beganMs }
-      rounds.push({ ...at, ...(await playRound(round, { options, cluster, crowd, probes }, log)) })
+      rounds.push({ ...at, ...(await playRound(round, { options, cluster, crowd, probes, connectors }, log)) })
       if (crowd.checker.findings.length > FINDINGS_MAX) break
     }
     crowd.end()
@@ -89,8 +96,8 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
       rounds,
       rssMibMax,
       noNetwork: cluster.noNetwork,
-      faults: Object.fromEntries(cluster.counts),
-      counts: { ...crowd.checker.counts, subacksProbed: probes.passed },
+      faults: { ...Object.fromEntries(cluster.counts), ...connectors.outages },
+      counts: { ...crowd.checker.counts, subacksProbed: probes.passed, ...connectors.counts },
       findings: crowd.checker.findings,
       errors: cluster.errors,
     }
@@ -98,6 +105,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     clearInterval(sampler)
     crowd.end()
     await cluster.end()
+    await connectors.end()
   }
 }
 
@@ -106,21 +114,23 @@ interface Stage {
   cluster: Cluster
   crowd: ChaosWorkload
   probes: Probes
+  connectors: ConnectorWorkload
 }
 
 async function playRound(
   round: number,
-  { options, cluster, crowd, probes }: Stage,
+  { options, cluster, crowd, probes, connectors }: Stage,
   log: (line: string) => void,
 ): Promise<Omit<RoundReport, 'round' | 'atMs'>> {
   const { checker } = crowd
   const { seed, roundMs: ms } = options
   const plan = options.plan?.[round - 1] ?? planRound(seed, round, { nodes: cluster.size, ms, powers: cluster.powers })
+  const outages = options.connectors?.length ? planOutages(seed, round, plan) : []
   log(`round ${round}: ${plan.length} faults`)
   const before = crowd.acknowledged
   crowd.begin()
   probes.begin()
-  await cluster.perform(plan, log)
+  await Promise.all([cluster.perform(plan, log), connectors.perform(outages)])
   crowd.calm()
   const endedMs = performance.now()
   const healMs = await cluster.whole().catch((error: unknown) => {
@@ -129,6 +139,7 @@ async function playRound(
   })
   await probes.end()
   await crowd.drain()
+  await connectors.drain(options.silenceMs ?? SILENCE_MS)
   const drainMs = performance.now() - endedMs
   await probes.ghosts()
   for (const crash of cluster.crashes.splice(0)) checker.report('crash', '-', crash)
@@ -139,5 +150,6 @@ async function playRound(
     `round ${round}: ${acknowledged} acknowledged, ${healed}, drained after ${Math.round(drainMs)} ms, ${findings.length} findings`,
   )
   for (const { kind, session, detail } of findings.slice(0, 20)) log(`  ${kind} ${session}: ${detail}`)
-  return { faults: plan.map(describeFault), acknowledged, healMs, drainMs, rssMib: cluster.rssMib(), findings }
+  const faults = [...plan.map(describeFault), ...outages.map(describeOutage)]
+  return { faults, acknowledged, healMs, drainMs, rssMib: cluster.rssMib(), findings }
 }

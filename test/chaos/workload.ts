@@ -177,6 +177,7 @@ export class ChaosWorkload {
     for (const publisher of this.#publishers) publisher.produceLast()
     await this.#must(this.#publishers, ({ idle }) => idle, 'its last publishes are not acknowledged')
     this.#log('the last publishes are acknowledged')
+    const waitedFromMs = performance.now()
     await this.#delivered(before)
     this.#log('finished waiting for deliveries')
     await this.#alone()
@@ -186,12 +187,18 @@ export class ChaosWorkload {
       this.checker.cancel(mortal.cancelled)
       for (const withdrawal of mortal.withdrawals.splice(0)) this.checker.withdrawn(withdrawal)
     }
+    // A connection that broke during the waits above has a will that they did not cover.
+    const lateWills = this.history.publishes.filter(
+      ({ topic, outcome, sentMs }) => topic.startsWith('w/') && outcome === 'ok' && sentMs >= waitedFromMs,
+    )
+    await untilReal(() => lateWills.every(({ id }) => this.#watcher.got.has(id)), this.#silenceMs)
   }
 
   /** Checks the round and returns its findings. */
   verdict(): Finding[] {
-    const current = new Set<string>(this.#subscribers.map(({ clientId }) => clientId))
-    const found = this.checker.round(this.#staleDeliveries, (session) => session !== 'group' && !current.has(session))
+    // Only the sessions of clean subscribers end with the round.
+    const isGone = (session: string) => this.#passers.some(({ clientId }) => session.startsWith(`${clientId}/`))
+    const found = this.checker.round(this.#staleDeliveries, isGone)
     for (const subscriber of [...this.#subscribers, ...this.#passers]) subscriber.got.clear()
     for (const passer of this.#passers) passer.part()
     return found
