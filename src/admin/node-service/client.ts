@@ -1,8 +1,10 @@
+import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeRpc } from '../../rpc/generated/node.ts'
 import type { BroadcastResult, LegacyAdapter, ServiceClient, ServiceHost } from '../../rpc/index.ts'
+import { UnreachableError } from '../../rpc/services/transport.ts'
 import type { StatisticsReport } from '../../telemetry/node-stats.ts'
 import type { DrainAction, DrainStatus } from '../maintenance/drain.ts'
 import type { NodeLogLevel } from '../maintenance/log-levels.ts'
@@ -35,7 +37,7 @@ export class NodeClient {
   }
 
   async status(node: NodeId): Promise<NodeStatus> {
-    return statusFromProto(await this.#nodes.on(node).getStatus({}))
+    return statusFromProto(await this.#nodes.on(node).getStatus({}).catch(timeOutIfUnreachable))
   }
 
   statistics(node: NodeId): Promise<StatisticsReport> {
@@ -47,11 +49,13 @@ export class NodeClient {
   }
 
   changeRange(leader: NodeId, range: string, operation: RangeOperation): Promise<RangeOperationResult> {
-    return this.#nodes.on(leader).changeLocalRange(operationToProto(range, operation))
+    return this.#nodes.on(leader).changeLocalRange(operationToProto(range, operation)).catch(timeOutIfUnreachable)
   }
 
   async updateDrain(node: NodeId, action: DrainAction): Promise<DrainStatus> {
-    return drainStatusFromProto(await this.#nodes.on(node).updateLocalDrain(drainActionToProto(action)))
+    return drainStatusFromProto(
+      await this.#nodes.on(node).updateLocalDrain(drainActionToProto(action)).catch(timeOutIfUnreachable),
+    )
   }
 
   updateLogLevels(level: LogLevel | null | undefined, only: NodeId | null): Promise<BroadcastResult<NodeLogLevel>> {
@@ -70,4 +74,9 @@ export class NodeClient {
   usage(tenant: TenantId): Promise<BroadcastResult<Usage>> {
     return this.#nodes.all(async (node) => (await node.getLocalUsage({ tenant })).used)
   }
+}
+
+/** The HTTP API has reported an unreachable node as TIMEOUT (504) since release 0.1, and clients may depend on that. */
+function timeOutIfUnreachable(error: unknown): never {
+  throw error instanceof UnreachableError ? new BrokerError('TIMEOUT', error.message, { cause: error }) : error
 }

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net'
 import { type ChannelOptions, Client, Metadata, type StatusObject, status } from '@grpc/grpc-js'
 import type { Clock } from '../../base/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import { LegacyNodeError, NotExecutedError } from '../services/transport.ts'
+import { LegacyNodeError, NotExecutedError, UnreachableError } from '../services/transport.ts'
 import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
 import { type Claim, NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
@@ -133,7 +133,7 @@ export class ServiceConnection {
   }
 
   unreachable(reason: string): NotExecutedError {
-    return new NotExecutedError(`Node ${this.node.name} is unreachable: ${reason}`)
+    return new UnreachableError(this.node, reason)
   }
 
   #claim(signer: Claim['signer'], subject: string): Claim {

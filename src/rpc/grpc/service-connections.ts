@@ -5,7 +5,7 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { RunningCall } from '../services/invoke.ts'
 import type { Method } from '../services/method.ts'
-import { type CallLimits, NotExecutedError, type ServiceTransport } from '../services/transport.ts'
+import { type CallLimits, NotExecutedError, type ServiceTransport, UnreachableError } from '../services/transport.ts'
 import { errorOf } from './call-status.ts'
 import type { TlsOptions } from './credentials.ts'
 import type { NodeIdentity } from './node-proof.ts'
@@ -84,7 +84,7 @@ export class ServiceConnections implements ServiceTransport {
 
   #connectionTo(node: Member): ServiceConnection {
     if (this.#closed) throw new NotExecutedError(`Cannot call node ${node.name}: this node is stopping`)
-    if (node.rpc === null) throw new NotExecutedError(`Node ${node.name} is unreachable: it has no RPC address`)
+    if (node.rpc === null) throw new UnreachableError(node, 'it has no RPC address')
     for (const connection of this.#open) {
       if (connection.node.id !== node.id || connection.retired) continue
       if (connection.node.rpc !== node.rpc) connection.retire()
@@ -103,7 +103,7 @@ export class ServiceConnections implements ServiceTransport {
       return connection
     } catch (error) {
       // The address comes from the peer's gossip metadata and may be invalid.
-      throw new NotExecutedError(`Node ${node.name} is unreachable: ${errorMessage(error)}`)
+      throw new UnreachableError(node, errorMessage(error))
     }
   }
 }

@@ -16,7 +16,13 @@ import type {
 import { type Invocation, invokeStream, invokeUnary, timeoutOf } from './invoke.ts'
 import { type Handler, handlerOf, type Method, methodsOf } from './method.ts'
 import { typesOf, withDefaults } from './schema.ts'
-import { type CallLimits, LegacyNodeError, NotExecutedError, type ServiceTransport } from './transport.ts'
+import {
+  type CallLimits,
+  LegacyNodeError,
+  NotExecutedError,
+  type ServiceTransport,
+  UnreachableError,
+} from './transport.ts'
 
 /** The overlay name of a service that every node serves. */
 export const EVERY_NODE = 'node'
@@ -107,7 +113,7 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     const node = this.#parts.members().find((member) => member.id === id)
     if (node === undefined) throw new NotExecutedError(`Node ${id} is not a member of the cluster`)
     if (node.state === 'dead' || node.state === 'left') {
-      throw new NotExecutedError(`Node ${node.name} is unreachable: it is ${shownState(node)}`)
+      throw new UnreachableError(node, `it is ${shownState(node)}`)
     }
     return node
   }

@@ -21,6 +21,13 @@ export class NotExecutedError extends BrokerError {
   }
 }
 
+/** The called node is down, or no connection to it could be opened. */
+export class UnreachableError extends NotExecutedError {
+  constructor(node: Member, reason: string) {
+    super(`Node ${node.name} is unreachable: ${reason}`)
+  }
+}
+
 /** The called node runs a release that predates the method. */
 export class LegacyNodeError extends NotExecutedError {
   constructor() {
