@@ -1,3 +1,4 @@
+import { connectorInbox } from '../../../src/base/connector-inbox.ts'
 import { expect, test, vi } from 'vitest'
 import { Explain } from '../../../src/admin/sessions/explain.ts'
 import { systemClock } from '../../../src/base/clock.ts'
@@ -71,6 +72,13 @@ const stored = (inbox: string, ...filters: string[]) => {
   const merged = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionIds: [] } as const
   return { ...merged, inbox: inbox as InboxId, incarnation: 1, subscriptions: filters.map(subscription) }
 }
+
+test("shows a connector's queue as a connector, not as a session", async () => {
+  const { explains } = world({ inboxes: [stored(connectorInbox({ name: 'lake', id: 'x' }, 1, 2), 'a/#')] })
+  const explanation = await explains[0]!.topic(acme, 'a/b')
+  expect(explanation.receivers).toEqual([{ kind: 'connector', filter: 'a/#', qos: 1, connector: 'lake', partition: 1 }])
+  expect(formatExplanation(explanation)).toContain('connector lake  partition 1')
+})
 
 test('lists clients, sessions, groups and plugins, each with its filter and queue', async () => {
   const { explains } = world(
