@@ -23,6 +23,11 @@ export interface ManagerOptions {
 
 /** The interval at which the assignment is checked, while the cluster has connectors. */
 const CHECK_MS = 500
+/**
+ * How long a partition must have been assigned to this node, if another node had it, before it starts here. That node
+ * can then notice the change and persist its acknowledgements instead of being fenced, which would cause duplicates.
+ */
+const HANDOVER_MS = 1_000
 /** How long the node that changed a connector has to apply the change, before the responsible node does it. */
 const APPLY_GRACE_MS = 2_000
 const RETRY_MS = 1_000
@@ -58,6 +63,8 @@ export class ConnectorManager {
   readonly #timer: DeadlineTimer
   /** By `<connector id>/<partition>`. */
   readonly #running = new Map<string, Running>()
+  /** When each partition that another node had may start here, by the same key. Infinity while that node still has it. */
+  #handovers = new Map<string, number>()
   readonly #tasks = new Map<string, Task>()
   readonly #assignments = new WeakMap<ConnectorRecord, { nodes: string; owners: (NodeId | null)[] }>()
   readonly #onConfigured: (() => void)[] = []
@@ -81,6 +88,12 @@ export class ConnectorManager {
   /** Starts running partitions and tasks. */
   start(): void {
     this.#state = 'running'
+    // While this node was down, the other nodes ran its partitions.
+    for (const { id, definition } of this.#options.catalog.records.values()) {
+      if (this.#options.nodes().length < 2) break
+      for (let partition = 0; partition < definition.partitions; partition++)
+        this.#handovers.set(`${id}/${partition}`, Infinity)
+    }
     this.#reconcile()
   }
 
@@ -127,13 +140,19 @@ export class ConnectorManager {
   }
 
   #reconcileRunners(nodes: readonly NodeId[]): void {
-    const { catalog, self, startRunner } = this.#options
+    const { catalog, self, startRunner, clock } = this.#options
+    const nowMs = clock.monotonic()
+    const handovers = new Map<string, number>()
     const kept = new Set<string>()
     for (const record of catalog.records.values()) {
       if (record.paused) continue
       for (const [partition, owner] of this.#ownersOf(record, nodes).entries()) {
-        if (owner !== self) continue
         const key = `${record.id}/${partition}`
+        const startMs = owner === self ? Math.min(this.#handovers.get(key) ?? nowMs, nowMs + HANDOVER_MS) : Infinity
+        if (startMs > nowMs) {
+          handovers.set(key, startMs)
+          continue
+        }
         if (record.applied && !this.#running.has(key)) {
           const runner = startRunner(catalog.connectorOf(record), partition)
           this.#running.set(key, { runner, version: record.version, stopped: null })
@@ -142,6 +161,7 @@ export class ConnectorManager {
         if (!record.applied || this.#running.get(key)?.version === record.version) kept.add(key)
       }
     }
+    this.#handovers = handovers
     for (const key of this.#running.keys()) if (!kept.has(key)) void this.#stopRunner(key)
   }
 

@@ -57,6 +57,9 @@ describe('connectors from the API', () => {
     await cluster.stop('n3')
     cluster.draining.add('n2')
     await cluster.run()
+    // The new owner waits, so that the previous one stops first.
+    expect(cluster.owners().length).toBeLessThan(2)
+    await cluster.run()
     expect(cluster.owners()).toEqual(['n1', 'n1', 'n1'])
   })
 
