@@ -1,7 +1,7 @@
-import { connectorInbox } from '../../../src/base/connector-inbox.ts'
 import { expect, test, vi } from 'vitest'
 import { Explain } from '../../../src/admin/sessions/explain.ts'
 import { systemClock } from '../../../src/base/clock.ts'
+import { connectorInbox } from '../../../src/base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
