@@ -47,10 +47,10 @@ const DRAIN_MS_MAX = 3_000
 const REST_MS_MAX = 4_000
 
 /**
- * How long the start-up announcement waits for the configured connectors to be in effect, so that they carry the first
+ * How long the MQTT listeners stay closed until the configured connectors are in effect, so that they carry the first
  * messages. Without a quorum they follow later.
  */
-const CONNECTORS_MS_MAX = 3_000
+const CONNECTORS_MS_MAX = 5_000
 
 export interface Assembly {
   config: Config
@@ -116,6 +116,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   open(ranges)
   const connectors = openConnectors({ ...core, services, log })
   stops.push(() => connectors.close())
+  connectors.manager.start()
+  await connectors.manager.configured(CONNECTORS_MS_MAX)
 
   const { balancer, routes: trafficRoutes } = openTraffic({ cluster, ranges, plugin: plugins.balancer, log })
   const mqtt = config.node.roles.includes('mqtt')
@@ -167,7 +169,6 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
   rangeAdmin.decommissioner.start()
-  connectors.manager.start()
   stops.push(async () => {
     rangeAdmin.decommissioner.stop()
     rebalance.stop()
@@ -177,12 +178,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     await Promise.all([connectors.manager.stop(), ranges.drain(DRAIN_MS_MAX)])
   })
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
-  const admitted = async () => {
-    await Promise.all([
-      waitForAdmission(cluster.underlay, ranges, clock),
-      connectors.manager.configured(CONNECTORS_MS_MAX),
-    ])
-  }
+  const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
   return { listeners, health, metrics, messagePath, admitted, left, stop }
 }
 

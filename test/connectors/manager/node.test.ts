@@ -5,8 +5,10 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { expect, onTestFinished, test } from 'vitest'
+import { connectAsync } from 'mqtt'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { startBroker } from '../../../src/index.ts'
+import { freePorts } from '../../support/free-ports.ts'
 
 test('a configured connector queues the first message, and keeps it when it is removed from the configuration', async () => {
   let isUp = false
@@ -24,11 +26,18 @@ test('a configured connector queues the first message, and keeps it when it is r
   })
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
   const common = { node: { data }, log: { level: 'error' } } as const
-  const first = await startBroker({
+  const [port] = await freePorts(1)
+  const starting = startBroker({
     ...common,
+    mqtt: { listeners: { tcp: { port } } },
     connectors: { hook: { type: 'http', url, out: [{ filter: 'alarms/#' }] } },
   })
-  await first.publish('alarms/fire', 'now', { qos: 1 }).finally(() => first.stop())
+  // A device connects as soon as the port is open, without waiting for the start to finish.
+  const connect = () => connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 }, false)
+  const device = await vi.waitFor(connect, { timeout: 30_000, interval: 1 })
+  await device.publishAsync('alarms/fire', 'now', { qos: 1 })
+  await device.endAsync()
+  await (await starting).stop()
 
   isUp = true
   const second = await startBroker(common)

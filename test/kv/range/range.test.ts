@@ -318,7 +318,7 @@ describe('bytes', () => {
         expect.objectContaining({ code: 'STORAGE_FAILED' }),
       )
     }
-    expect(() => decodeEntry(good.with(0, 9), (data) => toy.decode(data))).toThrow('format 9')
+    expect(() => decodeEntry(good.with(0, 9), (data) => toy.decode(data))).toThrow('format (9)')
   })
 
   test.each([0, 127, 128, 16_383, 16_384, 2 ** 31, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER])('varint %i', (value) => {
