@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { HttpEnvironment } from '../base/io/http-client.ts'
+import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { DEADLINE_MS, type GuardOptions } from '../plugin/guard.ts'

@@ -5,7 +5,7 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
-import type { HttpEnvironment } from '../base/io/http-client.ts'
+import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { HttpDefinition } from './http/definition.ts'

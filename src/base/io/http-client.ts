@@ -11,15 +11,9 @@ import { unescape as percentDecode } from 'node:querystring'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
-import { hostOf, portOf, proxyFor, TunnelAgent, type Variables } from './http-proxy.ts'
+import type { HttpEnvironment } from './http-environment.ts'
+import { hostOf, portOf, proxyFor, TunnelAgent } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
-
-/** The settings that all HTTP clients of a node share. */
-export interface HttpEnvironment {
-  userAgent: string
-  /** The environment variables that choose a proxy. */
-  variables: Variables
-}
 
 export interface HttpClientOptions {
   clock: Clock

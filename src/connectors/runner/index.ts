@@ -1,6 +1,6 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import type { HttpEnvironment } from '../../base/io/http-client.ts'
+import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { Logger } from '../../base/logging.ts'
 import {
   type Connector,

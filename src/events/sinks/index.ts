@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import type { HttpEnvironment } from '../../base/io/http-client.ts'
+import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { Logger } from '../../base/logging.ts'
 import { LogSink } from './log.ts'
 import type { SinkOptions } from './options.ts'
