@@ -204,6 +204,8 @@ function needsPublishing(published: PublishedReport, now: RangeLeaderReport, now
   return (
     differs(before.sizeBytes, now.sizeBytes, 2 ** 20, 0.25) ||
     differs(before.writeLoad, now.writeLoad, 10, 0.05) ||
+    // Without this, an idle range would keep its last small load in the gossip, which could prevent its merge.
+    (Math.round(before.writeLoad) > 0 && Math.round(now.writeLoad) === 0) ||
     differs(before.queryLoad, now.queryLoad, 50, 0.25) ||
     (before.middleKey === null) !== (now.middleKey === null) ||
     (before.splitHint === null) !== (now.splitHint === null)

@@ -72,7 +72,7 @@ describe('the decoder rejects', () => {
 
   test.each([
     ['another format', '02', 'format 2'],
-    ['too many boundaries', '0101010105', '5 boundaries'],
+    ['too many boundaries', '0101010105', '5 key spans'],
     ['trailing bytes', '010101010000', 'unexpected trailing bytes'],
   ])('a marker with %s', (_, hex, why) => {
     expect(() => decodeMarker(new Uint8Array(Buffer.from(hex, 'hex')))).toThrow(why)
