@@ -229,7 +229,8 @@ function readScalar(
   const stored = [previous ?? []].flat()
   const unmask = (item: unknown, index = 0): unknown => {
     if (typeof item !== 'string' || !item.includes(MASK)) return item
-    // The same position is preferred, because several items of a list can have the same masked form.
+    // Find the stored value that this masked item stands for. Several items of a list can look the same when masked, so
+    // try the one at the same index first.
     const original = [stored[index], ...stored].find(
       (old) => old === item || (old !== undefined && redactValue(spec, old) === item),
     )

@@ -16,7 +16,10 @@ export interface DistServerParts {
   dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & { watch(tenant: TenantId): RouteWatch }
   /** The id of this node. */
   node: string
-  /** If this node has no route table, the instances to which it forwards Match and WatchRoutes. Otherwise null. */
+  /**
+   * A client for the Dist service on other nodes. A node without a route table forwards Match and WatchRoutes calls to
+   * it. Null if this node has a route table.
+   */
   forwardTo: Stub<proto.DistRpc> | null
 }
 

@@ -41,8 +41,8 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Caps the log lines for one event type and reason across all tenants. Once `linesMax` times this factor lines have
- * been written in a rate limit period, each tenant gets only one line.
+ * Caps the log lines for one event type and reason across all tenants. The cap per rate limit period is this factor
+ * times `linesMax`. Once the cap is reached, each tenant gets only one line.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */

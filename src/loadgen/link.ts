@@ -54,7 +54,10 @@ export interface LinkOptions {
   localAddress?: string
   /** Connect with TLS, without verifying the certificate. Default false. */
   tls?: boolean
-  /** Opens the transport instead of `host`, `port` and `tls`. A stream costs one more copy in each direction. */
+  /**
+   * Opens a custom stream to the broker. If set, it is used instead of `host`, `port` and `tls`. Compared with a raw
+   * socket, a stream copies the data once more in each direction.
+   */
   openStream?: () => Promise<Duplex>
   supervisor?: LinkSupervisor
   /** How error messages name the broker. */

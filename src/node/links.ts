@@ -34,7 +34,8 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     secrets: config.cluster.secret,
     tokens: apiTokens(config),
     validateTenant,
-    // A request must hold as much as the largest body of an HTTP publish, which is less than two packets.
+    // An RPC request must be able to carry the largest body of an HTTP publish. That body is less than twice the
+    // maximum MQTT packet size.
     requestBytesMax: 2 * config.mqtt.limits.packetBytesMax + REQUEST_MARGIN_BYTES,
     tls: certificates && tlsOptionsOf(certificates.current),
     handshakeLog: rateLimitedLogger(log, clock),

@@ -1,7 +1,10 @@
 import { RETAIN_PROTO, type RetainRpc } from '../rpc/generated/retain.ts'
 import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
 
-/** Longer than the time that a request to a range waits for a quorum, so that the caller learns why it failed. */
+/**
+ * The deadline of a call to the Retain service. It is longer than a range request waits for a quorum, so that the
+ * caller gets the real error instead of a timeout.
+ */
 const DEADLINE_MS = 15_000
 /** Expire scans all of a tenant's retained messages. */
 const EXPIRE_DEADLINE_MS = 300_000

@@ -20,7 +20,10 @@ interface Flags extends TenantFlags, WatchFlags {
 const TENANT_HELP = 'tenant of the connector'
 const ALL_TENANTS = ['--all-tenants', 'list the connectors of all tenants'] as const
 const FILE_HELP = 'definition in YAML or JSON, or - for standard input'
-/** A change writes to the meta range and to the queue of each partition, and then reads the status. */
+/**
+ * Timeout for changing a connector. It is long because a change writes to the cluster metadata and to each partition's
+ * queue, and then reads the connector's status.
+ */
 const CHANGE_MS_MAX = 60_000
 
 /** Adds the commands that manage connectors. */

@@ -20,7 +20,10 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type BrokerAddress, type KafkaDefinition, parseBrokerAddress } from './definition.ts'
 
-/** The longest that Kafka holds a request on purpose. The library's own timeout is set above it. */
+/**
+ * Maximum time in ms for which Kafka may deliberately delay a response, as in a long poll. The Kafka library's request
+ * timeout is set higher than this.
+ */
 export const HOLD_MS_MAX = 15_000
 
 export interface ClientSettings {
@@ -39,7 +42,10 @@ export interface TopicMetadata {
   leaders: (BrokerAddress | undefined)[]
 }
 
-/** The type of one version of a request, such as `typeof produceV9`. The versions that may be negotiated share it. */
+/**
+ * The type of one version of a Kafka API, such as `typeof produceV9`. The same type describes the other versions of
+ * that API that may be negotiated.
+ */
 interface Api {
   createRequest(...args: never[]): unknown
   parseResponse(...args: never[]): unknown
@@ -162,7 +168,8 @@ export class KafkaClient<Library extends Base = Base> {
   close(cause: Error = new BrokerError('CLOSED', 'The connection to Kafka was closed')): void {
     this.#failure ??= cause
     for (const reject of this.#pending) reject(this.#failure)
-    // The method of Base closes the connection pool without waiting for Kafka, which that of a Consumer does.
+    // Call `Base.close` directly, which closes the connection pool immediately. A Consumer's own `close` would wait for
+    // Kafka.
     Base.prototype.close.call(this.library).catch(() => {})
     for (const connection of this.#connections) connection.socket?.destroy()
   }

@@ -63,8 +63,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // If this is the first range of the key space, which cleans up for all ranges, schedule the removal of subscription
-  // routes left by the node's earlier incarnations, even those that shut down cleanly.
+  // The node's earlier incarnations may have left subscription routes behind, even after a clean shutdown. Schedule
+  // their removal. Only the first range of the key space does this, on behalf of all ranges.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true

@@ -22,15 +22,17 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 const DROPS_MAX = 1_024
 
 /**
- * Time in ms for which a connector's queue keeps refusing after a refusal, even if it has space again. A publisher's
- * next messages may already be in flight, and must not overtake the refused one. Its node sends no further ones.
+ * After a connector's queue refuses a message, it refuses all messages for this many ms, even if it has space again.
+ * This keeps the publisher's later messages, which may already be in flight, from overtaking the refused one. The
+ * publisher's node sends no further messages after the refusal.
  */
 const REFUSING_MS = 250
 
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
-  // The name of a connector's queue is never reused, so an insert need not know its incarnation.
+  // An insert names the queue's incarnation, so that it cannot reach a later queue with the same name. Connector queues
+  // skip this check, because their names are never reused.
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   const { message, qos, retain, standing, subscriptionIds } = command
   if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
@@ -78,8 +80,8 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // Stop dropping old entries once the drop limit for one new message is reached and as many bytes are freed as it
-    // adds. A queue that is far above a newly lowered limit thus shrinks gradually, over several messages.
+    // Limit the work for one new message: stop after DROPS_MAX drops, provided that they freed enough bytes for it. If
+    // the queue's limit was just lowered a lot, the queue therefore shrinks gradually, over several messages.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false
@@ -106,9 +108,8 @@ function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher:
   const opened = group === null ? null : { inbox, queue, group }
   if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
-  // Queue entries up to the send window (the highest sequence number that may be sent to the client) may be in flight
-  // and are never dropped. The oldest droppable entry is the first one above both the window and the entries already
-  // dropped.
+  // `window` is the highest sequence number that may be sent to the client. Entries up to it may be in flight, so they
+  // are never dropped. Drop the oldest remaining entry above it.
   const oldest = Math.max(queue.window, queue.droppedTo) + 1
   if (oldest <= queue.tail) return dropEntry(txn, inbox, queue, oldest)
   return (opened !== null && dropOldestFromBacklog(txn, opened)) || null

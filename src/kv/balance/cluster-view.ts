@@ -18,9 +18,15 @@ export class ClusterView implements MergeView {
   readonly ranges: readonly RangeView[]
   readonly voters = new ReplicaCounts()
   readonly leaders = new ReplicaCounts()
-  /** The writes per second that each store applies as a voter, counting only the ranges that are placed by load. */
+  /**
+   * For each store, the writes per second that it applies as a voter. Only ranges that are balanced by write load
+   * count.
+   */
   readonly voterLoads = new ReplicaCounts()
-  /** The writes per second that each store leads, counting only the ranges that are placed by load. */
+  /**
+   * For each store, the writes per second of the ranges that it leads. Only ranges that are balanced by write load
+   * count.
+   */
   readonly leaderLoads = new ReplicaCounts()
   readonly loads: ServiceLoads
   readonly copies: CopyLimiter
@@ -219,8 +225,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the range is split by the number of nodes when its service is busy. That needs more nodes than voters:
-   * otherwise every node applies every write anyway, and more Raft groups would only make the batches smaller.
+   * True if the range is split under load according to the number of nodes in the cluster. Such splits help only if
+   * there are more nodes than voters per range. Otherwise every node applies every write anyway, and more Raft groups
+   * would only make the batches smaller.
    */
   splitsByNodes(range: RangeView): boolean {
     const { service } = range.descriptor
@@ -315,7 +322,10 @@ export class ClusterView implements MergeView {
     return this.#storesWhere(this.#liveCounts, service, (store) => this.stays(store.id))
   }
 
-  /** Returns the number of the service's stores that are not being decommissioned, however long they have been dead. */
+  /**
+   * Returns the number of the service's stores, including dead ones. Only stores that are being decommissioned are left
+   * out.
+   */
   #known(service: string): number {
     return this.#storesWhere(this.#knownCounts, service, (store) => !this.leaving(store.id))
   }
@@ -330,9 +340,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Chooses the stores that should be each range's voters. Ranges that need no change keep theirs, and the others are
-   * placed one by one. In a second pass each range chooses again, knowing all other choices; otherwise the next
-   * planning round would undo its choice.
+   * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores, and the
+   * others are placed one by one. A second pass places them again, now that all other choices are known. Without it,
+   * the next planning round would undo some choices.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

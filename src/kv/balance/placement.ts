@@ -143,8 +143,8 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
 }
 
 /**
- * Promotes one pending learner in place of a voter, if that voter is dead or the swap improves the balance. Otherwise
- * the learner is not needed, and is removed later.
+ * Replaces one voter with a pending learner, provided that the voter is dead or the swap improves the balance. A
+ * learner that replaces no voter is not needed, and is removed later.
  */
 function exchange(view: PlacementView, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor
@@ -167,14 +167,18 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
   return chosen
 }
 
-/** Returns the writes of the service's other ranges that a store applies, or 0 if the range is placed by count. */
+/**
+ * Returns the write load that the service's other ranges put on a store. Returns 0 if `range` is balanced by voter
+ * count instead of write load.
+ */
 function competingLoad(view: PlacementView, range: RangeView, store: string): number {
   return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0
 }
 
 /**
- * True if `store` applies more of this service's writes than `other`. For a range that is placed by count, their voters
- * of this service are compared instead, and then those of all services. The range being placed is not counted.
+ * True if `store` is more loaded than `other`, not counting the range being placed. If that range is balanced by write
+ * load, this compares the service's writes that each store applies. Otherwise it compares how many voters each store
+ * holds: first for this service, then for all services.
  */
 function isFuller(view: PlacementView, range: RangeView, store: string, other: string): boolean {
   if (view.weight(range) > 0) return competingLoad(view, range, store) > competingLoad(view, range, other)

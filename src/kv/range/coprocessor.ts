@@ -47,8 +47,8 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   scanOf?(query: Query): Scan | null
   /**
    * Returns up to `limit` scheduled commands (expiry, wills) that are due according to the time index. The leader
-   * proposes them like any other batch. A command may be proposed twice, by the next leader or before the first copy is
-   * applied, so {@link mutate} must check that it is still due.
+   * proposes them like any other batch. A command may be proposed again before it is applied, or by the next leader.
+   * {@link mutate} must therefore check that the command is still due.
    */
   due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[]
   /**

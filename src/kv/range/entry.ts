@@ -112,8 +112,8 @@ export interface Run {
    */
   answered: number
   /**
-   * The gaps in the client's command numbering between `previous` and `first` whose commands were sent to another range
-   * after a split and are still pending. Those commands may still arrive at this range after a merge.
+   * The sequence numbers between `previous` and `first` that the client sent to another range after a split. Their
+   * commands are still pending, so they may yet arrive at this range after a merge.
    */
   apart?: Intervals
 }

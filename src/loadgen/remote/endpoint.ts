@@ -14,8 +14,8 @@ export interface Endpoint extends Pick<Connect, 'username' | 'password'> {
 }
 
 /**
- * Connects once, so that a wrong address or password fails before any load is sent, and checks the broker's limits
- * against the spec. Returns the options with which the run's links connect.
+ * Makes one test connection, so that a wrong address or password fails before any load is sent. Also checks that the
+ * broker's limits allow the workload in `spec`. Returns the connection options for the load test.
  */
 export async function probeEndpoint(endpoint: Endpoint, spec: Spec, clientId: string): Promise<Partial<LinkOptions>> {
   const { url, transport, username, password } = endpoint

@@ -1,8 +1,8 @@
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * A new connection is handled immediately only if the current event loop turn has run for less than this many
- * milliseconds, which is less than one CONNECT takes.
+ * A new connection is handled immediately only if the event loop turn began less than this many ms ago. The value is
+ * less than the time to process one CONNECT.
  */
 const FRESH_MS = 0.1
 /**

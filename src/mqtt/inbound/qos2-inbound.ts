@@ -94,8 +94,8 @@ export class Qos2Inbound {
             message,
             { publisher: owner.inbox, ...assigned },
             (error, matched) => {
-              // Some subscribers may already have the message although routing failed, so it keeps its deduplication
-              // number for a retransmission.
+              // Routing may fail after some subscribers have received the message. The publish therefore keeps its
+              // deduplication number, so that their queues can recognize a retransmission.
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },

@@ -33,8 +33,8 @@ export class TenantTraffic implements MetricSource {
   }
 
   /**
-   * Returns a tenant's traffic counters. The object stays the same while the tenant has clients, unless the tenant is
-   * counted under the shared label for tenants beyond the limit.
+   * Returns a tenant's traffic counters. A tenant with its own metrics label keeps the same object while it has
+   * clients. Tenants beyond the label limit use shared counters, and their object may change.
    */
   of(tenant: TenantId): TrafficCounters {
     if (tenant !== this.#lastTenant) {

@@ -173,16 +173,16 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check here too whether all retained messages have been sent. If another node leads the session's queue, the last
-    // one may be read from the queue only after its write was confirmed.
+    // Check again whether all retained messages have been sent. They pass through the session's queue, whose leader may
+    // be another node. The last message may then arrive here only after its write to the queue was confirmed.
     this.#idle()
     return left
   }
 
   /**
-   * A persistent session receives retained messages through its queue. This is called when one comes out of the queue,
-   * and returns true if this connection put it there. The queue keeps its order, so earlier ones that are still missing
-   * were dropped by a full queue, and are no longer awaited.
+   * Called when a retained message is read from the persistent session's queue, through which such messages are
+   * delivered. Returns true if this connection queued the message. The queue is ordered, so any earlier message that
+   * has not arrived was dropped by a full queue and is no longer awaited.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)

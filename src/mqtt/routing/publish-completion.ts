@@ -26,9 +26,15 @@ export class PublishCompletion {
   readonly waits: boolean
   /** True if a write counts as finished once a quorum has received it, before it is on disk. */
   readonly early: boolean
-  /** For a message that a connector publishes, the prefix of that connector's inboxes, which must not get it. */
+  /**
+   * The name prefix of the queues of the connector that published this message, or null if no connector did. Those
+   * queues are skipped, so that a connector does not receive its own message.
+   */
   origin: string | null = null
-  /** False for a will. It has no publisher to hold back, and other subscribers must not wait for a full connector. */
+  /**
+   * Whether a connector with a full queue may refuse this publish. False for a will, which has no publisher to slow
+   * down, and whose other subscribers must not wait for the connector.
+   */
   refusable = true
   readonly #source: Source | null
   #open = 1

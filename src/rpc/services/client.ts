@@ -182,7 +182,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     throw failure
   }
 
-  /** Yields the attempts of one call, for as long as the last failure allows another. They share one deadline. */
+  /**
+   * Yields one attempt of a call at a time, and stops after a failure that must not be retried. All attempts share one
+   * deadline.
+   */
   *#attempts(nodes: Member[], { method, deadlineMs, signal }: Call, lastFailure: () => unknown) {
     const { clock } = this.#parts
     const startMs = clock.monotonic()

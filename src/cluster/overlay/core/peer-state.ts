@@ -87,8 +87,8 @@ export class PeerState implements Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // This node is fetching all of a node's gossip entries again. Ignore a sender that has not seen deletions which the
-    // part fetched so far already reflects, because its entries could resurrect deleted keys.
+    // This node is fetching all gossip entries of another node again. The entries fetched so far already reflect some
+    // deletions. Ignore a sender that has not seen those deletions, because it could bring the deleted keys back.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)
