@@ -15,8 +15,9 @@ export const DIST_SERVICE: ServiceDefinition<DistRpc> = {
 export type DistClient = ServiceClient<DistRpc>
 
 /**
- * Creates a client of the Dist service. If this node does not serve it, the client calls the nodes with the `mqtt`
- * role, because they hold the whole route table and a node with only the `dist` role would forward the call to them.
+ * Creates a client of the Dist (subscription routing) service. If this node does not run the service, calls go to nodes
+ * with the `mqtt` role, which hold the whole route table. A node with only the `dist` role would just forward the call
+ * to them.
  */
 export function createDistClient(host: ServiceHost, legacy: LegacyAdapter<DistRpc>): DistClient {
   return host.client({ ...DIST_SERVICE, role: 'mqtt' }, legacy)

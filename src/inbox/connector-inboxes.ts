@@ -17,7 +17,10 @@ import { inboxStart } from './store/schema.ts'
 /** Interval in ms at which a node checks whether a full queue accepts messages again. */
 const PROBE_MS = 100
 
-/** An attach command carries limits, but a connector's queue keeps those that it was configured with. */
+/**
+ * Placeholder queue limits, needed because every attach command must carry limits. A connector's queue ignores them and
+ * keeps its configured limits.
+ */
 const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filtersMax: 0 } as const
 
 /** Turns the operations on connectors' queues into range commands, and tracks which of the queues are full. */
@@ -93,7 +96,8 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   }
 
   async #probe(key: InboxKey): Promise<void> {
-    // If the range does not respond, stop refusing here: the next insert then fails with the real cause.
+    // If the queue's range does not respond, stop treating the queue as full. The next insert then goes to the
+    // range and fails with the real cause.
     const backlog = await this.backlog(key).catch(() => null)
     if (backlog?.refuses) this.#probeLater(key)
     else this.#full.delete(nameOf(key))

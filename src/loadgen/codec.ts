@@ -163,8 +163,9 @@ export class PublishRing {
   }
 
   /**
-   * Writes sequence numbers from `sequence` on and the time into `count` slots, and packet ids from `packetId`
-   * on where QoS > 0. Returns the next packet id (1 to 65535).
+   * Prepares `count` packets for sending, starting at `slot`. Each gets the send time and a sequence number, counting
+   * up from `sequence`. With QoS 1 or 2, each also gets a packet id, counting up from `packetId`. Returns the next
+   * packet id (1 to 65535).
    */
   stamp(slot: number, count: number, sequence: number, micros: number, packetId: number): number {
     const view = this.#view

@@ -180,8 +180,9 @@ export class Publisher extends Link {
 
   #ackWindowLeft(): number {
     const { qos, inFlight, openLoop } = this.#how
-    // An open loop is limited only by the protocol, unless acknowledgements are timed. A message that waits for the
-    // window is still timed from its scheduled send time.
+    // An open-loop publisher sends at a fixed rate, so normally only the protocol limits its messages in flight. When
+    // acknowledgements are timed, the `inFlight` limit applies too. The latency of a message that has to wait still
+    // counts from its scheduled send time.
     const window = openLoop && this.#sentAt === null ? 65535 : inFlight
     if (qos === 0) return window
     return Math.min(window, this.receiveMaximum) - (this.sent - this.acked)
@@ -239,8 +240,8 @@ export interface Schedule {
   /** Seconds over which to ramp up to the rate, so that a cold broker is not overloaded. Default 0. */
   rampSeconds?: number
   /**
-   * How to wait between polls, since timers can be 1 ms late. `sleep` blocks for 0.2 ms, for runs in which the broker
-   * shares this core. Default `spin`.
+   * How the generator waits for the next send time, since timers can be 1 ms late. `spin` (the default) polls without
+   * pausing. `sleep` blocks for 0.2 ms between polls, for runs in which the broker shares this CPU core.
    */
   pause?: 'spin' | 'sleep'
 }

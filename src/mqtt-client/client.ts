@@ -97,7 +97,10 @@ export class MqttClient {
     socket.on('error', (error) => this.#fail(`The connection failed: ${error.message}`))
   }
 
-  /** Valid after {@link connect}. The client keeps to Receive Maximum in {@link ready}; the caller checks the rest. */
+  /**
+   * The limits that the broker announced in CONNACK, valid after {@link connect}. {@link ready} accounts for Receive
+   * Maximum. The caller must check the other limits.
+   */
   get limits(): PeerLimits {
     return this.#limits
   }

@@ -63,8 +63,8 @@ function loadPlugins(
       tenantFrom: certificates(name).tenantFromCert,
       userFrom: certificates(name).userFromCert,
     }),
-    // A node without the mqtt role has no listeners to inspect, so it cannot rule out that other nodes take user names
-    // from client certificates.
+    // Whether user names may come from client certificates. A node without the mqtt role has no listeners to check, so
+    // it assumes that other nodes may use such names.
     certificateUsers:
       !config.node.roles.includes('mqtt') ||
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),

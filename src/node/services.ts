@@ -171,8 +171,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // Remember the incarnation number that the session store allocates for this node's leases, because the ids of this
-  // node's subscription routes are derived from it.
+  // The session store allocates an incarnation number for this node's leases. Remember that number, because the ids of
+  // this node's subscription routes are derived from it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({

@@ -79,14 +79,20 @@ export class ApiPublisher {
     return message
   }
 
-  /** Applies the rules and quotas of {@link accept} to a message that is already in the broker's form. */
+  /**
+   * Checks a message against the tenant's publish rules and charges it to the rate quotas. Unlike {@link accept}, it
+   * takes an already built {@link Message}.
+   */
   admit(tenant: TenantId, message: Message): void {
     message.topic = this.#checkTopic(tenant, message)
     const { properties } = message
     this.#charge(tenant, message, properties.length > 0 && decodeForwarded(properties).payloadFormatIndicator === 1)
   }
 
-  /** Returns the topic as the router's cache has it, or throws if clients may not publish to it. */
+  /**
+   * Validates the topic and returns the router's cached copy of its name. Throws if clients may not publish to the
+   * topic.
+   */
   #checkTopic(tenant: TenantId, given: { topic: string }): string {
     const { router, settings } = this.#parts
     const topic = Buffer.from(given.topic)

@@ -1,4 +1,7 @@
-/** The Node service over the JSON control channel, in both directions, for nodes of release 0.1. */
+/**
+ * Sends and serves calls of the Node service over the legacy JSON control channel, which nodes of release 0.1 use
+ * instead of gRPC.
+ */
 import { BrokerError } from '../../base/errors.ts'
 import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'

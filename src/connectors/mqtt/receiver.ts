@@ -9,7 +9,10 @@ import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from './origin.ts'
 
 /** The Receive Maximum that the bridge announces. */
 export const RECEIVE_MAXIMUM = 1024
-/** Reads pause above these amounts of pending messages. Receive Maximum limits neither QoS 0, MQTT 3.1.1 nor bytes. */
+/**
+ * Reads from the remote broker pause when the pending messages exceed this count or size. Receive Maximum is not
+ * enough: it does not apply to QoS 0 or MQTT 3.1.1, and it does not limit bytes.
+ */
 const PENDING_MAX = 2 * RECEIVE_MAXIMUM
 const PENDING_BYTES_MAX = 16 * 1024 * 1024
 
@@ -51,7 +54,8 @@ export class Receiver {
   /** Returns null for a message to discard. */
   #toLocal(packet: Publish): InboundMessage | null {
     const { id, definition } = this.#context.connector
-    // The other broker queues the bridge's own will in the bridge's session, where it is outdated on arrival.
+    // Ignore messages on the bridge's own state topic. The remote broker queues the bridge's will there for the
+    // bridge's session, and that will is outdated once the bridge has reconnected.
     if (packet.topic === definition.stateTopic) return null
     const mapped = this.#mapping.map(packet.topic)
     if (mapped === null) return this.#discard(packet, 'Discarding inbound messages that match no rule')

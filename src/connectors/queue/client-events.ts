@@ -107,7 +107,8 @@ export class ClientEventFeed {
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
     if (inbox.connectors.isFull(key)) return Promise.resolve(false)
-    // A connector's queue gets no retained messages, so its entries use the flag `standing` to mark an event.
+    // The `standing` flag normally marks a retained message. A connector's queue never gets retained messages, so there
+    // the flag marks a client event instead.
     const target: InsertTarget = {
       inbox: key.inbox,
       incarnation: 0,

@@ -5,7 +5,7 @@ import type { Message } from '../../base/message.ts'
 import type { Connector, InboundMessage } from '../contract.ts'
 import type { QueueParts } from './parts.ts'
 
-/** Interval in ms at which a message that exceeds a tenant's rate quota is tried again, and its longest wait. */
+/** A message that exceeds a tenant's rate quota is retried every `THROTTLE_MS`, for at most `THROTTLE_MS_MAX`. */
 const THROTTLE_MS = 50
 const THROTTLE_MS_MAX = 10_000
 
@@ -38,7 +38,7 @@ export class InboundPublisher {
   #throttledSinceMs: number | null = null
   /** The first temporary failure among the pending messages. Nothing more is routed until they have all settled. */
   #failure: Error | null = null
-  /** The temporary failure that was last reported to a caller, which the messages behind it fail with. */
+  /** The last temporary failure that was reported to a caller. Later pending messages fail with the same error. */
   #reported: Error | null = null
 
   /** @param onIdle called when no message is pending any more; the publisher is then discarded */
@@ -93,7 +93,8 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Settle later, so that the messages that the caller passes next in this turn still see the failure.
+      // Defer settling, because this publisher and its recorded failure are discarded once no message is pending.
+      // Further messages that the caller publishes in this event loop turn must fail too.
       queueMicrotask(() => this.#settle())
       return true
     }
@@ -112,7 +113,8 @@ export class InboundPublisher {
   }
 
   #fail(pending: Pending, error: Error): void {
-    // An operator can raise a quota and subscribers can free storage, so the message must not be set aside.
+    // Report an exceeded quota as a temporary failure, so that the connector retries the message instead of giving up
+    // on it. An operator can raise the quota, and subscribers can free storage.
     pending.outcome = hasCode(error, 'QUOTA_EXCEEDED')
       ? new BrokerError('OVERLOADED', error.message, { cause: error })
       : error

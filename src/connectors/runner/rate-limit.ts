@@ -5,7 +5,10 @@ import { TokenBucket } from '../../base/token-bucket.ts'
  * other side may measure the rate over any one second.
  */
 export class RateLimit {
-  /** The largest amount that a batch should have. A single larger message overdraws the limit and delays the next. */
+  /**
+   * The maximum number of messages or bytes that one batch should contain. A single message that is larger exceeds the
+   * rate limit temporarily, which delays the next batch.
+   */
   readonly burst: number
   readonly #bucket: TokenBucket | null
 

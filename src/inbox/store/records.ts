@@ -110,8 +110,8 @@ export interface QueueState {
    */
   window: number
   /**
-   * Marks entries that were dropped because the queue was full: those with a sequence number above `window` (the last
-   * entry that may be in flight) and up to this value.
+   * The highest sequence number that was dropped because the queue was full. All entries above `window` and up to this
+   * number count as dropped. Entries up to `window` may be in flight, so they are kept.
    */
   droppedTo: number
   /**

@@ -93,8 +93,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // `user` is the identity whose publish permission the will is checked against. It is null, which skips the check, if
-  // the connection was lost, because the connection's node has just made that check.
+  // Before the will is published, the publish permission of `user` is checked. After a lost connection, the client's
+  // node has just made that check, so `user` is null to skip it.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -151,8 +151,9 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
     numbers.firing = numbers.firing.filter((each) => each !== number)
-    // If the client id has no session and no will being published, delete its counter for deduplicating publishes. That
-    // is safe, because a later session starts counting at a higher number.
+    // Each client id has a counter that numbers its publishes for deduplication. Delete the counter once the client id
+    // has no session and no will being published. That is safe, because a later session starts counting at a higher
+    // number.
     const idle = numbers.firing.length === 0 && inbox.session.get() === null
     inbox.numbers.set(idle ? null : numbers)
   }

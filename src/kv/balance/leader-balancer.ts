@@ -20,8 +20,8 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Evens out the writes that each store (node) leads. For ranges that are placed by count, it evens out the number of
- * Raft leaders instead, first within each service and then across all services.
+ * Balances Raft leadership so that the leaders on each store (node) handle a similar write load. For ranges that are
+ * not placed by load, it balances the number of leaders instead: first within each service, then across all services.
  */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
@@ -47,7 +47,10 @@ function leaderLoadStep(view: ClusterView, range: RangeView, from: string, to: s
   return { action: { type: 'transfer', to }, reason: `${loads}: transferring ${view.weight(range)}` }
 }
 
-/** Returns the caught-up follower whose store leads the least load or the fewest ranges, or null if there is none. */
+/**
+ * Picks the next leader among the caught-up followers. Prefers the store with the least leader load, then the one that
+ * leads the fewest ranges. Returns null if no follower qualifies.
+ */
 export function leaderSuccessorOf(view: ClusterView, range: RangeView): string | null {
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter').filter(

@@ -37,9 +37,11 @@ function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number {
 }
 
 /**
- * Pairs mergeable neighbours in key order, and returns each pair's left range by the id of its right range. A merge
- * needs both on the same stores, so the right range follows the left one, and neither is moved for balance meanwhile.
- * There are no pairs if `range-spread` is off, because the operator then places the replicas.
+ * Finds pairs of adjacent ranges that can be merged, in key order. Returns a map from the id of each right range to its
+ * left range.
+ * A merge needs both ranges on the same stores. The right range's replicas are therefore moved to the left range's
+ * stores, and neither range is rebalanced meanwhile.
+ * Returns no pairs if the `range-spread` balancer is off, because the operator then places the replicas.
  */
 export function mergePairs(view: MergeView): Map<string, RangeView> {
   const pairs = new Map<string, RangeView>()
@@ -65,7 +67,10 @@ function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean 
   return target.every((id) => view.usable(id))
 }
 
-/** Returns the voters of `right` after one of them has moved to a store of `left`. The leader moves last. */
+/**
+ * Plans one step towards merging two ranges. Returns the stores of `right`'s voters, with one of them replaced by a
+ * store of `left`. The leader's store is replaced last.
+ */
 export function votersTowards(view: MergeView, left: RangeView, right: RangeView): readonly string[] {
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]
   const sources = now.filter((id) => !target.includes(id))

@@ -20,8 +20,8 @@ export interface Rules {
   /** Whether the feature gate {@link LOAD_BALANCING} is open. Operators cannot set this. */
   loadAware: boolean
   /**
-   * Writes per second at which the `inbox` or `retain` service is spread over its nodes by load. 0 disables splitting
-   * by the number of nodes and placement by load.
+   * Load threshold in writes per second for the `inbox` and `retain` services. A service that reaches it is split into
+   * ranges according to its number of nodes, and those ranges are placed by load. 0 disables both steps.
    */
   spreadLoad: number
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
@@ -34,8 +34,9 @@ export interface Rules {
    */
   coolDownMs: number
   /**
-   * Replaces `coolDownMs` for the changes that spread a service's load. It is long enough to measure a range's load
-   * again. If only `coolDownMs` is set, that value applies here too.
+   * Time in ms that balancers wait after a change to a range before they change it again to spread load. It is long
+   * enough to measure the range's load again. For such changes it replaces `coolDownMs`, unless the operator has set
+   * only `coolDownMs`.
    */
   loadCoolDownMs: number
   /** Time in ms for which two adjacent ranges must stay cold and keep their boundaries before they may be merged. */
@@ -70,8 +71,8 @@ export interface ServiceRules {
   /** Size threshold in bytes. A larger range is split in the middle. */
   splitBytes: number
   /**
-   * Load threshold in commands and queries per second. A range above it is split at the key that halves its load. If an
-   * operator sets it, the service's ranges are not split by the number of nodes.
+   * Load threshold in commands and queries per second. A range above it is split at the key that halves its load.
+   * Setting it explicitly turns off the rule that splits the service according to its number of nodes.
    */
   splitLoad: number
   /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */

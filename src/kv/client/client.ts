@@ -43,8 +43,8 @@ export type Received = (tag: number) => void
 
 export interface CallOptions {
   /**
-   * The call's timeout in ms (default 10,000). When it expires, the call fails together with all later calls to the
-   * same range. If the range is still responding to earlier calls, the call gets up to 20 s more.
+   * The call's timeout in ms (default 10,000). It is extended by up to 20 s while the range is still responding to
+   * earlier calls. When a call times out, all later calls to the same range fail too.
    */
   deadlineMs?: number
 }

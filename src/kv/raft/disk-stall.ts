@@ -1,6 +1,7 @@
 /**
- * Maximum number of records of pending disk writes; there is one record per Raft tick. At the limit, new writes join
- * the newest record. They then look older than they are, so a disk stall is never detected late.
+ * Pending disk writes are tracked with one record per Raft tick, up to this many records. At the limit, new writes are
+ * added to the newest record. Those writes then look older than they are, so a disk stall may be detected early but
+ * never late.
  */
 const TICKS_KEPT_MAX = 64
 

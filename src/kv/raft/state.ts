@@ -23,8 +23,8 @@ export class RaftState {
   quiescent = false
   leaseHeld = false
   /**
-   * The log position of a snapshot whose installation cleared this replica's log and then did not finish. Index and
-   * term are 0 if there was none. See {@link RaftOptions.emptiedFor}.
+   * Installing a snapshot clears this replica's log. If an installation did so and never finished, this is that
+   * snapshot's log position. Otherwise index and term are 0. See {@link RaftOptions.emptiedFor}.
    */
   readonly floor: { index: number; term: number }
 

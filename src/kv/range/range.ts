@@ -140,9 +140,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Whether the next log entry may be applied before it is committed, which only a range with a single voter does.
-   * While it does so, queries read only the storage engine. It is therefore not allowed while some committed writes
-   * exist only in memory.
+   * Whether the next log entry may be applied before it is committed. Only a range with a single voter does that.
+   * Meanwhile queries read only the storage engine, so they would miss committed writes that are still only in memory.
+   * The result is therefore false while such writes exist.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index

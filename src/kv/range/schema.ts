@@ -117,8 +117,8 @@ export interface Mark {
    */
   nowMs: number
   /**
-   * Gaps in a sender's command sequence: numbers below `number` that this range has not applied, because a range split
-   * sent those commands to another range.
+   * Each sender numbers its commands consecutively. These are the sequence numbers below `number` that this range has
+   * not applied, because those commands went to another range after a split.
    */
   open?: Intervals
 }

@@ -30,8 +30,8 @@ export interface WatchedReplica {
    */
   confirm(done: (leads: boolean) => void): void
   /**
-   * Proposes one command to this replica's own log. It fails if the replica does not lead, and is never sent to another
-   * leader, so it is either committed before the first entry of any later term or not at all.
+   * Proposes one command to this replica's own log, and fails if this replica is not the leader. The command is never
+   * forwarded to another leader. If it commits at all, it therefore commits before the first entry of any later term.
    */
   propose(command: unknown, done: (error: Error | null) => void): void
 }

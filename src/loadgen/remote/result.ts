@@ -30,7 +30,10 @@ export interface BenchResult {
   timeline: Sample[]
 }
 
-/** Above this share of a core, the generator may limit the result. An open loop polls, so it is not judged by this. */
+/**
+ * If the load generator uses more than this percentage of a core, it may be the benchmark's bottleneck. Fixed-rate
+ * (open-loop) runs are exempt, because they use CPU to poll the clock.
+ */
 const generatorBusyPercent = 90
 
 export function countsConnections(scenario: ScenarioName): boolean {

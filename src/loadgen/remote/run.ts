@@ -15,7 +15,10 @@ import { type Endpoint, probeEndpoint } from './endpoint.ts'
 import { LinkGroup } from './link-group.ts'
 import { type Sample, Timeline } from './timeline.ts'
 
-/** An open loop queues what the broker does not accept. The run fails when that takes more memory than this. */
+/**
+ * In a fixed-rate (open-loop) run, the load generator queues messages that the broker does not accept in time. The run
+ * fails if this backlog takes more bytes than this.
+ */
 const backlogBytesMax = 512 * 1024 * 1024
 
 const scenarios: Partial<Record<ScenarioName, Scenario>> = {

@@ -2,7 +2,10 @@ import type { Meter, Phase } from '../meter.ts'
 import type { Latency } from '../spec.ts'
 
 const intervalMs = 1000
-/** A shorter interval is not recorded unless it is the measured window, because its rates would be mostly noise. */
+/**
+ * Minimum length of a recorded benchmark interval, because the rates of a shorter one would be mostly noise. An
+ * interval that is the benchmark's measurement window is always recorded.
+ */
 const intervalMsMin = 100
 const samplesMax = 20_000
 

@@ -52,8 +52,8 @@ const SLOW_SHARE = 0.9
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
 
 /**
- * Maximum time to search the unread input of a closed connection for a DISCONNECT. The client's next connection waits
- * both for this search and for the old connection's pending publishes, so the two have the same time limit.
+ * Maximum time to search the unread input of a closed connection for a DISCONNECT. When the client reconnects, it waits
+ * for this search and for its old connection's pending publishes. Both waits therefore have the same time limit.
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
@@ -206,9 +206,10 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Searches the unread input of a connection that the broker is closing for a DISCONNECT, which still discards the
-   * will [MQTT-3.14.4-3]. Resolves with true if there is one. Call it between {@link end} and {@link closed}. Returns
-   * null instead of a promise if the session never opened, or if the packet being parsed caused the close.
+   * The broker may close a connection while the client's DISCONNECT is still unread. That DISCONNECT must still discard
+   * the will [MQTT-3.14.4-3], so this method searches the unread input and resolves with true if it finds one. Call it
+   * between {@link end} and {@link closed}.
+   * Returns null instead of a promise if the session never opened, or if the packet being parsed caused the close.
    */
   findUnreadDisconnect(): Promise<boolean> | null {
     if (!this.#open || this.#parsing) return null
@@ -232,9 +233,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // If reads were not paused, the only unread input is what arrived since the event loop last polled the socket. It
-      // polls again between two deferred calls, so the search for a DISCONNECT can end after the second. If reads were
-      // paused, much more input may be waiting in the kernel and in the client, so the search continues.
+      // If reads were not paused, one more poll of the socket delivers all unread input. The event loop polls between
+      // two deferred calls, so the search for a DISCONNECT can end after the second call. If reads were paused, the
+      // search must continue, because much more input may be waiting in the kernel and in the client.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }

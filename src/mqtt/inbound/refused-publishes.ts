@@ -35,8 +35,8 @@ interface Refusal {
    */
   blocksNew: boolean
   /**
-   * True if the packet id of this refused publish may have been stored in the persistent session, so that forgetting it
-   * requires a write.
+   * True if the packet id of this refused publish may be stored in the persistent session. Forgetting the refusal then
+   * requires a write to the session.
    */
   written: boolean
 }
@@ -146,8 +146,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Forgets each earlier refused publish for which the arrival of this PUBLISH proves that the client has received the
-   * negative acknowledgement.
+   * A new PUBLISH can prove that the client has received the negative acknowledgements of earlier refused publishes.
+   * Forgets those refusals, because the client will not retransmit them.
    */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)

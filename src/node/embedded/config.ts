@@ -40,7 +40,10 @@ export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
   return { ...loaded, plugins, isTemporary }
 }
 
-/** The defaults that differ from those of `flockmq start`, so that brokers collide with nothing and leave nothing behind. */
+/**
+ * Returns the defaults of an embedded broker that differ from those of `flockmq start`. The broker uses free ports to
+ * avoid conflicts, and a temporary broker keeps its data in memory so that it leaves no files behind.
+ */
 function defaultsFor(given: BrokerConfig, isTemporary: boolean): BrokerConfig {
   const hasWebSocket = given.mqtt?.listeners?.ws !== undefined
   return {

@@ -346,9 +346,9 @@ export class Swim {
   }
 
   /**
-   * Sends a member this node's stored record of it, after a packet with the member's id came from a different process.
-   * If the member has restarted, it replies with its newer record. If two nodes use the same id, the packet's sender
-   * learns the other one's address.
+   * Handles a packet that has a known member's id but comes from a different process, by sending our record of that
+   * member to the sender. If the sender is the restarted member, it replies with its newer record. If the sender is a
+   * second node with the same id, it learns the first node's address.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return

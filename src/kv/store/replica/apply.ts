@@ -251,9 +251,9 @@ export class Applier {
   }
 
   /**
-   * For a log entry that commits a range merge, returns the local replica of the range being absorbed, 'waits' until
-   * that replica is fully applied, or null if the entry has no effect. If that replica is missing, halts this range
-   * rather than merge without its data.
+   * Returns the local replica of the range that a `merge-commit` log entry absorbs. Returns 'waits' while that replica
+   * is still applying its log, and null if the entry merges nothing. If that replica is missing, this range halts,
+   * because it cannot merge without the data.
    */
   #rightOf({ data, index }: LogEntry): FrozenRange | 'waits' | null {
     const merge = decodeEntry(data, (payload) => this.#owner.coprocessor.decode(payload))
@@ -383,9 +383,9 @@ export class Applier {
 }
 
 /**
- * Sends early (before disk) acknowledgements for the log entries up to `index`, which a quorum has received in memory.
- * A command batch that could still be rejected when applied is skipped and gets only the normal response. That applies
- * if the client's previous batch is missing, or if an earlier entry changes the range.
+ * Sends early acknowledgements for the log entries up to `index`, which a quorum has in memory but maybe not on disk. A
+ * command batch gets none if it could still be rejected when it is applied; it gets only the normal response. A batch
+ * can be rejected if the client's previous batch is missing, or if an earlier entry changes the range.
  */
 export function sendEarlyAcks(
   { range, group }: { range: ErasedRange; group: RaftGroup },

@@ -55,8 +55,8 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // The `last` list of this write batch, which is written after all other writes, may delete an earlier replica of
-    // the same range. In that case, append the new term and vote to that list, so that the deletion does not erase
+    // The write batch writes its `last` list after all other writes. That list may delete an earlier replica of the
+    // same range. If the list is not empty, append the new term and vote to it, so that such a deletion cannot erase
     // them.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))

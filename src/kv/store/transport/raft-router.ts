@@ -97,8 +97,9 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * On the leader, removes a replica that reports itself as damaged. A leader that is halted itself does nothing,
-   * because the whole group may be halted for the same reason.
+   * Handles a replica's report that it is damaged: the leader removes that replica from the range. A leader that has
+   * itself halted (stopped applying its log) ignores the report, because all replicas may have halted for the same
+   * reason.
    */
   #onDamaged(from: string, range: string, replica: ReplicaId): void {
     const localReplica = this.#registry.initializedReplica(range)
