@@ -17,7 +17,7 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 })
 
 let exitCode = await run(process.argv.slice(2))
-// The script `npm run cluster` has reported an invalid command line with 1 since release 0.1.
+// For compatibility with release 0.1, `npm run cluster` exits with code 1 on an invalid command line.
 if (exitCode === EXIT.usage && process.env.npm_lifecycle_event === 'cluster') exitCode = EXIT.failed
 // A pipe buffers only 64 KiB. Wait for the reader to take the rest, or exiting would truncate the output.
 if (process.stdout.writableLength > 0) await new Promise((resolve) => process.stdout.write('', resolve))

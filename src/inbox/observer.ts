@@ -131,8 +131,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range merge by adding up both ranges' counts of stored sessions and messages. A new scan of the data
-   * could see the writes of later log entries, which would then be counted twice.
+   * Handles a range merge by adding up both ranges' counts of stored sessions and messages. The data is not scanned
+   * again, because a scan could include the writes of later log entries, and those would be counted twice.
    */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     this.stored.join(left.id, right.id)
@@ -334,9 +334,9 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Whether a notification that some connection has attached to a session means that the connection `owner` was taken
- * over. A lagging replica or a slow link may deliver notifications from before `owner` attached, which must be ignored.
- * Earlier releases do not number the attachments, so their notifications count as newer.
+ * Whether the connection `owner` was taken over, given a notification that a connection has attached to its session. A
+ * lagging replica or a slow link may deliver a notification from before `owner` attached, which is not a takeover.
+ * Notifications from earlier releases have no attachment number, and count as newer than `owner`.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false

@@ -174,10 +174,9 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
-    // Decide whether this QoS 0 message may be forwarded again if its session has moved to another node. Normally it
-    // may not: the client reconnected after the message was accepted, and may already have later messages. The
-    // exceptions are messages for shared groups, and messages from earlier releases, whose cached session locations may
-    // be stale.
+    // The target session may have moved to another node. Normally this QoS 0 message is not forwarded after it, because
+    // the reconnected client may already have later messages. Two kinds are forwarded again: messages for shared
+    // groups, and messages from nodes of earlier releases, which cache session locations that may be stale.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
@@ -234,8 +233,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // Some of the QoS 0 messages just handled may have to be stored in the session's queue. Wait until those writes
-    // commit before looking up the session's node again, so that later messages cannot overtake them.
+    // Handling a waiting QoS 0 message may write it to the session's queue. Count those writes, and start the next
+    // lookup of the session's node only after all have committed. Otherwise later messages could overtake them.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)

@@ -194,8 +194,8 @@ export class MqttServer implements MetricSource {
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
     this.#overload = this.#memory.check(ownBytesMax)
-    // When the JavaScript heap is full, the budget for client buffers shrinks. Queued messages are also objects on the
-    // heap, which can be much smaller than the memory that `heldBytesMax` assumes.
+    // `heldBytesMax` is sized for the total memory, but queued messages also use the JavaScript heap, which can be much
+    // smaller. So when the heap is full, reduce the budget for client buffers.
     const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
     if (heldBytes <= budget) return
     this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'

@@ -51,9 +51,9 @@ export class Wills implements WillPublisher {
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
-    // The will's Message Expiry Interval counts from now, not from CONNECT [MQTT 5.0 3.1.3.2.4]. Keep its timestamp
-    // close to when it was due, so that a retained will that is published late does not overwrite a message that the
-    // client has retained since.
+    // The will's Message Expiry Interval counts from now, not from CONNECT [MQTT 5.0 3.1.3.2.4]. But cap the timestamp
+    // at shortly after the will was due. The newest retained message wins, so a late will could otherwise overwrite one
+    // that the client has published since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {

@@ -178,8 +178,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const allowed = readCheck(
           await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
         )
-        // Cache an allow decision for only half of `allowedSeconds`. Each connection may keep its own copy for the
-        // other half (see #scheduleExpiry), and the total must stay within the limit.
+        // An allow decision is cached twice: here, and then by each connection (see #scheduleExpiry). Each cache keeps
+        // it for half of `allowedSeconds`, so that the total stays within that limit.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs
         const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs

@@ -93,8 +93,8 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     const { clusterName, hostId, clock, random, port } = this.#options
     const sockets = await bindSockets(ip, port)
     const resolver = new AddressResolver(this.#options, seeds, sockets)
-    // To check that no running member has this node's id, contact the peers remembered from the last run. Resolve the
-    // seeds only if there are none, because DNS may be slow.
+    // Choose the nodes to contact when checking that no running member has this node's id. Prefer the peers remembered
+    // from the last run. Without any such peers, resolve the seed addresses, which may be slow because of DNS.
     const [ownAddress, contacts] = await Promise.all([
       resolver.first(),
       saved.peers.length > 0 ? saved.peers : resolver.seedsWithTimeout(),

@@ -1,6 +1,7 @@
 /**
- * Reads Kafka topics as a member of a consumer group. For each leader it repeats three steps: fetch, deliver, commit. So
- * it holds one response per leader, and never commits the offset of a record that FlockMQ has not acknowledged.
+ * Reads Kafka topics as a member of a consumer group. For each Kafka broker that leads some of its partitions, it
+ * loops: fetch records, deliver them, commit their offsets. It therefore holds only one response per broker, and never
+ * commits a record that FlockMQ has not acknowledged.
  */
 import {
   Base,
@@ -22,7 +23,10 @@ import type { BrokerAddress } from './definition.ts'
 import type { ConsumedRecord } from './placeholders.ts'
 import { acceptFramedSnappy } from './snappy.ts'
 
-/** Kafka reassigns the partitions of a dead node after this time, which must stay below the 15 s of a failover. */
+/**
+ * The Kafka consumer session timeout. Kafka reassigns a dead node's partitions after this time, so it must be less than
+ * the 15 s that a failover may take.
+ */
 const SESSION_TIMEOUT_MS = 10_000
 const HEARTBEAT_INTERVAL_MS = 1000
 /** Kafka elects the coordinator of its first group on demand, which takes a moment. */
@@ -70,7 +74,10 @@ interface Membership {
 
 /** The library's consumer, used for group membership only. */
 class GroupMember extends Consumer {
-  /** When the coordinator has left the cluster, the library passes no broker, and would throw from its heartbeat timer. */
+  /**
+   * The Kafka library calls this without a broker when the group coordinator has left the Kafka cluster. Report an
+   * error through the callback, because the library would otherwise throw from its heartbeat timer.
+   */
   override [kGetConnection](broker: BrokerAddress | undefined, callback: Callback<Connection>): void {
     if (broker) super[kGetConnection](broker, callback)
     else callback(new NetworkError('The broker is no longer in the cluster', { canRetry: false }))
@@ -180,14 +187,16 @@ export class KafkaConsumer {
   }
 
   async #readLeader(membership: Membership, leader: BrokerAddress, positions: Position[]): Promise<void> {
-    // The start is committed too. Otherwise `latest` would skip what arrives between a failure and the next start.
+    // A partition without a committed offset starts at `startFrom`. Commit that starting offset too. Otherwise, with
+    // `latest`, a consumer that fails would skip the records that arrive before it restarts.
     let moved = positions.filter(({ offset }) => offset < 0n)
     for (const position of moved) await this.#seek(position, this.#settings.startFrom)
     for (;;) {
       if (moved.length > 0 && !(await this.#commit(membership, moved))) return
       if (this.#membership !== membership) return
       moved = await this.#fetchAndDeliver(membership, leader, positions)
-      // Kafka fills a response in the order of the request, so rotating it keeps one partition from starving the others.
+      // Kafka fills a fetch response with partitions in the order requested. Rotate the order, so that one busy
+      // partition cannot starve the others.
       positions.push(positions.shift()!)
     }
   }
@@ -245,8 +254,9 @@ export class KafkaConsumer {
   }
 
   /**
-   * Returns false if the generation has ended; the next owner then repeats the records. The library's `commit` would
-   * rejoin instead, and overwrite the offsets of partitions that it no longer owns.
+   * Commits offsets to Kafka. Returns false if the consumer group has rebalanced (its generation has ended). The next
+   * owner of the partitions then reads the records again. The Kafka library's `commit` is not used: it would rejoin the
+   * group and overwrite the offsets of partitions that this consumer no longer owns.
    */
   async #commit({ generationId, memberId }: Membership, positions: readonly Position[]): Promise<boolean> {
     const { groupId } = this.#settings

@@ -59,8 +59,9 @@ export function outboundMapping({
 }
 
 /**
- * Returns a function that gives the messages of a record: one for each rule of its Kafka topic. Each gets an origin mark,
- * which outbound rules write back as a header. A record that returns with its own mark has gone round a loop, and has none.
+ * Returns a function that converts a Kafka record to MQTT messages, one for each inbound rule of the record's topic. To
+ * detect loops, each message gets an origin mark, which outbound rules write to Kafka as a header. A record that comes
+ * back with its own mark has looped, and produces no messages.
  */
 export function inboundMapping({
   id,

@@ -103,7 +103,10 @@ export async function abortable<Result>(
   }
 }
 
-/** Returns the CONNECT without the optional feature that the other broker has refused, or null if that is not the cause. */
+/**
+ * Returns a CONNECT to retry with after the other broker has refused `packet`. It omits the optional feature that
+ * caused the refusal: bridge mode, will retain or will QoS. Returns null if the refusal had another cause.
+ */
 function fallbackOf(packet: Connect, reasonCode: unknown): Connect | null {
   const { bridge, will } = packet
   // Some brokers close the connection without a CONNACK when they do not know the protocol level.

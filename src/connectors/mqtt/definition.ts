@@ -173,7 +173,10 @@ function* checkFilters(definition: MqttDefinition, direction: 'in' | 'out'): Ite
   }
 }
 
-/** Refuses the combinations of rules with which the other broker would deliver a message twice, or send ours back. */
+/**
+ * Reports bridge rules whose filters overlap harmfully. Two overlapping inbound rules could deliver a message twice. An
+ * inbound rule that overlaps an outbound rule could bring the bridge's own messages back.
+ */
 function* checkOverlaps(definition: MqttDefinition): Iterable<DefinitionProblem> {
   for (const [index, rule] of definition.in.entries()) {
     const key = `in.${index}.filter`

@@ -24,7 +24,10 @@ const PERMANENT: ReadonlySet<unknown> = new Set([
   REASON.QOS_NOT_SUPPORTED,
 ])
 
-/** What a partition remembers about a failed batch, so that its retry on the next connection makes progress. */
+/**
+ * What a bridge partition remembers about a batch of messages that it failed to send. With this, the retry after
+ * reconnecting does not simply repeat the same failure.
+ */
 export class RetryState {
   /** The results of the messages before the first failure, by id. They are not sent again. */
   readonly results = new Map<string, SendResult>()
@@ -168,7 +171,10 @@ export class Sender {
     if (permanent || retry.attempts >= attemptsMax!) retry.results.set(id, { rejected: error.message })
   }
 
-  /** Fills the reused packet and returns undefined, or returns the result of a message that is not to be sent. */
+  /**
+   * Prepares the reused PUBLISH packet for `message`. Returns undefined if the packet is ready to send. If the message
+   * must be skipped, as when it has expired, returns its final result instead.
+   */
   #prepare(message: Message): SendResult | undefined {
     const route = this.#routeOf(message.topic)
     if (route === null) return { rejected: 'No outbound rule maps the topic to a valid remote topic' }

@@ -12,8 +12,9 @@ const FILTER_FRAMING_BYTES = 3
 const CONNECTORS_REMEMBERED_MAX = 1024
 
 /**
- * The filters that this process last subscribed to, by connector id. MQTT cannot list a session's subscriptions, so only
- * these can be removed when a rule is. The receiver discards the messages of any others.
+ * The filters that this process last subscribed to on the other broker, by connector id. MQTT cannot list a session's
+ * subscriptions, so when a rule is deleted, only a filter remembered here can be unsubscribed. The bridge discards
+ * messages that arrive for any other obsolete filter.
  */
 const subscribed = new Map<string, readonly string[]>()
 
@@ -45,7 +46,8 @@ export async function synchronizeSubscriptions(
       )
     }
   }
-  // Updated before UNSUBSCRIBE, so that a broker that disconnects in response does not block the bridge permanently.
+  // Forget the obsolete filters before sending UNSUBSCRIBE. The other broker may respond by disconnecting, and
+  // repeating the UNSUBSCRIBE on every reconnect would then block the bridge permanently.
   subscribed.delete(id)
   subscribed.set(id, [...rules.keys()])
   if (subscribed.size > CONNECTORS_REMEMBERED_MAX) subscribed.delete(subscribed.keys().next().value!)

@@ -171,7 +171,8 @@ class RouteMerger {
 
   #addInbox(id: number, filter: string): void {
     const inbox = this.#routes.name(id) as InboxId
-    // Every partition of a connector has a route for each filter, but only one of them receives this topic.
+    // A connector has one queue per partition, and every queue subscribes to all of the connector's filters. Each topic
+    // belongs to only one partition, so skip the queues of the others.
     if (isConnectorInbox(inbox) && !queuesTopic(inbox, this.#topic)) return
     this.bytes += INBOX_BYTES
     const incarnation = this.#routes.incarnation(id)

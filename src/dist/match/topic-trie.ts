@@ -73,8 +73,9 @@ export class TopicTrie {
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * Two numbers for each level of the filter being searched. They describe the literal, at or after that level, that
-   * has the fewest trie nodes: the id of the list of those nodes (0 if only wildcards follow), and the literal's depth.
+   * For each level of the filter being searched, the rarest literal at or after that level. The rarest literal is the
+   * one with the fewest trie nodes. Each level takes two elements: the id of the list of those nodes (0 if only
+   * wildcards follow), and the literal's depth.
    */
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
@@ -236,9 +237,9 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the topic trie search below `node` (at `depth`) by jumping to `peers`, the list of trie nodes at
-   * `peerDepth` that equal a later literal level of the filter. Pushes onto the search stack each of them that descends
-   * from `node` along a path that matches the filter.
+   * Continues the trie search below `node`, which is at `depth`, by jumping ahead to a later literal level of the
+   * filter. `peers` lists the trie nodes at `peerDepth` that equal that literal. A peer is pushed onto the search stack
+   * if the path from `node` down to the peer matches the filter.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

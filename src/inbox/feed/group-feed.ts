@@ -13,9 +13,9 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Acknowledged queue entries are deleted in batches. A batch of at least this many entries is proposed to Raft
- * immediately, unless even more entries are still unacknowledged. Other batches wait for a timer, or until they reach a
- * quarter of the client's in-flight limit.
+ * Acknowledged queue entries are deleted in batches. A batch is proposed to Raft immediately once it has this many
+ * entries and is at least as large as the number of unacknowledged entries. Any other batch waits for a timer, or until
+ * it reaches a quarter of the client's in-flight limit.
  */
 const TRIM_MIN = 64
 
@@ -104,9 +104,9 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #left = false
   /**
-   * Assignments of packet ids to QoS 2 queue entries that must be proposed to Raft again because their outcome is
-   * unknown, followed by all later assignments. They are committed in order, and their packet ids stay reserved until
-   * then.
+   * Packet id assignments for QoS 2 entries that wait to be proposed to Raft. An assignment is added when the outcome
+   * of its proposal is unknown. All later ones queue behind it, so that they commit in order. Their packet ids stay
+   * reserved until they commit.
    */
   #retrying: Binding[] = []
 
@@ -170,8 +170,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // End delivery from this shared group, so that the connection's other shared groups stop waiting for this one
-        // to be ready.
+        // A connection waits until all its shared subscriptions are ready. End delivery from this one, so that it does
+        // not block the others.
         this.#end()
         if (!isTransientMember(this))
           this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
@@ -284,8 +284,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   #opened(owed: readonly FeedEntry[]): void {
     this.#state = 'open'
     for (const entry of owed) if (entry.packetId > 0 && !this.#known.has(entry.sequence)) this.#push(entry)
-    // Push the entries that already have packet ids first, so that the MQTT layer reserves them before it allocates new
-    // ones.
+    // Some QoS 2 entries already have a packet id from an earlier delivery. Push them first, so that the MQTT layer
+    // reserves their ids before it allocates new ones.
     this.run()
     this.#barrier.opened(this)
     for (const entry of owed) this.assigned(entry)
@@ -308,8 +308,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // Only restart the timer that detects an unresponsive client if the client has acknowledged something, or if any
-      // queue entry is still unsent or awaits deletion.
+      // The timer that detects an unresponsive client has fired. The client counts as responsive if it has acknowledged
+      // a message meanwhile, or if a queue entry is still unsent or awaits deletion. In that case, restart the timer.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -330,8 +330,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Records that the client has acknowledged a message. A member that was skipped as unresponsive rejoins the group,
-   * and is not sent its current entries again.
+   * Records that the client has acknowledged a message. If the shared group was skipping this member as unresponsive,
+   * the member rejoins. The entries that it already has are not sent again.
    */
   #recordActivity(): void {
     this.#hasAcknowledged = true
@@ -403,8 +403,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: false } as const
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response !== 'done') this.#options.packetIds?.free(packetId)
-      // Stop here if delivery to this member has ended meanwhile. When it resumes, the member receives the queue entry
-      // together with its committed packet id.
+      // Delivery to this member may have ended while the packet id was being committed. If so, stop here. When delivery
+      // resumes, the member gets the queue entry again with its committed packet id.
       if (this.#state !== 'open') return
       if (error !== null) return this.#retryBinding(binding, error)
       if (response === 'done') {
@@ -444,9 +444,9 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Adds an entry that the client has acknowledged to the next batch of deletions from the group's queue. The member
-   * gets replacement entries only after that batch commits, so the batch is proposed early once it is a large part of
-   * the entries in flight or of the client's in-flight limit.
+   * Adds an acknowledged entry to the next batch of deletions from the shared group's queue. The member gets new
+   * entries in their place only after the batch commits. So the batch does not wait for the timer once it is large
+   * compared with the unacknowledged entries or the client's in-flight limit.
    */
   #queueForTrim(sequence: number): void {
     this.#acknowledged.push(sequence)

@@ -83,9 +83,8 @@ export class InboxLeaseHolder implements LeaseWatch {
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * The former descriptors of session ranges that were split or merged while this node's lease from them was overdue
-   * for renewal. Clients whose sessions were in such a range stay suspended until the range with the same id grants a
-   * lease again.
+   * The old descriptors of session ranges that were split or merged while this node's lease from them was overdue. The
+   * clients of each such range are suspended. They resume when the range that kept the old id grants a new lease.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -260,10 +259,11 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles ranges that were split or merged while this node's lease from them was overdue, with its clients suspended.
-   * The old range may have fenced this node in the meantime, and only the left-hand range of a split or merge keeps the
-   * record of that. After a single split or merge, the clients therefore wait for a lease from the left-hand range.
-   * After more changes, nothing can prove that they still own their sessions, so they are disconnected.
+   * Handles ranges that were split or merged while this node's lease from them was overdue and their clients were
+   * suspended. Meanwhile the old range may have revoked this node's right to its sessions (fenced it). Only the
+   * left-hand range of a split or merge remembers that.
+   * After one split or merge, the clients wait for a lease from the left-hand range. After several, this node cannot
+   * prove that the clients still own their sessions, so it disconnects them.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()

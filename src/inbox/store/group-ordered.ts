@@ -137,9 +137,9 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * Makes space in the full queue of an ordered shared subscription under the drop policy `newest`, by dropping the last
- * entry of the longest member backlog. Returns false if the incoming entry from `publisher` should be dropped instead,
- * because it would make its own backlog at least as long.
+ * Makes space in the full queue of an ordered shared subscription, under the drop policy `newest`. It drops the last
+ * entry of the longest member backlog. If the incoming entry would make its own member's backlog at least that long, it
+ * drops nothing and returns false. The caller then drops the incoming entry.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)

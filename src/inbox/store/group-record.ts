@@ -45,9 +45,9 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * Exclusive upper bound of the sequence numbers of the queue entries reserved for this shared subscription member. It
-   * is set when the newest of them are dropped, so that later commands in the same batch do not scan the dropped ones.
-   * Not persisted.
+   * All queue entries reserved for this shared subscription member have sequence numbers below this one. It is set when
+   * the member's newest entries are dropped, so that later commands in the same batch need not scan past them. Not
+   * persisted.
    */
   waitsBefore?: number | undefined
 }

@@ -6,15 +6,15 @@ import type { Rules } from './rules.ts'
 const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
 
 /**
- * A range is split until it has at most this fraction of one node's even share of the writes. A node that leads two
- * such ranges then has at most 1.7 times its share.
+ * Limits one range's write load, as a fraction of the average load per node. A busier range is split. A node that leads
+ * two ranges at this limit has 1.7 times the average load.
  */
 const RANGE_SHARE_MAX = 0.85
 /** A range with less than this fraction of `spreadLoad` is not worth splitting, however many nodes there are. */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
- * A range with less than this fraction of `spreadLoad` is cold. It is a quarter of the lowest load at which a range is
- * split, so a merge never causes a split, and the halves of a split are not merged.
+ * A range whose load is below this fraction of `spreadLoad` counts as cold, and may be merged. The threshold is a
+ * quarter of the lowest load at which a range is split. This gap keeps splits and merges from undoing each other.
  */
 const COLD_FRACTION = 1 / 32
 
@@ -56,8 +56,9 @@ export class ServiceLoads {
   }
 
   /**
-   * Returns the load by which a range is placed, or 0 if it is placed by count. Ranges keep their weight down to half
-   * of `spreadLoad`, so that a load near that threshold does not alternate between the two kinds of placement.
+   * Returns the write load that the balancer uses to place a range, or 0 if the range is balanced by count instead.
+   * Placement by load continues until the service's total load falls below half of `spreadLoad`. This margin keeps a
+   * load near `spreadLoad` from switching back and forth between the two methods.
    */
   weight({ descriptor: { service }, writeLoad }: RangeView): number {
     if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0

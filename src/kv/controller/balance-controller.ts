@@ -334,7 +334,10 @@ function isEpoch({ descriptor }: RangeStats, { epoch }: Proposal): boolean {
   return descriptor.epoch.version === epoch.version && descriptor.epoch.confVersion === epoch.confVersion
 }
 
-/** Replaces the key of a split by load with the range's current hint. A changed hint alone is not gossiped. */
+/**
+ * Updates a proposal to split a busy range, so that it uses the split key that the range suggests now. The proposed key
+ * may be stale, because a change of the suggested key alone is not gossiped.
+ */
 function withCurrentHint(proposal: Proposal, { splitHint }: RangeStats): Proposal {
   if (proposal.balancer !== 'load-split' || splitHint === null) return proposal
   return { ...proposal, action: { type: 'split', key: splitHint } }

@@ -162,7 +162,10 @@ interface Coverage {
    * range behind a gap when its leader disappears.
    */
   lastSeen: Map<string, RangeDescriptor>
-  /** The keys that advertised ranges recently lost in a split, each with the monotonic time at which that was seen. */
+  /**
+   * The key intervals that were recently split off from ranges advertised by gossip. `sinceMs` is the monotonic time at
+   * which this node saw the split.
+   */
   splitOff: (Bounds & { sinceMs: number })[]
 }
 

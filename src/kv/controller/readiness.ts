@@ -36,9 +36,9 @@ const TICK_MS = 500
  */
 const LINK_DOWN_MS = 2_000
 /**
- * Grace period in ms before an impaired node fails its readiness probe. Throughout it, another node must be healthier
- * than this one. The delay is needed because a fault that hits all nodes, such as a shared disk filling up, takes a
- * moment to appear in every node's gossiped report.
+ * Grace period in ms before an impaired node fails its readiness probe. The probe fails only if another node is
+ * healthier for this whole time. A fault may hit all nodes, as when a shared disk fills up, and gossip needs a moment
+ * to show that the others are impaired too.
  */
 const GOSSIP_DELAY_MS = 3_000
 /** The kinds of node-to-node link that clients depend on. The link for bulk transfers is not among them. */
@@ -132,8 +132,8 @@ export class Readiness implements MetricSource {
   }
 
   /**
-   * Applies the readiness grace period: returns `reason` once there has been a reason for {@link GOSSIP_DELAY_MS}
-   * without interruption, and null before that. A starting node gets no grace period.
+   * Delays a report that this node is not ready. Returns `reason` only once the node has been unready for {@link
+   * GOSSIP_DELAY_MS} without interruption, and null until then. For a starting node, returns `reason` immediately.
    */
   #lasting(reason: string | null): string | null {
     if (reason === null) {

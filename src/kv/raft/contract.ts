@@ -148,9 +148,9 @@ export interface HeartbeatResponse extends Envelope {
 }
 
 /**
- * Vote requests and responses carry the sender's commit index. Without it, a group could get stuck after a removal: a
- * replica that knows of the removal can no longer lead, while one that could lead campaigns under the old configuration
- * and lacks uncommitted entries.
+ * Vote requests and responses carry the sender's commit index, so that the recipient can learn of a committed removal
+ * of a voter. Otherwise a Raft group could fail to elect a leader. The replica that knows of the removal can no longer
+ * lead. The replica that could lead still campaigns under the old configuration, and lacks uncommitted entries.
  */
 interface VoteEnvelope extends Envelope {
   commit: number
@@ -332,8 +332,9 @@ export interface Ready {
   /** The replica's new Raft role, term and leader; null if unchanged. */
   leadership: Leadership | null
   /**
-   * True if a size limit cut this Ready short, so the driver should call `ready` again soon. If the log storage had no
-   * entries available, it is false, and the driver calls again once they are.
+   * True if this Ready batch was cut short by a size limit, so the driver should call `ready` again soon. It stays
+   * false when entries are missing only because the log storage could not supply them yet. The driver then calls
+   * `ready` once they are available.
    */
   more: boolean
 }

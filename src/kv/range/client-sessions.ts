@@ -247,16 +247,16 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Returns the updated record of which of a client's command sequence numbers are applied, after applying the batch of
- * commands `run`. The batch's first `repeated` commands are duplicates.
+ * Returns a client's record of applied sequence numbers (`mark`), updated with the batch of commands `run`. The first
+ * `repeated` commands of the batch are duplicates.
  */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // Sequence numbers that the client skipped are recorded as applied, because it has abandoned those commands. Numbers
-  // that the client reports as pending on another range are not.
+  // A client may skip sequence numbers. It has abandoned the commands with those numbers, so they are recorded as
+  // applied. The exception is a number that the client reports as pending on another range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)

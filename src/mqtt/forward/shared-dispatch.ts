@@ -169,8 +169,8 @@ export class SharedDispatcher {
   }
 
   /**
-   * Returns a reachable node with members of the shared group that was skipped or declined the message for lack of
-   * capacity, or null if there is none.
+   * Returns a reachable node whose members of the shared group had no capacity for this message, or null if there is
+   * none. Such a node either declined the message or was skipped.
    */
   #findFullNode({ groupMessage, tried, full }: Offer): string | null {
     for (const member of groupMessage.group.members) {

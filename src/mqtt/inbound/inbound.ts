@@ -308,8 +308,9 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // A persistent session may already have stored a deduplication number for the packet id of a retransmitted QoS 2
-    // publish. Refusing the publish here would never release that number from the packet id.
+    // For a persistent session, a QoS 2 publish has a deduplication number that is stored with its packet id. A
+    // retransmission may already have such a number. It must not be refused here, because the number would then never
+    // be released.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -705,8 +706,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * The authorizer gave no decision. QoS 0 is dropped. QoS 1 and 2 must not be acknowledged, not even as denied, so the
-   * connection is closed and the client sends the message again. Reads are paused on entry.
+   * Handles a publish for which the authorizer gave no decision. A QoS 0 message is dropped. A QoS 1 or 2 message must
+   * not be acknowledged, even as denied, so the connection is closed to make the client resend it. The caller has
+   * paused reads.
    */
   #authorizerFailed({ topic, qos, payload }: Message): void {
     const { tenant, clientId } = this.#client

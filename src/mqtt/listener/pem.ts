@@ -50,7 +50,10 @@ export function withTrustAnchors(certificates: readonly PemCertificate[]): Buffe
   return Buffer.from(`${blocks.join('\n')}\n`, 'latin1')
 }
 
-/** Returns the earliest expiry, in milliseconds since 1970. A certificate is ignored if its renewal is in the list too. */
+/**
+ * Returns the earliest expiry of the certificates, in milliseconds since 1970. If several have the same subject, as
+ * after a renewal, only the one that expires last counts.
+ */
 export function earliestExpiryMs(certificates: readonly PemCertificate[]): number {
   const bySubject = new Map<string, number>()
   for (const { x509 } of certificates) {

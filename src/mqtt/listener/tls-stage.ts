@@ -162,8 +162,8 @@ export class TlsStage {
 function describeMissingCertificate(socket: TLSSocket): string {
   const { raw, subject, issuer } = socket.getPeerCertificate()
   if (raw === undefined) return 'the client sent no certificate, and tls.requireClientCert is set'
-  // If Node reports no verification error, the client resumed a TLS session whose certificate has expired since it was
-  // verified.
+  // Node.js does not verify the certificate again when a client resumes a TLS session. So if there is no verification
+  // error, the certificate has expired since the original handshake.
   const problem = describeRejectedCertificate(socket.authorizationError ?? 'CERT_HAS_EXPIRED')
   return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
 }

@@ -51,8 +51,9 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node reports its usage of a quota to the other nodes only if it reaches `quota / nodes / REPORT_THRESHOLD_DIVISOR`.
- * Smaller amounts fit in the minimum share that {@link fairShare} gives every node.
+ * A node does not report small quota usage to the other nodes. The threshold is `quota / nodes /
+ * REPORT_THRESHOLD_DIVISOR`. Usage below the threshold fits in the minimum share that {@link fairShare} gives every
+ * node.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**

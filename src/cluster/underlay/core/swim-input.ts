@@ -15,8 +15,8 @@ export type SwimInput =
   /** The response to a gossip request sent over TCP, or null if the request failed. */
   | { type: 'exchanged'; exchange: number; packet: Packet | null }
   /**
-   * The addresses to contact. A seed is pinged whenever it is not a live member, and a remembered peer only while no
-   * other member is alive.
+   * The addresses to contact: the configured seeds, and the peers remembered from the last run. A seed is pinged
+   * whenever it is not a live member. The peers are pinged only while this node knows no other live member.
    */
   | { type: 'contacts'; seeds: readonly Address[]; peers: readonly Address[] }
   /** Starts a full state exchange (push/pull) with this address. */

@@ -66,8 +66,8 @@ export function verifyStore(
     for (const record of own) checkRecords(record, report.family('meta', record.id))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
     const reader = engineReader(engine, service)
-    // Expect the ranges to cover the whole key space only if none is replicated. In a replicated cluster, a store may
-    // hold only some of the ranges.
+    // If every range has a single replica, this store must hold the whole key space. With replication, it may hold only
+    // some of the ranges, so gaps are allowed.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
     checkCoverage(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
     for (const { id, descriptor, applied } of ranges) {
