@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { connectorInbox, partitionOf } from '../../src/base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { Message } from '../../src/base/message.ts'
 import type { FeedEntry, InboxHead } from '../../src/inbox/contract.ts'
@@ -92,6 +93,18 @@ const commands: EachType<Command> = {
     { type: 'detach', ...owner, expirySeconds: 60, discardWill: true, sentUpTo: 400 },
     '01000106057400633100ac020278313d019003',
   ],
+  configure: [
+    {
+      type: 'configure',
+      key,
+      version: 300,
+      routed: true,
+      limits,
+      subscriptions: [{ filter: 'a/+', options, pending: true }],
+    },
+    '0100011c057400633100 ac02 01 ac02a01f0309 0103612f2b06011e00000005',
+  ],
+  retire: [{ type: 'retire', key }, '0100011d057400633100'],
   remove: [{ type: 'remove', key, incarnation: 300 }, '01000107057400633100ad02'],
   expire: [{ type: 'expire', key, incarnation: 300, sinceMs: MS }, '01000119057400633100ac0280d095ffbc31'],
   subscribe: [
@@ -200,6 +213,15 @@ frozen<records.QueueState>(
     ],
   },
 )
+frozen<records.ConnectorRecord>(
+  'a connector record',
+  { encode: records.encodeConnector, decode: records.decodeConnector },
+  { all: [{ retired: true, version: 300, dropped: 5, refusingUntilMs: MS }, '01 01 ac02 05 80d095ffbc31'] },
+)
+test("the name of a connector's inbox and the partition of a topic are unchanged", () => {
+  expect(connectorInbox({ name: 'lake', id: 'x1' }, 2, 3)).toBe('\u0001clake/x1/2/3')
+  expect(['a', 'sensors/1', 'ü/x'].map((topic) => partitionOf(topic, 64))).toEqual([51, 51, 16])
+})
 frozen<records.StoredWill>(
   'a will on disk',
   { encode: records.encodeWill, decode: records.decodeWill },
@@ -380,6 +402,10 @@ const responses: EachType<Extract<Response, { type: string }>> = {
     { type: 'opened', owed: [entry] },
     '01010902047479706506066f70656e6564046f776564080109090873657175656e636504ac02087061636b65744964040003716f73040103647570020872656c656173656402076d657373616765090805746f7069630603612f62077061796c6f61640702686903716f7304010672657461696e030a70726f70657274696573070201010d6578706972795365636f6e647304ac020974696d657374616d7004808080adf9e78b03097075626c6973686572060270310672657461696e03087374616e64696e67030f737562736372697074696f6e4964730802040504ac02',
   ],
+  configured: [
+    { type: 'configured', version: 2, incarnation: 300, subscriptions: [] },
+    '010109040474797065060a636f6e666967757265640776657273696f6e04020b696e6361726e6174696f6e04ac020d737562736372697074696f6e730800',
+  ],
 }
 frozen('a command response', STRUCTURED, responses)
 const queries: EachType<Query> = {
@@ -402,6 +428,7 @@ const queries: EachType<Query> = {
   ],
   filters: [{ type: 'filters', key }, '010109020474797065060766696c74657273036b657907057400633100'],
   queue: [{ type: 'queue', key }, '01010902047479706506057175657565036b657907057400633100'],
+  backlog: [{ type: 'backlog', key }, '01010902047479706506076261636b6c6f67036b657907057400633100'],
 }
 frozen('a query', STRUCTURED, queries)
 const head: InboxHead = {
@@ -420,6 +447,10 @@ const head: InboxHead = {
   queuedBytes: 600,
 }
 const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
+  backlog: [
+    { type: 'backlog', messages: 3, bytes: 300, oldestTimestamp: MS, dropped: 5, refuses: true },
+    '01010906047479706506076261636b6c6f67086d65737361676573040305627974657304ac020f6f6c6465737454696d657374616d700480d095ffbc310764726f707065640405077265667573657303',
+  ],
   feed: [
     { type: 'feed', head: 1, tail: 300, window: 200, sentUpTo: 100, messagesMax: 1_000, queueQos0: true },
     '01010907047479706506046665656404686561640401047461696c04ac020677696e646f7704c8010873656e745570546f04640b6d657373616765734d617804e807097175657565516f733003',

@@ -10,7 +10,7 @@ const PREFIX = 'factory-7/line-3/'.repeat(5)
 
 for (const seed of seeds(1)) {
   const name = `inbox writes spread over added nodes, and the ranges merge when they are cold, seed=${seed}`
-  test(name, { timeout: 240_000 }, async () => {
+  test(name, { timeout: 120_000 }, async () => {
     const it = new BrokerWorld({ seed, nodes: 6 })
     const { world, machines } = it
     for (const machine of machines.slice(0, 3)) it.start(machine)

@@ -230,6 +230,18 @@ describe('a full backlog', () => {
     expect(await backlogOf(connector)).toMatchObject({ messages: 4, dropped: 6 })
     expect(textsOf(await drain(connector))).toEqual(numbers(6, 10))
   })
+
+  test('dropOldest keeps what an owner has in flight, and the owner continues after the gap', async () => {
+    const connector = await created('gap', { messagesMax: 8, whenFull: 'dropOldest' })
+    const queue = await open(c, connector)
+    await publishAll(await connected(it, b, { id: 'gap' }), 'gap/t', numbers(0, 40))
+    await it.world.run(300)
+    const { messages, dropped } = await backlogOf(connector)
+    expect([messages, dropped]).toEqual([8, 32])
+    expect(textsOf(await take(queue, 8))).toEqual([...numbers(0, 2), ...numbers(34, 40)])
+    await done(queue.close())
+    expect((await backlogOf(connector)).messages).toBe(0)
+  })
 })
 
 describe('setup', () => {
