@@ -70,9 +70,9 @@ export function parseAclFile(text: string, file: string): Acl {
 }
 
 /**
- * True for the `user:hash` lines of mosquitto_passwd: the first line that is not a comment has a hash after the colon, or any
- * text without the space that YAML requires there. An empty file is a mosquitto file whose last user was deleted, unless it is
- * named like YAML.
+ * True if a users file is in mosquitto_passwd format (`user:hash` lines) rather than YAML. The first line that is not a
+ * comment decides: its colon must be followed by a hash, or by text without the space that YAML requires. An empty file
+ * counts as YAML only if it has a YAML extension.
  */
 export function isLineFormat(text: string, file = 'users.yml'): boolean {
   const first = /^[ \t]*([^#\s].*)$/m.exec(text)?.[1] ?? ''

@@ -7,10 +7,11 @@ import { HybridClock } from './hlc.ts'
  */
 export interface ClockSample {
   /**
-   * Decides which node's cluster time is adopted when two nodes connect: the higher rank wins, and at equal rank the
-   * later time. Rank 0 means that the node has no cluster time yet and follows its wall clock. An even rank means that
-   * the time has run without interruption. An odd rank marks an estimate made after a reboot, which ranks just below
-   * the time that it estimates.
+   * Decides whose reading of the cluster-wide clock is adopted when two nodes connect. The higher rank wins; at equal
+   * rank, the later time wins.
+   * - 0: the node has no cluster-wide time yet and follows its wall clock.
+   * - Even: the clock has run without interruption.
+   * - Odd: the time was estimated after a reboot. It ranks just below the uninterrupted clock.
    */
   rank: number
   timeMs: number
@@ -142,8 +143,8 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Advances cluster time to the wall clock of a node that runs an earlier release without cluster time. That node
-   * times everything by its wall clock, so cluster time must not be behind it.
+   * Called with the wall clock of a node whose older release has no cluster-wide clock. That node uses its wall clock
+   * for all timing. The cluster-wide clock must not be behind it, so it is advanced if necessary.
    */
   observeWall(wallMs: number): void {
     this.countSuspend()
@@ -165,9 +166,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Called when this node leads the cluster's metadata range, and so has compared clocks with a quorum. If no node of
-   * that quorum kept cluster time without interruption, this node's time becomes the cluster time, and takes precedence
-   * over that of every node that returns later.
+   * Confirms this node's reading of cluster time (the clock that all nodes share). Called when this node leads the
+   * metadata range, and so has compared clocks with a quorum. If the reading is still only a wall clock or an estimate,
+   * it now becomes authoritative. Nodes that return later must adopt it.
    */
   establish(): void {
     this.countSuspend()
@@ -191,8 +192,8 @@ export class ClusterClock implements Clock {
     // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
     // current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // Forget hybrid logical timestamps that are now in the future. Before this node had the cluster-wide time (rank 0),
-    // they came from its wall clock, which may have been ahead then even if it is correct now.
+    // Make the hybrid logical clock forget timestamps that are now in the future. A node at rank 0 had no cluster-wide
+    // time yet, so it took timestamps from its wall clock. That clock may have been ahead, even if it is correct now.
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

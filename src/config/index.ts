@@ -126,7 +126,9 @@ function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
   return [`node.data: using the existing data directory "${literal}"; stop the node and move it to "${expanded}"`]
 }
 
-/** Moves the settings of connector types to the front, because a connector's type decides which other keys it has. */
+/**
+ * Moves the settings that set a connector's `type` to the front, because the type decides which other keys are valid.
+ */
 function typesFirst<Setting>(settings: readonly Setting[], isType: (setting: Setting) => boolean): Setting[] {
   return [...settings.filter(isType), ...settings.filter((setting) => !isType(setting))]
 }

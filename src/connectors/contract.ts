@@ -42,16 +42,23 @@ export interface OutboundMessage {
 }
 
 /**
- * Null if the other side has acknowledged the message, or why it will never accept it. `deferred` messages are passed to
- * the next `send` without a delay. A driver may defer only if `batchesMax` is 1, must also defer all later messages of
- * the same topic, and must not defer a message indefinitely.
+ * The result of sending one message to the remote system.
+ * - null: the remote system has acknowledged it.
+ * - `rejected`: the reason why the remote system will never accept it.
+ * - `deferred`: the message is passed to the next `send`, without a delay.
+ *
+ * A driver may defer only if `batchesMax` is 1. It must then defer all later messages of the same topic too. It must
+ * not defer a message indefinitely.
  */
 export type SendResult = null | { rejected: string } | 'deferred'
 
 /** A message from the other side, with its local topic. */
 export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
 
-/** A temporary failure for which the other side has named a delay. Every other error of a driver is retried too. */
+/**
+ * A temporary failure for which the remote system has said how long to wait before a retry. A connector driver's other
+ * errors are retried too.
+ */
 export class RetryAfterError extends BrokerError {
   readonly retryAfterMs: number
 
@@ -200,12 +207,18 @@ export interface ConnectorControl {
   list(tenant: TenantId | null): Promise<ConnectorView[]>
   get(tenant: TenantId, name: string): Promise<ConnectorView>
   create(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView>
-  /** Replaces the definition. A secret that is omitted or masked keeps its value, and null removes it. */
+  /**
+   * Replaces a connector's definition. A secret that is omitted or masked in `input` keeps its stored value. A secret
+   * that is set to null is removed.
+   */
   update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView>
   setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView>
   /** Deletes the connector and its backlog. */
   delete(tenant: TenantId, name: string): Promise<void>
-  /** Tests `input` from this node, or the stored definition if it is undefined. Throws with the cause. */
+  /**
+   * Tests a connector's connection from this node, and throws with the cause if it fails.
+   * @param input the definition to test; default: the stored one
+   */
   test(tenant: TenantId, name: string, input?: unknown): Promise<void>
   /** Reads the backlog of each partition. */
   backlogs(tenant: TenantId, name: string): Promise<Backlog[]>

@@ -14,7 +14,10 @@ import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
 import type { GroupKey, InboxHead, InboxKey, InboxPage } from './contract.ts'
 import { isSessionName } from './store/schema.ts'
 
-/** Longer than the time that a request to a range waits for a quorum, so that the caller learns why it failed. */
+/**
+ * The deadline of a call to the Inbox service. It is longer than a range's wait for a quorum, so that the caller gets
+ * the range's error instead of a timeout.
+ */
 const DEADLINE_MS = 15_000
 /** ExpireSessions makes up to ten rounds of range requests. */
 const EXPIRE_DEADLINE_MS = 60_000

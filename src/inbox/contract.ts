@@ -81,9 +81,9 @@ export interface Inbox {
    */
   receive(owner: SessionHandle, packetId: number, digest?: number | null): Promise<PublishNumber>
   /**
-   * Records that a QoS 2 publish was rejected, although some subscribers may have received it. If the client misses the
-   * rejection and resends the same message, the message keeps its deduplication number, so those subscribers do not get
-   * it twice. Any other message counts as a new publish.
+   * Records that the broker rejected a QoS 2 publish that some subscribers may already have received. The client may
+   * miss the rejection and resend the message. The resent message then keeps its deduplication number, so no subscriber
+   * gets it twice. Any other message counts as a new publish.
    */
   refuse(owner: SessionHandle, packetId: number, digest: number): Promise<void>
   /**
@@ -108,8 +108,8 @@ export interface Inbox {
    */
   leaveGroup(group: GroupKey, member: InboxKey, incarnation?: number): Promise<GroupLeft>
   /**
-   * Starts delivering the shared group's messages that are assigned to this member, and returns the delivery handle
-   * (feed). If the connection already has one for the group, it is reused and keeps its unacknowledged entries.
+   * Starts delivering a shared subscription's messages to one member, and returns the delivery handle (feed). If the
+   * connection already has a feed for this subscription, that feed is reused and keeps its unacknowledged entries.
    */
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
   /**
@@ -175,7 +175,10 @@ export interface InboxKey {
  * released with {@link Inbox.detach}. The other operations on sessions neither see nor change them.
  */
 export interface ConnectorInboxes {
-  /** Creates or updates a queue, unless it has a later version. Resolves to its state, or to null if it was retired. */
+  /**
+   * Creates or updates a connector's queue. A stored queue with a later version than `setup` is left unchanged.
+   * Resolves to the queue's state, or to null if the queue was permanently deleted.
+   */
   configure(key: InboxKey, setup: ConnectorInboxSetup): Promise<ConnectorInboxState | null>
   /** Deletes a queue permanently. Resolves to its last state, or to null if there was no queue. */
   retire(key: InboxKey): Promise<ConnectorInboxState | null>
@@ -194,7 +197,7 @@ export interface ConnectorInboxSetup {
   limits: InboxLimits
   /** The wanted subscriptions, each filter once. */
   subscriptions: readonly InboxSubscription[]
-  /** False before the routes are changed, and true once exactly the wanted subscriptions have routes. */
+  /** Whether the routing table matches `subscriptions`. False before the routes are updated, and true afterwards. */
   routed: boolean
 }
 
@@ -417,12 +420,12 @@ export interface FeedOptions {
   /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
   /**
-   * For shared groups: allocates packet ids above 32,767. A QoS 2 entry's id is committed before the entry is pushed,
-   * so its delivery is completed with the same id after a resume [MQTT-4.8.2-4] and it goes to no other member
-   * [MQTT-4.8.2-5].
+   * Allocates packet ids above 32,767 for the messages of shared subscriptions. The id of a QoS 2 message is committed
+   * before the message is sent. After a reconnect, the delivery therefore completes with the same id [MQTT-4.8.2-4] and
+   * never moves to another member [MQTT-4.8.2-5].
    *
-   * Entries pushed after a resume carry ids that were allocated earlier, which the MQTT layer must reserve. Every id
-   * stays in use until `free` is called with it; an acknowledgement alone does not free it.
+   * Messages resent after a reconnect already have ids, which the MQTT layer must reserve. An id stays in use until
+   * `free` is called; an acknowledgement alone does not free it.
    */
   packetIds?: { take(): number; free(packetId: number): void }
   /**
@@ -559,8 +562,8 @@ export interface InboxHead extends InboxKey {
 /** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user whose permission to publish the will must be checked. Null if no check is needed, because the will was
-   * just authorized when the connection was lost, or its publication is being retried.
+   * The user whose permission to publish the will must be checked. Null skips the check in two cases: the will was just
+   * authorized when the connection was lost, or its publication is being retried.
    */
   user: string | null
 }

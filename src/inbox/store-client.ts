@@ -405,8 +405,8 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A clean session has no packet ids to resume, so delivery from one shared subscription does not wait for the
-    // connection's other shared subscriptions to open.
+    // A persistent session opens all its shared subscriptions before delivery starts, to reserve the packet ids of
+    // resumed messages. A clean session resumes nothing, so this subscription does not wait for the others.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -482,8 +482,8 @@ export class InboxStoreClient implements Inbox {
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // When this node's previous incarnation lost its lease, its clean-session clients were removed from their shared
-    // subscriptions. Their connections are still open, so notify them of the removal.
+    // This node lost its lease, so its clean-session clients were removed from their shared subscriptions. They are
+    // still connected, so notify each connection of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }

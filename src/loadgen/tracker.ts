@@ -11,7 +11,10 @@ export interface Tracker {
   duplicated: number
   outOfOrder: number
   accept(sequence: number, member: number): number
-  /** Settles all sequences under `below`, to unblock a stalled closed loop. Returns how many were missing. */
+  /**
+   * Stops waiting for the messages with sequence numbers under `below`, so that a publisher that waits for their
+   * delivery can continue. Returns how many were missing.
+   */
   giveUp(below: number): number
   /** Messages of `sent` that never arrived. */
   lost(sent: number): number
@@ -88,8 +91,9 @@ export class StridedTracker extends OrderedTracker {
 }
 
 /**
- * A stream that the members of a shared subscription divide among them. Arrival is tracked over all members
- * in a window of sequences; order is judged per member, the only order that a shared subscription has.
+ * Tracks numbered messages that are divided among the members of a shared subscription. Arrival is tracked for all
+ * members together, in a window of sequence numbers. Order is checked per member, because a shared subscription
+ * guarantees no other order.
  */
 export class SharedTracker implements Tracker {
   received = 0
@@ -156,8 +160,8 @@ export class CopyCounter {
   }
 
   /**
-   * Records that subscriber `copy` has settled its next `count` messages. Returns how many are now settled by all
-   * subscribers.
+   * Records that subscriber number `copy` has received, or given up on, its next `count` messages. Returns how many
+   * more messages all subscribers are now done with.
    */
   settle(copy: number, count: number): number {
     const mask = this.#counts.length - 1

@@ -13,8 +13,8 @@ export const SAMPLE_MS = 1_000
 export const BATCH_MAX = 1_000
 
 const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const
-// A change is not repeated on another instance: it would disconnect a client that has reconnected, or send the retained
-// messages twice.
+// Calls that change state are not retried on another node. A retry could disconnect a client that has since
+// reconnected, or send retained messages twice.
 const OPERATE = {
   access: 'operate',
   tenantField: 'tenant',

@@ -19,13 +19,19 @@ export function checkTenant(tenant: string): TenantId {
   throw invalidField('tenant', '1 to 64 letters, digits and _ . : @ -')
 }
 
-/** Also checks the type, because the JSON requests of older nodes reach the servers without protobuf decoding. */
+/**
+ * Checks the length of a string field. The type is checked too, because older nodes send JSON requests, which bypass
+ * protobuf decoding.
+ */
 export function checkString(name: string, value: string): string {
   if (typeof value === 'string' && Buffer.byteLength(value) <= FIELD_BYTES_MAX) return value
   throw invalidField(name, 'a string of at most 65,535 bytes')
 }
 
-/** Rejects U+0000, which separates the parts of a storage key and could address another session. */
+/**
+ * Rejects a client id that is empty or contains U+0000. That character separates the parts of a storage key, so such an
+ * id could address another session.
+ */
 export function checkClientId(clientId: string): string {
   if (checkString('client_id', clientId) !== '' && !clientId.includes('\0')) return clientId
   throw invalidField('client_id', 'a client id that is not empty and has no U+0000')

@@ -69,8 +69,8 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // Do not wait for an unreachable node to store its retained messages. The wait only matters for a message that it
-    // routed here just before the subscription began, and an unreachable node cannot have routed any.
+    // Skip an unreachable node. A new subscription waits only for retained messages that another node has just routed
+    // to this one but not stored yet. An unreachable node cannot have routed any.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

@@ -29,9 +29,9 @@ export interface SysParts {
 const PERIODS_KEPT = 3
 
 /**
- * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`. Among the
- * nodes that have `$SYS` enabled, the one with the lowest id publishes. Each node first queries those with lower ids,
- * and if none of them publishes, it collects the statistics of the rest.
+ * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`. Only one
+ * node publishes: the one with the lowest id among those that have `$SYS` enabled. To find out whether that is itself,
+ * a node first queries the nodes with lower ids. If so, it collects the statistics of the remaining nodes too.
  */
 export class SysPublisher {
   readonly #parts: SysParts

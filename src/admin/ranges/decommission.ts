@@ -131,8 +131,8 @@ export class Decommissioner {
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
-    // Two concurrent decommissions may each have passed the safety check without seeing the other. Repeat the check
-    // once this one is committed: whichever committed later now sees both.
+    // Two concurrent decommissions may each have passed the safety check without seeing the other. So repeat the check
+    // after this decommission is committed. The one that committed later then sees both.
     await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }
@@ -290,8 +290,8 @@ function forgottenStore(id: string): StoreView {
 /** Returns why the node must not be decommissioned now, or null. `yes` accepts the warnings, but never a refusal. */
 export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): string | null {
   if (plan === null) return null
-  // A node of an older release returns a decommission plan without the field `restart`, and the CLI passes such plans
-  // here.
+  // `restart` needs a default: the CLI may have received this plan from a node of an older release, which omits that
+  // field.
   const { refused, warnings, restart = [] } = plan
   if (refused.length === 0) {
     return warnings.length === 0 || yes ? null : `Decommissioning ${node} requires --yes: ${listed(warnings)}`

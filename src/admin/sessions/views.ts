@@ -73,9 +73,12 @@ export interface Pages {
 }
 
 /**
- * Merges the pages of connected clients from all nodes with the page of stored sessions. The result ends at the
- * earliest end of any page that has a successor, so that no client is skipped or shown with partial data. The cursor is
- * a client id, so clients that connect or disconnect between pages do not cause others to be repeated or skipped.
+ * Merges the pages of connected clients from all nodes with the page of stored sessions. If some sources have more
+ * pages, the result stops where the first of their pages ends. Clients beyond that point could be missing or
+ * incomplete.
+ *
+ * The cursor is a client id. Clients that connect or disconnect between pages therefore do not cause others to be
+ * repeated or skipped.
  */
 export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
   const known = new Map<string, CollectedSession>()
@@ -121,8 +124,8 @@ export interface TenantList {
 }
 
 /**
- * Merges all nodes' pages of the tenant list and sums each tenant's counts. The result ends at the earliest end of any
- * page that has a successor, so that no tenant is shown with partial counts.
+ * Merges all nodes' pages of the tenant list and sums each tenant's counts. If some nodes have more pages, the result
+ * stops where the first of their pages ends. Tenants beyond that point could have partial counts.
  */
 export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit<TenantList, 'silent'> {
   const sums = new Map<string, TenantInfo>()

@@ -88,8 +88,8 @@ export class SettingsAdmin {
   async change(tenant: TenantId | null, { settings, version, by }: SettingsChange): Promise<SettingList> {
     const { set, unset } = parseChanges(settings)
     let record = this.#localRecord(tenant)
-    // The caller may have read a newer version of the settings from another node, so check it with the leader of the
-    // metadata range.
+    // The caller's version differs from this node's copy of the settings, but that copy may be stale. Read the settings
+    // from the leader of the metadata range before reporting a conflict.
     if (version !== null && version !== versionOf(record)) record = await this.#read(tenant)
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       if (version !== null && version !== versionOf(record)) throw versionConflict(tenant, version, versionOf(record))

@@ -99,8 +99,9 @@ function watchSignals(log: Logger): Promise<'stop'> {
       resolve('stop')
     }
     for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal)
-    // On a terminal, SIGHUP means that the terminal was closed. Otherwise it is ignored: it is either a reload request,
-    // or comes from a shell to a process started with `nohup`, which Node does not respect.
+    // On a terminal, SIGHUP means that the terminal was closed, so the node stops. Without a terminal, the signal is
+    // ignored. It is then either a reload request, or a shell's signal to a process started with `nohup` (which Node
+    // does not respect).
     if (process.stdout.isTTY) process.on('SIGHUP', onSignal)
     else
       process.on('SIGHUP', (signal) =>

@@ -83,8 +83,9 @@ export function targetProblem({ path, headers }: RequestTarget): string | null {
 }
 
 /**
- * Whether a server could resolve the path to another one. Percent-encoding does not prevent that: servers decode a path
- * before they normalize it, and some treat a backslash as a slash or ignore what follows a semicolon.
+ * True if a server could resolve a URL path to a different location, for example through `..`. Percent-encoding does
+ * not prevent that, because servers decode a path before they normalize it. Some also treat a backslash as a slash, or
+ * ignore what follows a semicolon.
  */
 function leavesPath(path: string): boolean {
   return path.startsWith('//') || /[/\\]\.\.?([/\\;]|$)/.test(percentDecode(path.split('?', 1)[0]!))

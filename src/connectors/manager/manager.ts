@@ -24,11 +24,15 @@ export interface ManagerOptions {
 /** The interval at which the assignment is checked, while the cluster has connectors. */
 const CHECK_MS = 500
 /**
- * How long a partition must have been assigned to this node, if another node had it, before it starts here. That node
- * can then notice the change and persist its acknowledgements instead of being fenced, which would cause duplicates.
+ * How long this node waits before it starts a connector partition that it takes over from another node. The wait lets
+ * the previous owner notice the change and persist its acknowledgements. Otherwise that owner would be fenced, and
+ * messages would be sent twice.
  */
 const HANDOVER_MS = 1_000
-/** How long the node that changed a connector has to apply the change, before the responsible node does it. */
+/**
+ * The node that changes a connector's definition normally applies the change itself. After this time, the node
+ * responsible for the connector applies it instead.
+ */
 const APPLY_GRACE_MS = 2_000
 const RETRY_MS = 1_000
 /** The minimum interval between warnings about one failing task. The first is also delayed, because failures during start-up are normal. */
@@ -55,15 +59,19 @@ interface WantedTask {
 }
 
 /**
- * Reconciles this node with the stored connectors: it runs the partitions that are assigned to it, stores its
- * configuration, and finishes the changes that other nodes left incomplete. Without connectors it has no timer.
+ * Keeps this node in line with the connectors stored in the cluster. It runs the connector partitions assigned to this
+ * node, and stores the connectors from this node's configuration. It also finishes changes that other nodes left
+ * incomplete. No timer runs while there are no connectors.
  */
 export class ConnectorManager {
   readonly #options: ManagerOptions
   readonly #timer: DeadlineTimer
   /** By `<connector id>/<partition>`. */
   readonly #running = new Map<string, Running>()
-  /** When each partition that another node had may start here, by the same key. Infinity while that node still has it. */
+  /**
+   * The earliest time at which this node may start each partition that it takes over from another node, by `<connector
+   * id>/<partition>`. Infinity while the partition is still assigned to the other node.
+   */
   #handovers = new Map<string, number>()
   readonly #tasks = new Map<string, Task>()
   readonly #assignments = new WeakMap<ConnectorRecord, { nodes: string; owners: (NodeId | null)[] }>()
@@ -165,7 +173,10 @@ export class ConnectorManager {
     for (const key of this.#running.keys()) if (!kept.has(key)) void this.#stopRunner(key)
   }
 
-  /** The runner keeps its place until it has stopped, so that its successor on this node does not fence it. */
+  /**
+   * Stops a partition's runner. It stays in `#running` until it has stopped. Otherwise a new runner for the same
+   * partition could start on this node and fence it.
+   */
   #stopRunner(key: string): Promise<void> {
     const running = this.#running.get(key)!
     running.stopped ??= running.runner.stop().then(() => {

@@ -11,7 +11,10 @@ const PREFIX = 'dead-letter-'
 const ORIGINAL_TOPIC = `${PREFIX}topic`
 const REASON_LENGTH_MAX = 1_000
 
-/** The default starts with `$`, so that the filter `#` of another connector does not match it. */
+/**
+ * Returns the topic for a connector's undeliverable messages. The default starts with `$`, so that another connector's
+ * filter `#` does not match it.
+ */
 export function deadLetterTopic({ name, definition }: Connector): string {
   return definition.deadLetterTopic ?? `$dead-letter/${name}`
 }
@@ -87,8 +90,9 @@ function isPermanent(error: unknown): boolean {
 }
 
 /**
- * Returns null if the message is itself a dead letter, so that two connectors cannot pass one back and forth. A dead
- * letter that was published to its original topic again counts as a new message.
+ * Builds the dead letter that reports an undeliverable message. Returns null if the message is already a dead letter,
+ * so that two connectors cannot pass it back and forth. A dead letter that was republished to its original topic counts
+ * as a new message.
  */
 function deadLetterOf(connector: Connector, message: Message, reason: string): InboundMessage | null {
   const properties = decodeForwarded(message.properties)

@@ -67,8 +67,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   /** True while the trie may still contain the routes of a range whose local replica has been closed. */
   #hasClosedRangeRoutes = false
   /**
-   * True if a range was opened while the trie still held subscription routes of a closed range. The trie may then hold
-   * routes within the new range's keys that no longer exist in storage.
+   * True if the in-memory trie may hold subscription routes that no longer exist in storage. This happens when a range
+   * is opened before the routes of a closed range have been removed from the trie.
    */
   #mayHaveStaleRoutes = false
   /** The id of the subscription route at which the scan for stale routes continues, or 0 if no scan is in progress. */

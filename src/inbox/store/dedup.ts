@@ -26,8 +26,8 @@ export function isRepeated(txn: InboxTxn, inbox: InboxState, queue: QueueState, 
 }
 
 /**
- * Adds a new publish number to the publisher's sorted deduplication list. Numbers arrive nearly in order, so the search
- * for the position starts at the end.
+ * Records a message's sequence number, so that the queue can recognize a duplicate from the same publisher. The list of
+ * numbers is sorted. They arrive nearly in order, so the search for the position starts at the end.
  */
 export function remember(txn: InboxTxn, inbox: InboxState, queue: QueueState, dedup: Dedup): void {
   const known = readMarks(txn, inbox, queue, dedup.publisher)

@@ -23,9 +23,9 @@ import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 const FIRST_CREDIT = 32
 
 /**
- * Returns how many queue entries a connection reserves for sending, beyond the last one that it sent. `credit` is its
- * limit of unacknowledged messages. A full queue cannot drop reserved entries, so the result is at most a quarter of
- * the queue limit.
+ * Returns how many unsent queue entries a connection reserves for sending. A full queue cannot drop reserved entries,
+ * so at most a quarter of the queue limit is reserved.
+ * @param credit the connection's limit of unacknowledged messages
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
@@ -292,8 +292,8 @@ export function endSession(
   disarmExpiry(txn, inbox, session)
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
-    // A will of the ending session may still be being published. Keep its publish number, by which the subscribers'
-    // queues recognize a retry as a duplicate, until the publication is confirmed.
+    // The ending session's will may still be in flight. Keep the will's sequence number until its publication is
+    // confirmed. Subscribers' queues use that number to drop a retry as a duplicate.
     const firing = numbersOf(inbox, incarnation).firing
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

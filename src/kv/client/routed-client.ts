@@ -189,9 +189,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether a range's queue of pending commands is full, so that a new command must be rejected. It counts as full
-   * until the callers have received all earlier rejections. Otherwise a smaller command could overtake the retry of a
-   * rejected one.
+   * Whether a range's queue of pending commands is full, so that a new command must be rejected. After a rejection, the
+   * queue stays full until the caller has received that rejection. Otherwise a later, smaller command could be accepted
+   * ahead of the rejected command's retry.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -209,8 +209,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Routes the commands whose range was unknown when they were submitted, in order and ahead of later commands.
-   * Commands that wait for the same range time out together.
+   * Assigns waiting commands to their ranges, which were unknown when the commands were submitted. The commands keep
+   * their order and go ahead of newer ones. Commands that wait for the same range time out together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -367,10 +367,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // A range deduplicates commands by remembering the last applied number of each stream (one sender's numbered
-      // sequence of commands). If it reports a lower number than it had already acknowledged, it has forgotten this
-      // stream rather than missed a batch. None of the pending commands was applied there, so they can be resent on a
-      // new stream.
+      // Commands are numbered within a stream, and a range detects duplicates by remembering each stream's last applied
+      // number. If that number is lower than one that the range has already acknowledged, the range has forgotten the
+      // stream. It has then applied none of the pending commands, so they can be resent on a new stream.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
@@ -441,8 +440,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Responses are delivered in call order. Deliver those that were waiting behind an earlier call which has now been
-    // rerouted to another range.
+    // Responses are delivered in call order, so a pending call holds back later responses. Such a call may just have
+    // moved to another range. Deliver the responses that it no longer holds back.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }

@@ -28,16 +28,19 @@ interface History extends Load {
 /** The time constant of the moving average of a range's load. */
 const LOAD_MS = 5_000
 const WARM_UP_MS = 3_000
-/** How long a range's history outlives its report, which is briefly missing whenever its leader changes. */
+/**
+ * How long a range's load history is kept after its status report disappears. The report is briefly missing at every
+ * leader change.
+ */
 const KEEP_MS = 60_000
 /** The number of periods into which the window of the peak load is divided. */
 const PEAK_PERIODS = 4
 const IDLE: Load = { writeLoad: 0, queryLoad: 0 }
 
 /**
- * Measures the load of the ranges that this store leads, and remembers the reported load of all ranges. A measurement
- * restarts with each leader, split and merge. It begins from the last reported load, because a busy range that
- * appeared idle would attract more load to its stores.
+ * Measures the load of the ranges that this store leads, and remembers the reported load of all ranges. A range's
+ * measurement restarts after a leader change, a split or a merge. It starts from the last reported load instead of
+ * zero. Otherwise a busy range would look idle, and the balancers would move more load to its stores.
  */
 export class LoadMeter {
   readonly #measurements = new Map<string, Measurement>()
@@ -65,7 +68,10 @@ export class LoadMeter {
     return nowMs - current.startMs < WARM_UP_MS ? current.estimate : current.mean
   }
 
-  /** Records a range's reported load. Returns its peak over at least `windowMs`, and the age of its boundaries. */
+  /**
+   * Records a range's reported load. Returns the peak write load over at least the last `windowMs`, and the time since
+   * the range's boundaries last changed.
+   */
   observe(
     { descriptor, writeLoad, queryLoad }: Pick<RangeView, 'descriptor'> & Load,
     nowMs: number,
@@ -94,7 +100,8 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // This is the right side of a split. The left side is known with either its old or its new boundaries.
+    // This range is the right half of a split, so estimate its load from the original range. The load history of that
+    // range may have the boundaries from before or after the split.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

@@ -43,8 +43,8 @@ const STORE = 'store'
  */
 const REPORT_INTERVAL_MS = 10_000
 /**
- * For this long after a split, a merge or an election, a range's load is still being measured and the balancers wait
- * for it, so its reports use the shorter interval.
+ * How long a range's load is still being measured after a split, a merge or an election. The balancers wait for that
+ * measurement, so the range's status is reported more often during this time.
  */
 const MEASURING_MS = 10_000
 const MEASURING_INTERVAL_MS = 1_000

@@ -3,11 +3,11 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 import { PendingLeaseRequests } from './pending-requests.ts'
 
 /**
- * A replica's side of the match lease for one range: the time-limited right to look up the subscribers of QoS 1 and 2
- * messages in the local route table.
+ * A replica's side of the match lease for one range. The lease is the time-limited right to look up the subscribers of
+ * QoS 1 and 2 messages in the local route table.
  *
- * The caller reads the time for {@link holds} after the message has arrived, and looks up its subscribers in the same
- * event loop iteration. A process stall in between is then harmless.
+ * When a message has arrived, the caller reads the clock and passes that time to {@link holds}. It must then look up
+ * the subscribers in the same event loop iteration. In this order, a process stall between the steps is harmless.
  */
 export class MatchHolder {
   readonly #requests: PendingLeaseRequests

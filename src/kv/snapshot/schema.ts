@@ -94,9 +94,10 @@ export function findMarker(engine: Engine, service: string, range: string): Mark
 }
 
 /**
- * Returns the first, synced batch of a snapshot install: it deletes the range's data and stores a marker that the
- * install is unfinished. After a crash the batch is repeated from the stored marker, and `boundaries` then excludes
- * keys that another range now owns.
+ * Returns the first batch of a snapshot install, which is synced to disk. The batch deletes the range's data and stores
+ * a marker that the install is unfinished.
+ * @param boundaries the key spans to delete; when the batch is repeated after a crash, they exclude keys that another
+ * range now owns
  */
 export function emptyRange(
   { id, service }: Pick<RangeDescriptor, 'id' | 'service'>,

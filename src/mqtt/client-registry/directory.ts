@@ -28,8 +28,8 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * Number of one node's connected client ids that were not recorded because the limit `claimsMax` was reached. While
-   * it is above 0, that node's checksum of its client ids cannot match, and is ignored.
+   * How many of the other node's connected client ids were not recorded here because `claimsMax` was reached. The two
+   * nodes compare checksums of these ids. While any id is missing, the checksums cannot match and are ignored.
    */
   unstored: number
   /**
@@ -43,8 +43,8 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this connection was already granted the client id, by this node or by the node that arbitrated the id
-   * before. The connection is then older than any CONNECT that arrives now.
+   * True if this connection has already been accepted as the owner of its client id. It then counts as older than any
+   * CONNECT that arrives now. It may have been accepted by this node or by the node previously responsible for the id.
    */
   settled: boolean
   /** True while this connection's CONNECT waits for other connections with the same client id to close. */

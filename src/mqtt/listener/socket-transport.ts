@@ -111,8 +111,8 @@ export class SocketTransport implements Transport {
   }
 
   /**
-   * Handles the peer's FIN. If all output is already with the kernel, a plain close has the same effect as shutdown
-   * plus close, in two thirds of the time.
+   * Handles the peer's FIN. If no output is buffered in this process, the socket is closed directly. That has the same
+   * effect as a shutdown followed by a close, and is a third faster.
    */
   #peerEnded(): void {
     const socket = this.#socket!

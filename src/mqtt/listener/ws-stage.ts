@@ -112,8 +112,8 @@ export class WsStage {
   }
 
   #onClientError(error: ParseError, socket: Duplex): void {
-    // A TCP reset does not count as a refused HTTP request. The socket's close handler reports it, and recognizes
-    // health checks.
+    // Do not report a TCP reset as a refused HTTP request. The socket's close handler reports the reset instead,
+    // because that handler can recognize health checks.
     if (error.code === 'ECONNRESET') socket.destroy()
     else this.#refuse(socket, BAD_REQUEST, describeParseError(error))
   }

@@ -58,8 +58,8 @@ export class ClockFile {
 
   async #write(): Promise<void> {
     this.#isQueued = false
-    // Read the cluster-wide clock before the machine's clock. A pause between the two readings then cannot make the
-    // cluster-wide clock jump forward when it is restored from this checkpoint.
+    // Read the cluster-wide clock first and the machine's clock second. If the process pauses between the two readings,
+    // a clock restored from this checkpoint is then slightly behind, never ahead.
     const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
     try {
       await writeFile(`${this.#file}.new`, `${JSON.stringify(checkpoint)}\n`, { mode: 0o600, flush: true })

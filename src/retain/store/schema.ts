@@ -48,8 +48,8 @@ export function tenantStart(tenant: TenantId): Buffer {
 }
 
 /**
- * Returns the storage key of a topic's retained message. If it is given the levels before a topic filter's first
- * wildcard, the result is the key prefix of all topics under those levels.
+ * Returns the storage key of a topic's retained message. The key is also a prefix of the keys of all subtopics. To scan
+ * for the filter `a/b/#`, pass `a/b`.
  */
 export function topicKey(tenant: TenantId, topic: string): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01${escaped(topic).replaceAll('/', '\x01')}\x01`)
@@ -188,8 +188,8 @@ export function usageIndexStart(boundary: Bounds): Buffer | null {
 }
 
 /**
- * If `key` belongs to any range's per-tenant quota counters or expiry index, returns the first key after those records.
- * Returns null for the key of a topic.
+ * Lets a scan of retained messages skip the quota counters and expiry index that each range stores among them. If `key`
+ * is one of those records, returns the first key after them. Returns null for the key of a topic.
  */
 export function afterUsageIndex(key: Uint8Array): Buffer | null {
   const at = key.indexOf(INDEX)
@@ -222,8 +222,8 @@ export function usageKey(indexStart: Uint8Array, tenant: Uint8Array): Buffer {
 }
 
 /**
- * Returns a topic's key in the expiry index. Without `slotKey`, returns the exclusive upper bound of the index entries
- * due before `deadlineMs`.
+ * Returns a key of the index that sorts retained messages by expiry time. `slotKey` is the storage key of the message's
+ * topic. Without it, the result is the exclusive upper bound of the entries due before `deadlineMs`.
  */
 export function timeKey(indexStart: Uint8Array, deadlineMs: number, slotKey: Uint8Array = NO_BYTES): Buffer {
   const key = Buffer.allocUnsafe(indexStart.length + 9 + slotKey.length)

@@ -43,7 +43,8 @@ export class CallAuthenticator {
     )
     this.#tokens = new TokenTable([...tokens, ...secretTokens])
     this.#throttle = new AuthThrottle(clock)
-    // Without a secret, a certificate is all that a node needs, so its holder already has full access.
+    // Without a cluster secret, a TLS certificate alone lets a node join. A certificate holder thus already has full
+    // access, and needs no API token.
     if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
     else if (this.#tokens.isEmpty && isLoopback(host)) this.#withoutToken = ANONYMOUS
   }
@@ -78,7 +79,10 @@ export class CallAuthenticator {
     )
   }
 
-  /** Verifies the proof of a node. The two steps of the handshake end here too, as refusals that carry the reply. */
+  /**
+   * Verifies that a call comes from a node of this cluster. A caller that has not completed the two-step handshake gets
+   * a {@link Refusal}, which carries the reply to its current step.
+   */
   #checkNode(session: Http2Session, headers: IncomingHttpHeaders): void {
     const { identity, admits } = this.#options
     const read = (key: string) => String(headers[key] ?? '')

@@ -4,8 +4,8 @@ import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
 /**
- * Minimum number of quota checks while a tenant uses one second's worth of its publish quota. It determines how many
- * messages are processed between two checks.
+ * The publish quota is checked once per batch of messages. This is the minimum number of batches into which one
+ * second's quota is divided.
  */
 const BATCHES_PER_SECOND = 50
 /** The assumed size of a small packet, used to convert a byte rate into a message count. */
@@ -93,8 +93,8 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Adds one client's memory use to the tenant's sum for the current pass over all clients. The sum counts against the
-   * quota when the next pass (`round`) begins.
+   * Adds one client's memory use to its tenant's total. The total is recomputed in passes over all clients, and `round`
+   * identifies the pass. A pass's total starts to count against the quota when the next pass begins.
    */
   addMemory(bytes: number, round: number): void {
     if (round !== this.#memoryRound) {
@@ -125,8 +125,8 @@ export class TenantQuotaUsage {
       1,
       Math.floor(Math.min(messagesMax / BATCHES_PER_SECOND, bytesMax / BATCHES_PER_SECOND / PACKET_BYTES)),
     )
-    // A rate quota whose limit was just removed stays among the periodically checked quotas while requests are waiting
-    // on it. Otherwise those requests would never be resumed.
+    // Keep checking a rate quota that has waiting requests, even if its limit was just removed. Otherwise those
+    // requests would never be resumed.
     this.#limited = RATES.map((name) => this.rates[name]).filter(
       ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
     )

@@ -74,8 +74,8 @@ export const HELLO_MS = 500
 /** Time in ms after which a discovered node is forgotten if no further discovery message (hello) arrives from it. */
 export const DISCOVERY_TTL_MS = 5_000
 /**
- * A node founds a cluster only if its peers have recently replied to its discovery messages. This is the maximum age in
- * ms of the message that a reply answers. An older reply may have waited in a socket buffer during a pause.
+ * A node founds a cluster only if its peers have replied to a discovery message that it sent within this many ms. A
+ * reply to an older message may be outdated: it may have waited in a socket buffer while the process was paused.
  */
 export const ECHO_MS = 3_000
 /** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
@@ -91,16 +91,16 @@ const REPLY_INTERVAL_MS = 500
  * The state machine for cluster formation. It decides which node founds a cluster, and what happens when two clusters
  * meet.
  *
- * - Without seeds, a node founds a cluster immediately. If its only seed is itself, it listens for 3 s first.
- * - With `expect` N, a cluster forms when N nodes without one all see each other. The founder is the lowest id among
- *   the nodes that have `expect` set.
- * - With another seed and no `expect`, a node waits and reports that.
- * - A node without a cluster joins the first cluster with its cluster name that it meets.
- * - A fresh cluster (only ever its founder, and no user data) dissolves into an older or a non-fresh one. Any other two
- *   clusters refuse to merge.
+ * - A node without seeds founds a cluster immediately. A node whose only seed is itself listens for 3 s first.
+ * - With `expect` set to N, a cluster forms when N nodes without a cluster all see each other.
+ *   The founder is the node with the lowest id among those that have `expect` set.
+ * - A node with other seeds and no `expect` waits, and reports that it is waiting.
+ * - A node without a cluster joins the first cluster that it meets with the same cluster name.
+ * - A cluster is fresh if it has no user data and never had a second node.
+ *   A fresh cluster dissolves when it meets an older or a non-fresh one. Any other two clusters refuse to merge.
  *
- * If N is the total number of nodes, at most one founds a cluster: the founder needs the support of all N in replies to
- * its own recent hellos, and a node never supports an id higher than its own.
+ * If N is the total number of nodes, at most one node founds a cluster. The founder needs the support of all N nodes,
+ * given in replies to its recent discovery messages. No node supports an id higher than its own.
  */
 export class ClusterBootstrap {
   hellos: { to: Address; hello: Hello }[] = []
@@ -241,8 +241,8 @@ export class ClusterBootstrap {
   }
 
   /**
-   * True if this node may found the cluster: it sees the expected number of nodes, and each of them supports it as
-   * founder, sees the same set of nodes, and has echoed one of its recent hellos.
+   * True if this node may found the cluster. It must see the expected number of nodes. Each of those nodes must support
+   * it as founder, see the same set of nodes, and have replied to one of its recent discovery messages.
    */
   #mayFormTogether(now: number): boolean {
     const { self, expect } = this.#options
@@ -297,8 +297,9 @@ export class ClusterBootstrap {
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
-      // Ignore a discovery message that arrived out of order. Each such message echoes the last sequence number
-      // received from this node: keep the highest echo, because messages sent to this node's other addresses echo none.
+      // Ignore a discovery message that arrived out of order. Otherwise keep the highest `echo`, which is the last
+      // sequence number that the sender received from this node. A newer message may lack it, if it was sent to another
+      // address of this node.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }
@@ -333,8 +334,8 @@ export class ClusterBootstrap {
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
     }
-    // Report no conflict if the other cluster must give way: it has one node and no user data, and that node will wipe
-    // it and join this cluster when it receives our reply.
+    // The other cluster has a single node and no user data, and must give way to this one. Report no conflict: when
+    // that node receives our reply, it wipes its cluster and joins ours.
     if (hello.fresh && (!this.#fresh() || !older)) return
     const reportedMs = this.#refusedMs.get(other.id)
     if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return

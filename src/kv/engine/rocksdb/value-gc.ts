@@ -57,8 +57,8 @@ export class ValueGc {
   readonly #familyIndexes = new Set<number>()
   #phase: Phase = 'count'
   /**
-   * The total size of all deduplicated values, once they have been counted, and of those that were live after the last
-   * garbage collection.
+   * `#bytes` is the total size of all deduplicated values, valid once they have been counted. `#usedBytes` is the size
+   * of the values that survived the last garbage collection.
    */
   #bytes = 0
   #usedBytes = 0

@@ -3,9 +3,10 @@ import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
- * Periodically compares the replicas of each range by the rolling hash of their writes, and has halted replicas
- * (checksum mismatch, unreadable data) replaced. A halted leader first transfers its leadership. If all replicas are
- * halted, for example by an entry that none can apply, none is replaced.
+ * Periodically compares the replicas of each range by the rolling hash of their writes. It also requests the
+ * replacement of halted replicas, which have stopped after a checksum mismatch or unreadable data. A halted leader
+ * first transfers its leadership. No replica is replaced if all are halted, for example by a log entry that none can
+ * apply.
  */
 export class ConsistencyCheck {
   readonly #storeId: string

@@ -102,8 +102,8 @@ export class Merger {
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // Unfreezing increments the right-hand range's boundary version, so a higher version in its committed descriptor
-    // proves that it is no longer frozen.
+    // A cancelled merge is over once the right-hand range is unfrozen. Unfreezing increments that range's boundary
+    // version, so a higher committed version proves it.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -208,8 +208,8 @@ export class Merger {
   }
 
   /**
-   * Returns `step`, the next log entry of a range merge, if the range's boundaries are still at `version`, and
-   * otherwise throws. They can change because a split may be ahead of it in the proposal queue.
+   * Returns `step`, the next log entry of a range merge. Throws if the range's boundary version is no longer `version`.
+   * That happens if a split was ahead of this entry in the proposal queue.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest
