@@ -60,9 +60,9 @@ const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
 /**
  * Implements `auth: file`: users with hashed passwords, and an ACL, in files that are reloaded when they change.
  *
- * The first login with a password costs a hash of about 100 ms. The result is cached until the stored hash changes. An
- * unknown user costs the same hash. An unreadable file fails startup; after startup, it is logged and the previous
- * content stays in effect.
+ * The first login with a password takes about 100 ms to hash it. The result is cached until the stored hash changes. A
+ * login with an unknown user name takes just as long. An unreadable file makes startup fail. After startup, the error
+ * is logged and the previous content stays in effect.
  */
 export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
@@ -140,8 +140,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Authorizes the will of an offline client. A user without a password in the file is assumed to have authenticated by
-   * certificate, if any listener allows that.
+   * Authorizes the will of an offline client. How the client authenticated is no longer known. If certificate users are
+   * enabled, a user without a password in the users file is treated as one of them.
    */
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     const hasPassword = (this.#current.rules.users.get(userKey(tenant, user))?.password ?? null) !== null
@@ -258,8 +258,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const { path, aclPath } = this.#options
     const text = await readText(path)
     const users = parseUsersFile(text, path)
-    // A YAML users file that was truncated to nothing would parse as an empty mosquitto password file. That has no ACL,
-    // so certificate users would be allowed everything.
+    // Guard against a truncated YAML users file. An empty file would parse as a mosquitto password file, which has no
+    // ACL. Users who authenticate by certificate would then be allowed everything.
     if (this.#hasInlineRules && users.users.size === 0 && isLineFormat(text, path)) {
       throw new BrokerError(
         'CONFIG_INVALID',

@@ -37,8 +37,9 @@ export interface Dist {
    */
   awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
-   * True from the start of this node until its route table is first confirmed up to date ({@link hasMatchLease}), or
-   * the first wait for that times out. The table may be empty or stale during that time, so even QoS 0 publishes wait.
+   * True while this node is starting and its route table may be empty or stale. Even QoS 0 publishes wait during that
+   * time. It ends when the table is first confirmed up to date ({@link hasMatchLease}), or when the first wait for that
+   * confirmation times out.
    */
   isStarting?(tenant: TenantId): boolean
   /**

@@ -34,8 +34,9 @@ export interface InboxServerParts {
   inbox: Pick<Inbox, 'head' | 'list' | 'peek' | 'expire' | 'remove' | 'subscriptions' | 'queued'>
   editor: SubscriptionEditor
   /**
-   * The instances on nodes with the `mqtt` role, or null if this node has that role. Subscribe is forwarded to them,
-   * because only they receive the cluster-wide usage that the tenant's quotas apply to.
+   * A client for this service on the nodes with the `mqtt` role, or null if this node has that role. Only those nodes
+   * know a tenant's cluster-wide usage and can enforce its quotas. Other nodes therefore forward Subscribe calls to
+   * them.
    */
   quotaEnforcers: Pick<ServiceClient<proto.InboxRpc>, 'alive' | 'remote'> | null
   /** Converts a message to protobuf. */

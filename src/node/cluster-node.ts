@@ -111,8 +111,8 @@ export class ClusterNode {
       statePath: join(context.dataPath, CLUSTER_FILE),
       metadata: metadataOf({ ...identity, rpc: null }),
       userData: hasUserData(),
-      // This node may discard the cluster that it bootstrapped, to join an older one, only while it has no user data.
-      // Check now, because data may have arrived since start-up.
+      // Discards the cluster that this node bootstrapped, so that the node can join an older one. That is allowed only
+      // if the node has no user data. Check at this moment, because data may have arrived since start-up.
       dissolve: async () => {
         if (hasUserData()) return false
         await setup.dissolve()
@@ -293,8 +293,8 @@ function foundersExpected({ cluster, node }: Config): number {
 }
 
 /**
- * The RPC address to advertise. If RPC listens on the gossip host, only the port is advertised, so that the host
- * address can change.
+ * Returns the RPC address to advertise to other nodes. If RPC listens on the gossip host or on all interfaces, only the
+ * port is advertised. Peers combine it with this node's gossip address, which may change.
  */
 function advertisedRpcAddress({ cluster, rpc }: Config, port: number): string {
   if (rpc.host === cluster.host || isWildcard(rpc.host)) return String(port)

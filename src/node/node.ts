@@ -47,8 +47,8 @@ const DRAIN_MS_MAX = 3_000
 const REST_MS_MAX = 4_000
 
 /**
- * How long the MQTT listeners stay closed until the configured connectors are in effect, so that they carry the first
- * messages. Without a quorum they follow later.
+ * At start-up, the MQTT listeners wait at most this long for the configured connectors, so that the connectors do not
+ * miss the first messages. Without a quorum, the listeners open after this time and the connectors start later.
  */
 const CONNECTORS_MS_MAX = 5_000
 
@@ -110,8 +110,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // If the disk lost writes, the store's first synced write removes the affected replicas. Only after that is it safe
-  // to clear the data directory's record of the loss.
+  // If the disk has lost writes, the data directory holds a record of that loss. The store removes the affected
+  // replicas with its first synced write. Clear the record only after that write.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const connectors = openConnectors({ ...core, services, log })
@@ -154,7 +154,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const { left, depart } = leaveSignalOf(cluster)
   const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
-  // The last shutdown step below stops it earlier. This one covers a start that fails before that step is added.
+  // Stops the rebalancer if start-up fails partway. In a normal shutdown, a step that is registered further below has
+  // already stopped it.
   stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
   const maintenanceRoutes = serveNodeService({ ...parts, rebalance, status })
@@ -245,8 +246,8 @@ async function startHttp(
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { version, log } = context
-  // Reserve a place for the HTTP API's certificate metrics, which exist only once the API has started. Adding it now
-  // includes them in the InfluxDB export too.
+  // The InfluxDB export uses the metric sources registered by now, but the HTTP API's certificate metrics exist only
+  // once the API has started. Register a placeholder that forwards to them later.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const nodeMetrics = startMetrics({

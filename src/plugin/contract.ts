@@ -29,9 +29,9 @@ export interface AuthPlugin {
    */
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /**
-   * Decides whether the will of an offline client may still be published when it becomes due. It is like
-   * {@link Permissions.publish}, but must be synchronous and gets only the client's names. If it is absent or throws,
-   * the decision made at CONNECT stands.
+   * Decides whether the will of an offline client may still be published when it becomes due. Unlike {@link
+   * Permissions.publish}, this method must be synchronous, and knows only the client's tenant, user name and client id.
+   * If the method is absent or throws, the decision made at CONNECT stands.
    */
   mayPublishWill?(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean
   /**
@@ -97,9 +97,9 @@ export type PublishDecision = boolean | null
 export interface Permissions {
   readonly all: boolean
   /**
-   * True if the rules are evaluated locally, so that a denial never results from an unreachable authorizer. The broker
-   * then withdraws subscriptions that are no longer allowed: when {@link AuthPlugin.generation} changes, and when the
-   * client reconnects or re-authenticates.
+   * True if the access rules are evaluated locally. A denial is then reliable, since it cannot come from an unreachable
+   * authorizer, so the broker removes subscriptions that are no longer allowed. It checks them when {@link
+   * AuthPlugin.generation} changes, and when the client reconnects or re-authenticates.
    */
   readonly atHand?: boolean
   /**
@@ -116,9 +116,9 @@ export interface Permissions {
    */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
-   * Returns whether the client may receive a retained message on `topic`. If the rules are evaluated locally ({@link
-   * atHand}), it is also called for each message to a persistent session. Such a session keeps subscriptions that are
-   * no longer allowed, and must receive nothing through them.
+   * Returns whether the client may receive a retained message on `topic`. With locally evaluated rules ({@link
+   * atHand}), the broker also calls this for every message to a persistent session. The reason is that such a session
+   * can still hold subscriptions that are now denied, and they must deliver nothing.
    */
   receive(topic: string): boolean
 }

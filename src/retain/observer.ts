@@ -28,9 +28,9 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Starts tracking the retained message usage of the range that a split created. The original range recounts its
-   * messages and reports the totals later. It is no longer tracked if its key span has become too narrow to store usage
-   * counters.
+   * After a split, starts tracking the retained message usage of the new range. The original range recounts its
+   * messages and reports its totals later. If the original range is now too narrow to store usage counters, its
+   * tracking stops.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)

@@ -287,9 +287,9 @@ export interface Peers extends MetricSource {
    */
   refusesConnections(to: NodeId): Promise<boolean>
   /**
-   * Call this after abandoning a request. If the link is stalled, its connection is reset, so that requests on channels
-   * with {@link RequestChannel.dropOnDisconnect} are not executed when the network recovers. Other messages on the link
-   * are resent as usual.
+   * Resets the link's connection if it is stalled. Call this after abandoning a request, so that the peer does not
+   * execute the request when the network recovers. Only requests on channels with {@link
+   * RequestChannel.dropOnDisconnect} are dropped. Other messages on the link are resent as usual.
    */
   resetIfStalled(to: NodeId, kind: LinkKind): void
   /**

@@ -82,8 +82,8 @@ export class LocalTraces {
   }
 
   /**
-   * Makes room for a new trace by deleting the earliest-ending trace of the tenant with the most traces. Returns false
-   * if that tenant is the requester.
+   * Frees a slot for a new trace of the tenant `owner`. It picks the tenant with the most traces, and deletes that
+   * tenant's trace that ends first. Returns false, deleting nothing, if `owner` itself has the most.
    */
   #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)

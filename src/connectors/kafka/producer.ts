@@ -201,8 +201,9 @@ function settleBatch(
 }
 
 /**
- * Rejects the records if the error is permanent, and otherwise throws. A missing or forbidden topic is temporary if the
- * definition names it. If clients can choose it, it is permanent, because one client could otherwise stop the connector.
+ * Handles a Kafka error: rejects the records if it is permanent, and throws if it is temporary. A missing or forbidden
+ * Kafka topic counts as temporary when the connector's definition names that topic. It counts as permanent when MQTT
+ * clients can choose the topic, because one client could otherwise block the connector.
  */
 function rejectOrThrow(records: OutboundRecord[], error: string, detail: Detail, rejections: Rejections): void {
   const isPermanent = SIZE_ERRORS.includes(error) || error === 'INVALID_TOPIC_EXCEPTION' || error === 'INVALID_RECORD'

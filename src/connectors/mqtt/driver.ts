@@ -51,7 +51,8 @@ async function open(context: Context): Promise<RemoteConnection> {
 function connectionOf(context: Context, client: MqttClient): RemoteConnection {
   const sender = new Sender(client, context.connector, context.clock, memoryOf(context).retry)
   let closed = false
-  // The sender must see the other broker's disconnect before the runner's `close`, to attribute it to a message.
+  // Report a disconnect by the other broker one event loop turn later, because the report makes the runner close this
+  // connection. The sender must see the disconnect first, to work out which message caused it.
   void client.ended.then((error) => {
     setImmediate(() => {
       if (!closed && error !== null) context.lost(error)

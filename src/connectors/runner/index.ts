@@ -49,8 +49,9 @@ export function startRunner(options: RunnerOptions, connector: Connector, partit
 }
 
 /**
- * Opens a partition's queue, then a connection to the other side, and opens each again with backoff when it fails. The
- * queue is the fence: a connection exists only while this runner owns the queue.
+ * Runs one partition of a connector. It first opens the partition's queue, and then connects to the remote system. If
+ * either fails, it is reopened with backoff. The runner stays connected only while it owns the queue, which fences off
+ * former owners.
  */
 class Runner implements PartitionRunner {
   readonly #options: RunnerOptions
@@ -60,8 +61,9 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The attempt whose inbound messages are published. It outlasts `#attempt`, so that a closing driver can publish its
-   * state, but it ends when the queue is lost.
+   * The connection attempt whose inbound messages may be published locally. It stays set after `#attempt` is cleared,
+   * so that a closing connection can still publish its state. It is cleared when this runner loses ownership of the
+   * partition's queue.
    */
   #receiver: Attempt | null = null
   /** Failures since the other side last answered a batch or kept a connection open for the maximum retry delay. */

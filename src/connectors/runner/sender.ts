@@ -37,8 +37,9 @@ interface Batch {
 }
 
 /**
- * Results are applied in the order of sending. After a failure, every batch from the oldest unanswered one is sent
- * again, even if a later one was answered, so that the last message of a topic is also the last to arrive.
+ * Sends a connector partition's queued messages to the remote system in batches, and handles the responses in sending
+ * order. After a failure it resends the oldest unanswered batch and all later ones, even those already answered. This
+ * ensures that the last message of a topic is also the last to arrive.
  */
 export class Sender {
   readonly #queue: PartitionQueue
@@ -234,7 +235,10 @@ export class Sender {
     if (count > 0) this.#queue.acknowledge(count)
   }
 
-  /** Only the oldest batch in flight is timed, so a deep pipeline that makes progress does not time out. */
+  /**
+   * Restarts the response timeout. It applies only to the oldest batch in flight, so that a long series of batches does
+   * not time out while responses keep arriving.
+   */
   #restartTimeout(): void {
     this.#cancelTimeout?.()
     this.#cancelTimeout = null

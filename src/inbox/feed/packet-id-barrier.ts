@@ -5,8 +5,9 @@ interface MemberFeed {
 }
 
 /**
- * Delays a connection's packet id allocation until all its readers of shared subscription queues (feeds) are open. Each
- * may resume deliveries whose ids were allocated before the reconnect, and those ids must not be reused.
+ * A feed reads a shared subscription's queue for one connection. When it opens, it may resume deliveries with packet
+ * ids from before the reconnect. To avoid reusing those ids, this barrier delays packet id allocation until all of the
+ * connection's feeds are open.
  */
 export class PacketIdBarrier<Feed extends MemberFeed> {
   readonly owner: SessionHandle
@@ -42,9 +43,9 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Runs `work` once the connection's readers of shared subscription queues (feeds) have all resumed their
-   * unacknowledged messages, so that it can allocate packet ids without collisions. Callbacks run in the order in which
-   * they were added.
+   * Runs `work` once it can allocate packet ids without collisions. That is when each of the connection's feeds
+   * (readers of shared subscription queues) has resumed its unacknowledged messages, whose ids are taken. Callbacks run
+   * in the order in which they were added.
    */
   whenOpen(work: () => void): void {
     this.#waiting.push(work)

@@ -34,8 +34,8 @@ export type Command =
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
   /**
-   * Records that a client resent a QoS 2 PUBLISH (DUP is set). `digest`, a hash of the message, shows whether it
-   * repeats one that the broker rejected earlier.
+   * Records that a client resent a QoS 2 PUBLISH (DUP is set). `digest` is a hash of the message. It is used to check
+   * whether the broker rejected this same message earlier.
    */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
   /** Records that the broker rejected the client's QoS 2 PUBLISH with this packet id. */
@@ -178,8 +178,8 @@ export interface TrimCommand extends Fenced {
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The incarnation of the group member's session and, in `attachment`, the number of connections that this session has
-   * had. Together they order the member's connections, so that an older one cannot replace a newer one in the shared
+   * The incarnation of the member's session. `attachment` counts the connections that this session has had. The two
+   * values order a member's connections, so that an old connection cannot replace a newer one in the shared
    * subscription.
    */
   incarnation: number
@@ -310,8 +310,8 @@ export type InboxQueryResult =
   | InboxHead
   | FeedStart
   /**
-   * A page of a session's queued messages, encoded. `examined` is the last sequence number that the page covers: no
-   * requested message up to it is left out.
+   * A page of a session's queued messages, encoded. The page contains every requested message with a sequence number up
+   * to `examined`.
    */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -403,8 +403,8 @@ export interface NodeEffect {
 }
 
 /**
- * A connection could not attach to a session, because another node still holds the session under this incarnation
- * number.
+ * A connection could not attach to a session, because another node still holds that session. `node` and `incarnation`
+ * identify the holder.
  */
 export interface ContendedEffect {
   type: 'contended'

@@ -105,8 +105,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * In the queue of a shared subscription, a lower bound of the sequence numbers of the entries that wait for
-   * reassignment to a member. Later commands in the same batch start scanning there.
+   * In a shared subscription's queue, entries taken back from one member wait to be assigned to another. No such entry
+   * has a sequence number below this value, so later commands in the same batch start scanning here.
    */
   returnedFrom = 0
   /**
@@ -169,8 +169,8 @@ export class InboxState {
   }
 
   /**
-   * Remembers a write to a queue entry, so that later commands in the same batch read the new value. {@link entryKey}
-   * must have been called first, which selects the session incarnation.
+   * Remembers a write to a queue entry, so that later commands in the same batch read the new value. Call {@link
+   * entryKey} first: it selects the session incarnation that the entry belongs to.
    */
   recordEntry(sequence: number, value: Uint8Array | null): void {
     this.#entries ??= new Map()
@@ -387,7 +387,10 @@ export class InboxTxn {
     return found
   }
 
-  /** Discards the usage of a connector's queue, which has its own limits and does not count towards tenant quotas. */
+  /**
+   * Stops adding usage to the tenant's counters while a connector's queue is accessed. Such a queue has its own limits
+   * and does not count towards tenant quotas.
+   */
   #countNothing(): void {
     this.count = this.#uncounted
     this.#tenantStart = '\0'

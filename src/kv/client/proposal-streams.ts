@@ -59,8 +59,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Closes the command streams left over from a range split or merge that have delivered all their commands. Returns
-   * true if there were any, because newer streams may then send.
+   * After a range split or merge, old command streams stay open until they have delivered their pending commands. This
+   * closes those that are done. Returns true if it closed any, because newer streams that waited for them may now send.
    */
   settle(): boolean {
     if (!this.#draining.some((stream) => stream.length === 0)) return false
@@ -89,8 +89,9 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // A split or merge has moved pending commands to the ranges in `arrived`. Close each one's current command stream,
-    // so that new commands go into a new stream and are sent after the moved ones.
+    // A split or merge has moved pending commands to other ranges (`arrived`). New commands for those ranges must be
+    // sent after the moved ones. So stop adding to each range's current command stream, which makes new commands start
+    // a new stream.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

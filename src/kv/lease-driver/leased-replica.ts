@@ -34,8 +34,9 @@ interface Held {
 }
 
 /**
- * Maximum number of Raft log entries per range whose responses are delayed until every node that routes publishes from
- * a leased copy of the subscriptions has applied them. Each entry can carry many commands.
+ * The response to a subscription change is held until every node with a lease on the subscriptions has applied the
+ * change. This is the maximum number of Raft log entries per range whose responses are held. Each entry can carry many
+ * commands.
  */
 const HELD_MAX = 10_000
 /**

@@ -75,8 +75,8 @@ export class MatchLeases implements MetricSource {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
-    // Number the replicas that hold leases (their incarnations) from a random start, so that a lease granted to an
-    // earlier process or replica is never mistaken for a current one.
+    // Each local replica gets an incarnation number, which identifies it as a lease holder. Start the numbering at
+    // random, so that a lease granted to an earlier process or replica is never mistaken for a current one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#context = {
       name,
@@ -132,8 +132,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Calls `listener` when a lease on this node's copy of the subscription routes becomes valid, or the keys that the
-   * leases cover shrink. Lease renewals do not call it.
+   * Calls `listener` when this node's right to route publishes from its local copy of the subscriptions changes. That
+   * happens when a lease becomes valid, and when the leased key span shrinks. A lease renewal is not a change.
    */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)

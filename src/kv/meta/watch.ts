@@ -38,8 +38,9 @@ export class MetaWatch {
    */
   handleResponse(answer: MetaQueryResult): MetaChange[] {
     if (answer.type !== 'page') return []
-    // Discard the fetched pages of cluster metadata if its revision went back or changed between pages. The responding
-    // replica may lag behind the one that was queried before.
+    // All pages of the cluster metadata must come from one revision, which must not be older than the local copy.
+    // Otherwise discard the pages and start again. This can happen when the responding replica lags behind the one
+    // queried before.
     if (answer.revision < this.#state.revision || (this.#from !== null && answer.revision !== this.#revision)) {
       this.#begin()
       return []

@@ -286,9 +286,10 @@ export class Leader {
   }
 
   /**
-   * Returns false if the leader must step down because of its disk. A leader with a slow disk transfers leadership to a
-   * voter with a fast one, and steps down if that times out. If all disks are slow it stays leader, because an election
-   * would wait for the same disks. A leader whose disk hangs always gives up leadership.
+   * Checks the leader's disk, and returns false if the leader must step down. With a slow disk, the leader transfers
+   * leadership to a voter with a fast disk, and steps down if the transfer times out. If every voter's disk is slow,
+   * the leader stays, because an election would wait for the same disks. With a hung disk, the leader always gives up
+   * leadership.
    */
   #checkDisk(): boolean {
     const { diskStalled, writes, limits } = this.#replica

@@ -45,8 +45,8 @@ export class RaftNode {
   /** The pre-vote in progress, if any. */
   #preVote: Campaign | null = null
   /**
-   * The election in progress, if any. It stays open during a new pre-vote, because slow disks may still deliver its
-   * votes.
+   * The election in progress, if any. Starting a new pre-vote does not end it, because voters with slow disks may still
+   * send their votes.
    */
   #campaign: Campaign | null = null
   /** The leader state, while this replica leads. */
@@ -128,8 +128,8 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // Report that Raft has more work only if this call returned committed entries. If the log storage could not supply
-    // them yet, the driver calls `ready` again once it can.
+    // Committed entries may remain to be applied. Report that as more work only if this call could read some from the
+    // log storage. If it could not, the driver calls `ready` again when the storage has them.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -324,8 +324,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // Restart this replica's pre-vote. The rival candidate rejected the previous one while it still followed a leader.
-    // The rival is now campaigning, so it has no leader and would grant a new one.
+    // The rival candidate rejected this replica's pre-vote while it still followed a leader. Now the rival is
+    // campaigning itself, so it has no leader and would grant the pre-vote. Start the pre-vote again.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

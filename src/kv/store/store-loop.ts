@@ -94,8 +94,8 @@ export class StoreLoop implements BatchListener {
     if (this.#state.phase === 'closed') return
     for (const callback of callbacks) callback()
     this.#batches.follow()
-    // Process the replicas' Raft output now, so that requests waiting for the completed write batch do not also wait
-    // for the next loop iteration. New commands are not proposed yet and keep accumulating.
+    // A write batch has just completed. Process the replicas' Raft output now, so that the requests in that batch need
+    // not wait for the next loop iteration. New commands keep accumulating and are proposed later.
     this.#advance(this.#options.clock.now(), false)
     this.#afterIteration()
   }

@@ -35,8 +35,8 @@ export class Receipts implements DeliveryReceipts {
   readonly #emptyBatch: Uint8Array
   #waiting = new Map<string, ((error: null) => void)[]>()
   /**
-   * The nodes that did not confirm a batch in time. The value is true while a request is in flight that tests whether
-   * the node has recovered.
+   * The nodes that were too slow to confirm a batch of forwarded messages. The value is true while a probe request is
+   * in flight to test whether that node has recovered.
    */
   readonly #lagging = new Map<string, boolean>()
 

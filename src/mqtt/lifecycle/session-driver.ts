@@ -260,8 +260,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   step(input: Input): void {
     const session = this.#session
     const effects = session.step(input, this.#services.clock.monotonic())
-    // If output was suspended when the connection closed, another connection may own the session by now, so the
-    // buffered output is dropped and only the DISCONNECT is sent.
+    // If output was suspended when this connection closed, another connection may own the session by now. In that case,
+    // drop the buffered output and send only the DISCONNECT.
     if (session.state === 'closed') this.#connection.output.discardSuspended()
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
@@ -417,9 +417,9 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Calls `proceed` once the tenant's connection rate limit allows it, or refuses the client. Connections that had to wait
-   * resume one per event loop turn, even when all are refused together. Uses callbacks instead of promises, because
-   * hundreds may wait and every garbage collection copies them.
+   * Calls `proceed` once the tenant's connection rate limit allows it, or refuses the client. Waiting connections
+   * resume one per event loop turn, even when all are refused together. Hundreds may be waiting, so this uses
+   * callbacks: promises would add objects for every garbage collection to copy.
    */
   #withinConnectRate(proceed: () => void): void {
     const { clock, readScheduler } = this.#services
@@ -507,8 +507,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * True if the client has a will and its DISCONNECT discards it. The socket then stays open until the session is
-   * detached, so that the close confirms to the client that the will is gone.
+   * True if the client has a will and discards it with this DISCONNECT. The socket then stays open until the stored
+   * session is detached. When the client sees the socket close, it can be sure that the will is gone.
    */
   #discardsWill({ detach }: Close): boolean {
     return detach.discardWill && this.#willDelaySeconds !== null

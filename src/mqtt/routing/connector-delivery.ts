@@ -34,7 +34,10 @@ export class ConnectorDelivery {
     this.#removeStale = removeStale
   }
 
-  /** Returns the error with which a publish must be refused because one of its queues is known to be full, or null. */
+  /**
+   * Refuses a publish early if a connector's queue that must store it is known to be full. Returns the error for the
+   * publisher, or null if the publish may proceed.
+   */
   refusal(
     tenant: TenantId,
     { qos }: Publication,
@@ -65,10 +68,14 @@ export class ConnectorDelivery {
     }
   }
 
-  /** The publisher waits for the commit even with `quorum-mem`, because only the commit shows whether there was space. */
+  /**
+   * Appends a message to a connector's queue. The publisher waits for the Raft commit even if the tenant's durability
+   * is `quorum-mem` (acknowledge once a quorum has it in memory). Only the commit shows whether the queue had space.
+   */
   #insert(tenant: TenantId, message: Message, queue: MatchedInbox, dedup: Dedup | null, waiter: PublishCompletion) {
     const { inbox, incarnation } = queue
-    // An entry with QoS 1 stays in the queue until the connector acknowledges it. The message keeps its own QoS.
+    // Queue the entry with QoS 1, so that it stays in the queue until the connector acknowledges it. This does not
+    // change the QoS of the message inside the entry.
     const target: InsertTarget = { inbox, incarnation, qos: 1, retain: message.retain, subscriptionIds: NO_IDS }
     const settle = waiter.expect()
     const stored = waiter.storing(this.#backlog, tenant, 1, message.payload.length)
@@ -100,7 +107,10 @@ function isOrigin(inbox: InboxId, { origin }: PublishCompletion): boolean {
   return origin !== null && inbox.startsWith(origin)
 }
 
-/** Whether a full queue refuses this publish. Otherwise the message is dropped for that connector only. */
+/**
+ * Whether this publish must be refused when the connector's queue is full. If not, only that connector misses the
+ * message.
+ */
 function holdsBack(queue: MatchedInbox, qos: number, waiter: PublishCompletion): boolean {
   return queue.qos > 0 && qos > 0 && waiter.waits && waiter.refusable
 }

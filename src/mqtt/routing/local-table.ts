@@ -6,8 +6,9 @@ import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.t
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * Returns the first route version number for a node incarnation. Each incarnation's versions are above those of all
- * earlier ones, independent of the clock. Earlier releases used hybrid timestamps as versions, which are lower.
+ * Returns the first version number for the subscription routes of a node incarnation (one run of the node). Every run
+ * uses higher versions than all earlier runs, whatever the clock says. Earlier FlockMQ releases used hybrid timestamps
+ * as versions, and those are lower too.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
@@ -333,8 +334,9 @@ export class LocalTable {
 }
 
 /**
- * Returns how many of a shared subscription's members on this node are active, that is, not suspended for failing to
- * acknowledge. Other nodes forward the group's messages to a node with 0 only if no node has an active member.
+ * Counts the active members of a shared subscription on this node. A member is active unless it was suspended for not
+ * acknowledging messages. If the count is 0, this node gets the subscription's messages only when no other node has an
+ * active member either.
  */
 export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size

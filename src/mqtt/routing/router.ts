@@ -74,9 +74,9 @@ export interface RouterParts {
 }
 
 /**
- * Identifies a persistent session's QoS 2 publish, so that the subscribers' stored queues can drop duplicates. If
- * `repeated` is set, it may have been routed before, and receivers that cannot deduplicate (clean sessions and QoS 0
- * subscriptions) are skipped.
+ * Identifies a QoS 2 publish from a persistent session, so that the subscribers' stored queues can drop duplicates.
+ * `repeated` means that the publish may have been routed before. Clean sessions and QoS 0 subscriptions cannot detect
+ * duplicates, so they do not get a repeated publish.
  */
 export type DedupKey = (Dedup & { repeated: boolean }) | null
 
@@ -144,9 +144,9 @@ export class Router {
     const bytes = message.topic.length + message.payload.length + message.properties.length
     const offsetMs = this.#clockOffsetMs()
     this.#parts.dist.awaitMatchLease(tenant, bytes, (error) => {
-      // Shift the message's timestamp if the clock jumped while the message waited. That happens when a node that has
-      // just started adopts the time shared by the cluster. Otherwise the message could look expired, or older than a
-      // retained message that it should replace.
+      // A node that has just started may adopt the cluster's time, which makes its clock jump. If that happened while
+      // the message waited, shift the message's timestamp by the same amount. Otherwise the message could look expired,
+      // or older than a retained message that it should replace.
       const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
       if (Math.abs(jumpMs) > 1) message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
       done(error)
@@ -195,9 +195,10 @@ export class Router {
   }
 
   /**
-   * Routes a message to all receivers. `done` is called once, when all writes to session queues and to the retained
-   * store are committed, or synchronously if there are none. The tenant's `durability` setting can shorten the wait:
-   * until a quorum has the writes in memory, or to no wait as for QoS 0.
+   * Routes a message to all receivers, and calls `done` once. By default, `done` waits until the writes to session
+   * queues and to the retained store are committed. Without such writes it is called synchronously. The tenant's
+   * `durability` setting can make it wait only until a quorum has the writes in memory, or not wait at all, as for QoS
+   * 0.
    */
   publish(
     tenant: TenantId,
@@ -313,8 +314,8 @@ export class Router {
   }
 
   /**
-   * Forwards the message to other nodes. The publisher's acknowledgement waits until each link has buffer space for the
-   * message, and until each node confirms receiving it, unless that node is lagging.
+   * Forwards the message to other nodes. The publisher's acknowledgement waits for buffer space on each node's link. It
+   * also waits for each node to confirm receipt, except for nodes known to be lagging.
    */
   #sendToNodes(publication: Publication, fanout: Fanout, waiter: PublishCompletion): void {
     const { remotes } = fanout
@@ -347,8 +348,8 @@ export class Router {
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     waiter.matched += targets.length
-    // If this publish may have been routed before, skip the QoS 0 subscriptions. QoS 0 may be lost but must not be
-    // duplicated (MQTT 5.0 3.8.4), and it bypasses the session's stored queue, where duplicates are detected.
+    // If this publish may have been routed before, skip the QoS 0 subscriptions. Duplicates are detected in a session's
+    // stored queue, which QoS 0 deliveries bypass. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
@@ -399,8 +400,9 @@ export class Router {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // A publish that is acknowledged before it is on disk (`early`) does not wait for other nodes to confirm receiving
-    // it, because the nodes of its QoS 0 subscribers may not be known by then.
+    // Normally the publisher's acknowledgement waits until other nodes confirm that they have received the message. An
+    // `early` acknowledgement, sent before the message is on disk, skips that wait. At that point the nodes of the QoS
+    // 0 subscribers may not be known yet.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {

@@ -77,8 +77,8 @@ export interface OutboundOptions {
 }
 
 /**
- * Packet ids below this value are reserved for a persistent session's own stored queue, and all its other messages use
- * ids from here up. See `FeedEntry.packetId`.
+ * Splits a persistent session's packet ids in two. Messages from the session's own stored queue use the ids below this
+ * value. All other messages use this value and above. See `FeedEntry.packetId`.
  */
 const OTHER_IDS = 32_768
 
@@ -302,8 +302,9 @@ export class Outbound {
       this.#extraPubrels--
       return 0
     }
-    // The packet ids of QoS 1 messages of shared subscriptions are not stored. After a session resumes, a late PUBACK
-    // from the earlier connection can therefore carry the id of a new QoS 2 message, which is not an error.
+    // After a session resumes, the client may still send a PUBACK for a QoS 1 message of a shared subscription from the
+    // earlier connection. The broker does not store those packet ids, so a new QoS 2 message may have the same id. Such
+    // a PUBACK is not an error.
     return type === PACKET.PUBACK && this.#mayAckEarlierConnection && id >= OTHER_IDS ? 0 : expected
   }
 
@@ -330,8 +331,8 @@ export class Outbound {
     const entry = this.#entries.get(id)
     if (entry !== undefined) return this.#onEntryPubrec(id, entry, failed)
     const state = this.#ids.state(id)
-    // The PUBLISH with this packet id is about to be retransmitted. Sending a PUBREL before that would make the client
-    // accept the message twice.
+    // The PUBLISH with this packet id is about to be retransmitted, so do not send a PUBREL yet. After a PUBREL, the
+    // client would treat the retransmission as a new message and accept it twice.
     if (state === RESERVED) return true
     if (state !== AWAITS_PUBREC && state !== AWAITS_PUBCOMP) return false
     if (failed) {
@@ -392,8 +393,8 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // Keep the packet id reserved until the shared subscription's queue has removed the message. That queue has stored
-    // the id, and may retransmit the message with it after a crash.
+    // The shared subscription's queue stores this packet id with the message, and may retransmit both after a crash. So
+    // keep the id reserved until the queue has removed the message.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()

@@ -195,8 +195,8 @@ export class SubscriptionHandler {
   }
 
   /**
-   * Stops the automatic restoring of subscriptions that an ACL change removed, for the filters that the client has
-   * since subscribed to or unsubscribed from.
+   * A subscription that an ACL change removed is normally restored once it is allowed again. This cancels the restoring
+   * for `filters`, because the client has since subscribed to them or unsubscribed from them itself.
    */
   #forgetRevoked(filters: readonly string[]): void {
     if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))

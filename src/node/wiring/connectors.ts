@@ -91,7 +91,10 @@ export function openConnectors({
   return { manager, routes, metrics, close }
 }
 
-/** If every node is draining, they keep their partitions, because no other node could take them. */
+/**
+ * Returns the live nodes that may run connector partitions: those that are not draining. If all nodes are draining,
+ * returns all of them, because no other node could take the partitions.
+ */
 function withoutDraining(alive: readonly NodeId[], { registry }: ClusterNode): readonly NodeId[] {
   const draining = new Set(registry.instances('mqtt').flatMap(({ node, draining }) => (draining ? [node] : [])))
   const serving = alive.filter((node) => !draining.has(node))

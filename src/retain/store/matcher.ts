@@ -57,8 +57,8 @@ export class TopicMatcher {
     if (key[at] === DOLLAR && levels[0] === (levels.length === 0 ? undefined : PLUS)) return this.#skipDollar()
     for (let i = 0; i < levels.length; i++) {
       const level = levels[i]!
-      // Step to the next key instead of seeking past the topic's children. Children directly follow their topic, and
-      // most topics have none.
+      // This key's topic has fewer levels than the filter, but the topics below it may match. They directly follow it
+      // in key order, and most topics have none, so step to the next key instead of seeking.
       if (at === key.length) return 'next'
       if (level === PLUS) {
         at = key.indexOf(LEVEL_END, at) + 1

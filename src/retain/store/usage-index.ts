@@ -209,8 +209,8 @@ export class UsageIndex {
   }
 
   /**
-   * Deletes the keys of an obsolete index of retained messages. One is left behind when two ranges merge, or when a
-   * range splits at a key that lies among the index's keys.
+   * Deletes an obsolete index of retained messages. A range merge leaves such an index behind. So does a range split
+   * whose split key falls inside the index.
    */
   #removeIndex(key: Uint8Array, behind: Buffer): Write {
     return { type: 'deleteRange', start: key.slice(), end: earlierEnd(behind, this.#boundary.end)! }

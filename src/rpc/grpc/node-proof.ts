@@ -16,7 +16,10 @@ export interface NodeIdentity {
   authenticator: Authenticator
 }
 
-/** What a MAC vouches for. It is useless for another connection, direction, pair of nodes or method. */
+/**
+ * The fields that a node signs with a message authentication code (MAC) to authenticate a call. They prevent reuse of
+ * the MAC for another connection, direction, pair of nodes or method.
+ */
 export interface Claim {
   signer: 'caller' | 'target'
   caller: string

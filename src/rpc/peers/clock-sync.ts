@@ -162,8 +162,9 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Advance the local hybrid logical clock to the peer's timestamp only if both nodes follow cluster-wide clocks of
-    // the same rank (precedence). Otherwise the node with the lower rank is about to replace its time anyway.
+    // Each node's clock has a rank, and a node adopts the time of a higher-ranked clock. If the ranks differ, one of
+    // the two nodes is about to replace its time anyway. So advance the hybrid logical clock to the peer's timestamp
+    // only if the ranks are equal.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -15,9 +15,9 @@ interface Challenge {
 /**
  * The local node's member record. Only this node changes it, and it refutes false reports by raising its incarnation.
  *
- * A record with this node's id but another process identifier (`generation`) comes either from before a restart or from a
- * running process with a copy of the data directory. Only the second can answer a ping. In that case, the process that
- * started later stops.
+ * Gossip may bring a record with this node's id but from another process (a different `generation`). That process
+ * either ran before a restart, or is still running on a copy of the data directory. A ping tells the two cases apart.
+ * If the other process answers, whichever of the two started later stops.
  */
 export class LocalMember {
   record: MemberRecord

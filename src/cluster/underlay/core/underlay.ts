@@ -243,8 +243,8 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // Restart SWIM if the driver kept this node's cluster after all. It was stopped so that the node could wipe the
-        // cluster and join another.
+        // SWIM was stopped so that this node could wipe its own cluster and join another. If the driver decided to keep
+        // the cluster instead, restart SWIM.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:

@@ -56,8 +56,8 @@ export class Writeback {
   }
 
   /**
-   * Records bytes added to the write-ahead log. Once there are enough for RocksDB to flush, starts syncing new SST
-   * files.
+   * Counts bytes added to the write-ahead log. After enough bytes, RocksDB will flush its memory table to new SST
+   * files, so this starts syncing such files in the background.
    */
   wrote(bytes: number): void {
     this.#bytes += bytes

@@ -94,9 +94,9 @@ export class FreeSpaceMonitor {
 }
 
 /**
- * Returns the error for commands that need disk space, or null if they are accepted. The store recovers without a
- * restart once space is freed or compaction catches up. A compaction backlog is usually brief, so its error makes
- * clients retry instead of fail.
+ * Checks for a full disk or a compaction backlog. Returns the error with which to reject commands that need disk space,
+ * or null to accept them. No restart is needed once space is freed or compaction catches up. A backlog is usually
+ * brief, so its error tells clients to retry.
  *
  * @param before the previous result, for hysteresis
  */

@@ -14,9 +14,9 @@ interface InitializedReplica {
 }
 
 /**
- * Returns this node's replicas of the ranges that have been merged into the range `by`, and are therefore obsolete. A
- * replica is left out if this node's replica of the preceding range may still need it to apply the merge, unless that
- * one is in `replaced`.
+ * Returns this node's obsolete replicas: those whose ranges have been merged into the range `by`. A replica is not
+ * obsolete while its left neighbour on this node may still need it to apply the merge. Neighbours listed in `replaced`
+ * do not count.
  *
  * A merge is detected from the descriptors alone. A range keeps its start key for life, and the boundary version at any
  * key only increases. So a range no longer exists if another range with a higher version covers its start key.
@@ -37,8 +37,9 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * Whether a merged-away range that begins at `start` is still needed on this store, because the local replica of its
- * left neighbour may not have applied the merge yet. Neighbours in `gone` are ignored.
+ * Whether this store must keep its replica of a range that was merged into its left neighbour. It must while the
+ * neighbour's local replica may not have applied the merge yet. `start` is the merged range's first key. Neighbours in
+ * `gone` are ignored.
  */
 export function isNeeded(
   replicas: Iterable<InitializedReplica>,
@@ -55,9 +56,9 @@ export function isNeeded(
 }
 
 /**
- * Whether the descriptor `by` is from before a split of its range, while this store already has an uninitialized
- * replica of the range that the split created. A replica initialized from `by` would later apply the split and create
- * that other replica a second time, forgetting any Raft vote that it has cast.
+ * Whether the range descriptor `by` is too old to initialize a replica from. That is so if the range has split since,
+ * and this store already has an uninitialized replica of the new range. A replica initialized from `by` would replay
+ * the split and create the new range's replica again, erasing any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

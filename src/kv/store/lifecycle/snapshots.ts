@@ -205,8 +205,8 @@ export class Snapshots {
   #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
     const { engine, clock } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
-    // A snapshot cannot be sent if the state on disk is older than the recipient's addition to the Raft group. Report
-    // it as failed, so that Raft retries later.
+    // The snapshot is read from disk, and must list the recipient as a member of the Raft group. If the state on disk
+    // is not that recent yet, report the snapshot as failed, so that Raft retries later.
     if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
       source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null
@@ -264,8 +264,8 @@ export class Snapshots {
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
-    // Add the snapshot's first writes to the write batch now, so that they directly follow the last writes of the
-    // replica that it replaces.
+    // The snapshot replaces an existing replica. Add its first writes to the current write batch, so that they directly
+    // follow that replica's last writes.
     this.#write(name, this.#incoming.get(name)!, this.#options.clock.monotonic(), writeBatch)
   }
 

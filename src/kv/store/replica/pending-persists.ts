@@ -41,8 +41,8 @@ export class PendingPersists {
   }
 
   /**
-   * Records that this replica's part of a write batch holds only the results of applying Raft entries up to index
-   * `applied`, which need no fsync.
+   * Records that a write batch holds the results of applying this replica's Raft entries up to index `applied`. The
+   * replica has nothing else in the batch, so it needs no fsync.
    */
   appliedOnly(writeBatch: WriteBatch, applied: number): void {
     this.#register(writeBatch, { persisted: null, messages: [], applied })

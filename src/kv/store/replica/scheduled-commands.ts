@@ -22,8 +22,8 @@ export class ScheduledCommands {
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
   /**
-   * True if `dueMs` is only the time at which to ask the range's state machine for its next deadline, and not the
-   * deadline of a command.
+   * Says what happens at `dueMs`. If true, the range's state machine is only asked for its next deadline then. If
+   * false, a command is due then.
    */
   #pollPending = false
   /**
