@@ -4,7 +4,10 @@
  */
 
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu
-/** JSON already escapes the C0 controls inside strings, and uses line feeds for its own layout. */
+/**
+ * The unsafe characters that must still be escaped in JSON text. C0 controls are left out: JSON already escapes them
+ * inside strings, and uses line feeds for its layout.
+ */
 const UNSAFE_IN_JSON = /[\u007f-\u009f\p{Cf}\p{Zl}\p{Zp}]/gu
 
 /**

@@ -1,7 +1,7 @@
 /**
- * Chooses the owner that loses an item when a pool shared by several owners is full and `requester` wants to add one.
- * It is the owner with the most items, so that no owner can crowd out the others. Returns null if that owner would end
- * up with fewer items than `requester`.
+ * Chooses which owner must give up an item when `requester` adds one to a full shared pool. The owner with the most
+ * items is chosen, so that no owner can crowd out the others. Returns null if the eviction would leave that owner with
+ * fewer items than `requester`.
  * @param owners the owner of each item in the pool
  */
 export function chooseOwnerToEvict<Owner>(owners: Iterable<Owner>, requester: Owner): Owner | null {

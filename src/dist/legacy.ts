@@ -2,7 +2,10 @@ import type { DistRpc, MatchedGroup, MatchedPlugin, MatchResponse } from '../rpc
 import type { LegacyAdapter } from '../rpc/index.ts'
 import type { LegacyControl } from '../rpc/legacy-control.ts'
 
-/** The parts of an older node's response to `explain` that a match consists of. Nodes appear by display name. */
+/**
+ * An older node's response to the JSON request `explain`, which lists the subscribers that match a topic. Only the
+ * fields needed for a `MatchResponse` are declared. Nodes appear by display name.
+ */
 interface Explained {
   complete: boolean
   more: number
@@ -15,8 +18,9 @@ interface Explained {
 }
 
 /**
- * Implements Match with the JSON request `explain`, for a node that predates the Dist service.
- * @param idOf returns the id of the node with a display name
+ * Adapts the Match RPC, which lists a topic's subscribers, to an older node that has no Dist service. Such a node gets
+ * the JSON request `explain` instead.
+ * @param idOf converts a node's display name to its id
  */
 export function legacyDist(control: LegacyControl, idOf: (name: string) => string): LegacyAdapter<DistRpc> {
   return (node) => ({

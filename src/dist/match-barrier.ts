@@ -79,8 +79,8 @@ export class MatchBarrier {
    */
   #suspensions = 0
   /**
-   * True during start-up: until leases first confirm that all local replicas of the subscriptions are up to date, or a
-   * publish first times out waiting for that.
+   * True during start-up. Start-up ends when leases first confirm that this node's copy of all subscriptions is up to
+   * date. It also ends when a publish times out waiting for that confirmation.
    */
   #starting = true
   #scheduled = false

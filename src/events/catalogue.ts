@@ -276,7 +276,10 @@ type Fields<Detail> = {
       : boolean
 }
 
-/** The `detail` of one event type: its reason, if the type has reasons, and any of the fields in the catalogue. */
+/**
+ * The type of an event's `detail` object, derived from the event catalogue. It has the fields listed there for the
+ * event type, plus `reason` if the event type defines reasons.
+ */
 export type EventDetail<Type extends EventType> = ((typeof EVENTS)[Type] extends { reasons: readonly (infer Reason)[] }
   ? { readonly reason: Reason }
   : unknown) &

@@ -23,7 +23,8 @@ import {
 /** Interval between scans of all shared subscriptions for stale members. A scan costs one short read per member. */
 const CHECK_MS = 5 * 60_000
 /**
- * Number of shared groups (or tenants without any) that one step of the background scan visits: about 1 ms of reads.
+ * The background scan for stale members of shared subscriptions runs in steps. One step visits this many groups, which
+ * takes about 1 ms of reads. A tenant without groups counts as one.
  */
 const SLICE = 64
 

@@ -51,7 +51,10 @@ export async function runRetained(context: Context): Promise<Measured> {
   }
 }
 
-/** Receives the retained set. There is no order to check: every message has a topic of its own. */
+/**
+ * A subscriber that reads the benchmark's retained messages. It does not check their order, because each message has
+ * its own topic.
+ */
 class Reader extends Link {
   readonly #trackers: SharedTracker[]
   readonly #meter: Meter

@@ -30,7 +30,8 @@ import { REASON, reasonOfReturnCode } from '../mqtt/codec/reason.ts'
 export type ClientPacket = Connect | Publish | Ack | Subscribe | Unsubscribe | Ping | Disconnect
 export type ServerPacket = Connack | Publish | Ack | Suback | Unsuback | Ping | Disconnect
 
-// With the cache, the first packet would allocate 65,536 buffers, which delays every `flockmq pub`.
+// Disable mqtt-packet's cache of encoded numbers. It allocates 65,536 buffers for the first packet, which would delay
+// every `flockmq pub`.
 mqttPacket.writeToStream.cacheNumbers = false
 
 /** Throws INVALID_ARGUMENT if MQTT cannot represent the packet, for example a topic of more than 65,535 bytes. */
@@ -134,7 +135,8 @@ export class Decoder {
     switch (packet?.cmd) {
       case 'connack': {
         const code = packet.reasonCode ?? packet.returnCode ?? REASON.MALFORMED_PACKET
-        // A 3.x broker rejects an MQTT 5 CONNECT with a 3.x return code, so the version does not identify the table.
+        // A 3.x broker rejects an MQTT 5 CONNECT with a 3.x return code. So use the value, not the protocol version, to
+        // tell a 3.x return code from an MQTT 5 reason code.
         const reasonCode = code >= 0x80 ? code : (reasonOfReturnCode(code) ?? REASON.UNSPECIFIED_ERROR)
         return { type: 'connack', sessionPresent: packet.sessionPresent, reasonCode, properties: propertiesOf(packet) }
       }

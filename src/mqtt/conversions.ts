@@ -1,4 +1,4 @@
-/** Converts between the front end's descriptions of its clients and the messages of the Mqtt service. */
+/** Converts between the MQTT server's internal client records and the protobuf messages of the Mqtt gRPC service. */
 import type { Client, SampleLocalTrafficResponse, SubscribeRequest } from '../rpc/generated/mqtt.ts'
 import type { OpenSession } from './lifecycle/open-sessions.ts'
 import type { Busy, BusyClient } from './metrics/top-clients.ts'

@@ -40,7 +40,10 @@ export interface MqttServiceParts {
   publisher: { publish(tenant: TenantId, message: Message): Promise<rpc.PublishResponse> }
 }
 
-/** Serves flockmq.mqtt.v1.Mqtt. The cluster-wide methods call the `Local` methods of the nodes through the client. */
+/**
+ * Implements the gRPC service flockmq.mqtt.v1.Mqtt. A cluster-wide method collects its result by calling the
+ * corresponding `Local` method on the nodes.
+ */
 export class MqttServiceServer implements rpc.MqttRpc {
   readonly #parts: MqttServiceParts
 
@@ -54,7 +57,10 @@ export class MqttServiceServer implements rpc.MqttRpc {
     return toClient(result.session, result.node.name)
   }
 
-  /** The page ends where the shortest incomplete page of any node ends, so that no client is skipped. */
+  /**
+   * Merges one page of clients from each node, sorted by client id. A node with more clients reports the id at which
+   * its page stops. The merged page stops at the lowest such id, so that no client is skipped.
+   */
   async listClients(request: rpc.ListClientsRequest): Promise<rpc.ListClientsResponse> {
     const query = queryOf(request)
     const { answers, silent } = await this.#parts.cluster.pages(checkTenant(request.tenant), query, null)

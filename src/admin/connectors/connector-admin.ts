@@ -90,8 +90,8 @@ export class ConnectorAdmin {
   }
 
   /**
-   * Tests `definition`, or the stored definition if it is undefined. A failure of the other side is a result. An invalid
-   * definition or an unknown connector is an error.
+   * Tests a connector with `definition`, or with its stored definition if none is given. A failure of the remote system
+   * is reported in the result. Throws if the definition is invalid or the connector is unknown.
    */
   async test(request: ConnectorRequest, definition: unknown): Promise<ConnectorTest> {
     const { control, nodes, names } = this.#parts

@@ -64,8 +64,9 @@ export const REBALANCE_CHECK_MS = 15_000
 const CHECK_MS_MAX = 3_600_000
 
 /**
- * Returns the delay before the next automatic check. Clients that know only one address reconnect to the node that
- * disconnected them, so the delay doubles whenever the excess has not halved.
+ * Returns the delay before the next automatic check for unevenly spread connections. Rebalancing cannot move a client
+ * that knows only one address, because it reconnects to the same node. So the delay doubles whenever the node's excess
+ * connections have not halved.
  * @param before the node's excess connections at the previous check
  */
 export function nextCheckMs(before: number, now: number, waitedMs: number): number {

@@ -27,7 +27,10 @@ export interface LiveParts {
   table: LocalTable
   retain: Retain
   clock: Clock
-  /** Null if this node has the `mqtt` role. Otherwise it cannot subscribe, and this lists the nodes that can. */
+  /**
+   * Lists the nodes that can serve HTTP subscriptions, which requires the `mqtt` role. Null if this node has that role
+   * itself.
+   */
   elsewhere: (() => readonly { name: string }[]) | null
 }
 

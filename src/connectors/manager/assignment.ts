@@ -2,9 +2,9 @@ import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 import type { NodeId } from '../../base/ids.ts'
 
 /**
- * Assigns each partition of a connector to a node, or to null if there is none. All nodes that see the same `nodes` get
- * the same result. It is rendezvous hashing in rounds: no node gets a further partition until every node has as many,
- * so the partitions are spread evenly even if there are only two.
+ * Assigns each partition of a connector to a node, or to null if `nodes` is empty. The same `nodes` give the same
+ * result on every node. It uses rendezvous hashing in rounds, and each node gets at most one partition per round. This
+ * spreads even a few partitions evenly.
  */
 export function assignPartitions(connectorId: string, partitions: number, nodes: readonly NodeId[]): (NodeId | null)[] {
   let free: readonly NodeId[] = []

@@ -29,13 +29,19 @@ export interface CatalogOptions {
 
 /** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
-/** Maximum attempts of a change that conflicts with concurrent ones. Nodes that start together all write the same record. */
+/**
+ * Maximum compare-and-set attempts for one change to a connector. Conflicts are expected when nodes start together,
+ * because they all write the same record.
+ */
 const ATTEMPTS_MAX = 16
 /** How long a change waits to appear in this node's copy of the metadata. */
 const CATCH_UP_MS_MAX = 2_000
 const ID_LENGTH = 12
 
-/** The stored connectors: a local copy for reading, and compare-and-set changes that keep the queues in step. */
+/**
+ * The catalog of stored connectors. Reads use a local copy. Changes use compare-and-set, and the connectors' message
+ * queues are updated to match.
+ */
 export class ConnectorCatalog {
   readonly #options: CatalogOptions
   readonly #records = new Map<string, ConnectorRecord>()
@@ -59,7 +65,10 @@ export class ConnectorCatalog {
     return this.#options.local.state.isOpen(CONNECTORS_GATE)
   }
 
-  /** Keeps the local copy current, and calls `changed` after each change. Returns a function that stops it. */
+  /**
+   * Keeps this node's copy of the stored connectors current, and calls `changed` after each change. Returns a function
+   * that stops watching.
+   */
   follow(changed: () => void): () => void {
     return this.#options.local.watch((change) => {
       if (this.#copy(change)) changed()
@@ -94,7 +103,10 @@ export class ConnectorCatalog {
     return { id, name, version: 1, paused: false, applied: false, declaredBy: [], definition }
   }
 
-  /** Returns the record with another definition, for {@link change}. Refuses what would lose or reorder the backlog. */
+  /**
+   * Returns the connector's record with a new definition, for {@link change}. Throws if the type or the number of
+   * partitions differs, because that would lose or reorder the queued messages.
+   */
   redefined(record: ConnectorRecord, definition: ConnectorDefinition): ConnectorRecord {
     if (isDeepStrictEqual(record.definition, definition)) return record
     for (const key of ['type', 'partitions'] as const) {
@@ -106,8 +118,9 @@ export class ConnectorCatalog {
   }
 
   /**
-   * Replaces a connector with what `edit` returns for the stored one. Null deletes it and leaves a tombstone, and the
-   * same object changes nothing. `edit` is called again after a concurrent change.
+   * Updates a stored connector. `edit` receives the current record and returns the new one. It returns null to delete
+   * the connector, which leaves a tombstone, or its argument to change nothing. After a concurrent change, `edit` is
+   * called again.
    */
   async change<Result extends ConnectorRecord | null>(
     key: string,
@@ -135,7 +148,10 @@ export class ConnectorCatalog {
     throw busy(key)
   }
 
-  /** Brings a connector's queues and routes into effect and marks it as applied. A concurrent change is applied too. */
+  /**
+   * Creates or updates a connector's queues and routes, then marks its stored record as applied. Repeats this if the
+   * record was changed meanwhile.
+   */
   async apply(first: ConnectorRecord): Promise<void> {
     let record = first
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {

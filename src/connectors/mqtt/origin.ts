@@ -1,9 +1,11 @@
 /**
- * Origin marks stop the loops that No Local cannot: between the connections of one bridge, and around a ring of brokers.
+ * Prevents message loops that MQTT's No Local option cannot: between the connections of one bridge, and around a ring
+ * of brokers.
  *
- * A bridge adds a user property to each message that it carries, and discards a message that already has that property.
- * The value names the connector and the remote topic. A response that copies the user properties of its request has
- * another topic, and so passes. A loop that changes the topic on every round ends at the hop limit.
+ * A bridge adds a user property, the origin mark, to each message that it forwards. The mark names the connector and
+ * the remote topic. The bridge discards a message that already has the same mark. A response that copies its request's
+ * user properties is not discarded, because its topic differs. A loop that changes the topic on every round is stopped
+ * by the hop limit.
  */
 import { hashText } from '../../base/hash.ts'
 import type { UserProperties } from '../../mqtt/codec/packet.ts'

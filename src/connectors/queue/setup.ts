@@ -1,4 +1,7 @@
-/** Creates, updates and deletes the inbox of a partition together with its routes. Every step can be repeated. */
+/**
+ * Creates, updates and deletes the stored queue (inbox) of a connector's partition, together with its subscription
+ * routes. Every step is idempotent.
+ */
 import type { InboxKey, InboxLimits, InboxSubscription } from '../../inbox/index.ts'
 import type { Connector, ConnectorDefinition } from '../contract.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
@@ -19,13 +22,17 @@ export async function ensurePartition(parts: Parts, connector: Connector, partit
   await changeRoutes(parts, key, incarnation, 'remove', without(before.subscriptions, wanted))
   const after = await connectors.configure(key, { ...setup, routed: true })
   if (after?.version === version) return
-  // The connector was changed or deleted meanwhile, and the route changes above may have undone the newer ones.
+  // The connector was changed or deleted concurrently. The route updates above may have overwritten that change, so
+  // make the routes match the currently stored subscriptions.
   const current = after?.subscriptions ?? []
   await changeRoutes(parts, key, incarnation, 'add', current)
   await changeRoutes(parts, key, incarnation, 'remove', without(wanted, current))
 }
 
-/** If this node crashes before it has removed the routes, the range leader or the next matching publish removes them. */
+/**
+ * Deletes a partition's queue and then its routes. A crash in between leaves stale routes, which the range leader or
+ * the next matching publish removes.
+ */
 export async function removePartition(parts: Parts, connector: Connector, partition: number): Promise<void> {
   const key = partitionKey(connector, partition)
   const last = await parts.inbox.connectors.retire(key)

@@ -128,9 +128,9 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Queries the state of the session's stored queue, when delivery starts and whenever updates may have been missed. If
-   * `here` is true, the local replica is asked first, and the leader only if that replica does not know this connection
-   * as the session's owner yet.
+   * Queries the state of the session's stored queue. Called when delivery starts and whenever updates may have been
+   * missed. With `here`, the query goes to the local replica first. If that replica does not yet know that this
+   * connection owns the session, the query is repeated at the leader.
    */
   resync(here = !this.remote): void {
     if (this.#state === 'closed') return
@@ -223,15 +223,16 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   run(): void {
     if (this.#state === 'opening') {
-      // Until the state of the stored queue has been loaded, waiting QoS 0 messages are sent only if they exceed the
-      // memory limit.
+      // The state of the stored queue is not loaded yet, so QoS 0 messages must wait. Send only those that exceed the
+      // memory limit for waiting messages.
       this.#release(-1)
       return this.#deliver()
     }
     if (this.#state !== 'open') return
     this.#pump()
-    // Release the QoS 0 messages that wait behind queue entries. If the client cannot accept more queue entries,
-    // release them all, unless they could overtake QoS 0 messages stored in the queue.
+    // QoS 0 messages normally wait until the earlier queue entries have been sent. If flow control blocks those
+    // entries, send the QoS 0 messages anyway. Do not do so if the stored queue may hold QoS 0 messages too, because
+    // those would be overtaken.
     this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
     this.#deliver()
     if (this.remote) this.#allow()
@@ -305,8 +306,8 @@ export class SessionFeed implements Feed, WatchingFeed {
       this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // The send window is the highest sequence number that may be pushed, and extending it takes a Raft commit. Extend
-    // it early, so that delivery does not have to wait for that commit.
+    // Queue entries may be sent only up to the sequence number `#window`. Raising that limit takes a Raft commit, so
+    // request it before delivery reaches the limit.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -328,8 +329,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Expired messages are skipped, except a retained message that was queued for a new subscription (`standing`). The
-    // connection waits for that entry, so it is passed on anyway and the connection drops it.
+    // Skip expired messages. The exception is a retained message that was queued for a new subscription (`standing`).
+    // The connection is waiting for that message, so pass it on and let the connection drop it.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
@@ -412,9 +413,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // `floor` tells the store that all queue entries below it are acknowledged and deleted. When this queue reader
-    // closes, an earlier delete command may still be in flight and may fail, so `floor` must not pass that command's
-    // first entry.
+    // `floor` tells the store that all queue entries below it are acknowledged and deleted. An earlier delete command
+    // can still be in flight when this reader closes. That command may fail, so keep `floor` at or below the first
+    // entry that it deletes.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',

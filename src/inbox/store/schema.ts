@@ -95,8 +95,9 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a valid split key near `key`. It always has the form of an inbox prefix, even if that inbox does not exist,
- * so that the new range's metadata keys cannot be mistaken for session keys.
+ * Returns a key near `key` at which the range may be split. The result always looks like the key prefix of a stored
+ * session, even if no such session exists. This keeps the new range's metadata keys from being mistaken for session
+ * keys.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')

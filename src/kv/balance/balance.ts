@@ -106,7 +106,8 @@ const ALL: readonly Balancer[] = [
   balancer('size-split', sizeSplitStep),
   balancer('load-split', loadSplitStep),
   balancer('zones', zoneStep),
-  // Transfers by load come before moves: they are cheap, and each move would delay them by another cool-down.
+  // Balance load by transferring leadership before moving replicas. Transfers are cheap, and each replica move would
+  // delay them by another cool-down period.
   balancer('leader-spread', (view, range) => (view.weight(range) > 0 ? leaderStep(view, range) : null)),
   balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
   balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),

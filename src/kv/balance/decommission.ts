@@ -10,7 +10,8 @@ export interface DecommissionPlan {
   /** The reasons why the store cannot be decommissioned, one sentence each. Empty if it can. */
   refused: readonly string[]
   /**
-   * The dead stores that must be restarted so that a range regains its quorum. The decommission is refused until then.
+   * The dead stores that a range needs to regain its quorum. The decommission is refused until these stores are
+   * restarted.
    */
   restart: readonly string[]
   /** Warnings about how fault tolerance will be lower after the store is decommissioned. */

@@ -5,7 +5,7 @@ import { responsibleBalancer } from './replica-balancer.ts'
 import type { Rules } from './rules.ts'
 
 export interface BalancingProgress {
-  /** True if no range is being changed or waits for a change. A merge counts only once it is due. */
+  /** True if no range is being changed or waiting for a change. A range merge that is not due yet is ignored. */
   finished: boolean
   /** How many ranges are being changed or wait for a change. */
   pendingRanges: number
@@ -21,7 +21,8 @@ export function balancingProgress(state: ClusterState, nowMs: number, rules: Rul
   const pending = new Set(balance({ ...state, self: null }, nowMs, unlimited).map(({ range }) => range))
   const view = new ClusterView(state, nowMs, rules)
   for (const range of view.ranges) {
-    // The load of a range that has just changed is an estimate, and its measurement may call for another change.
+    // A range that has just changed has only an estimated load. Count it as pending until its load is measured, because
+    // the measurement may lead to another change.
     const measuring = view.weight(range) > 0 && Math.min(range.changedForMs, range.ledForMs) < rules.loadCoolDownMs
     if (measuring || !view.ready(range) || responsibleBalancer(view, range) !== null) pending.add(range.descriptor.id)
   }

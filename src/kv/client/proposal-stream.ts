@@ -66,8 +66,8 @@ export class ProposalStream<Command, Response> {
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
   /**
-   * Whether the current attempt to send the commands followed a backoff. If so, a redirect to another leader is
-   * followed without a second backoff.
+   * True if the client already waited for a backoff delay before the current attempt to send the commands. If the
+   * attempt is redirected to another leader, the client does not wait again.
    */
   waited = false
   /** Whether this range's pending commands are already scheduled for the range client's next flush. */
@@ -91,15 +91,14 @@ export class ProposalStream<Command, Response> {
    */
   refusals = 0
   /**
-   * The sending priority of this command queue after a range split or merge. A normal queue, which accepts new
-   * commands, has 0. A queue that only holds commands moved from another range has a positive value, and lower values
-   * are sent first.
+   * Decides which command queue is sent first after a range split or merge: lower values go first. A normal queue,
+   * which accepts new commands, has 0. A queue that only holds commands moved from another range has a positive value.
    */
   age = 0
   closed = false
   /**
-   * All proposal streams (per-range command queues) that share this one's id because a range split or merge moved some
-   * of its commands, including this one. Null if there are no others.
+   * A range split or merge can move pending commands to a new proposal stream (per-range command queue) with the same
+   * id. This set holds all streams with that id, including this one. Null if this is the only one.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
@@ -316,9 +315,9 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Lists, in an outgoing batch, the sequence numbers of commands that a range split has moved to other ranges and that
-   * are still pending there. Otherwise the receiving range would take these gaps in the numbering for abandoned or
-   * acknowledged commands.
+   * Commands are numbered consecutively, but a range split can move some of them to another range. This lists the moved
+   * commands that are still pending in the outgoing batch. Otherwise the receiving range would assume that the missing
+   * numbers were abandoned or acknowledged.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []

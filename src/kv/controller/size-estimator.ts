@@ -22,9 +22,9 @@ interface Scan {
 }
 
 /**
- * A range is scanned to measure its size only if its column family has at least this many bytes. Otherwise the size of
- * the whole family serves as the estimate for each of its ranges. Two such estimates together stay below the default
- * `mergeBytes`.
+ * Minimum size of a column family at which its ranges are scanned to measure their sizes. In a smaller family, each
+ * range is assumed to be as large as the whole family. Two such ranges can still be merged, because their estimates add
+ * up to less than the default `mergeBytes`.
  */
 const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }

@@ -59,9 +59,9 @@ export class MatchLeader {
   }
 
   /**
-   * Records the log index that a replica with a lease has applied. A higher index reported before that replica
-   * restarted is harmless: a new lease is valid only from the commit index at its grant, which includes everything
-   * applied before the restart.
+   * Records the highest log index that a replica with a lease has reported as applied. The record is kept even if the
+   * replica restarts and reports a lower index. This is safe because the restarted replica needs a new lease. That
+   * lease is valid only once the replica has applied everything committed before the grant.
    */
   applied({ holder, applied }: AppliedReport): void {
     if (this.#grants.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return

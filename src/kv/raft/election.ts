@@ -121,9 +121,9 @@ export function learnCommit(
 }
 
 /**
- * Reports to the leader the log position of a snapshot that this replica began to install but did not finish. That
- * position is committed, and the replica rejects older snapshots. A leader that needs this replica for its quorum
- * cannot commit up to that position by itself, so without the report neither could make progress.
+ * Tells the leader the log position of a snapshot that this replica started but did not finish installing. That
+ * position is committed, and the replica now rejects older snapshots. The leader may need this replica's
+ * acknowledgement to commit that far. Without this report, the two would then wait for each other forever.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

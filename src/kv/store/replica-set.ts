@@ -48,8 +48,8 @@ import { RESPONSE_CODEC } from './transport/response-codec.ts'
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
 /**
- * Maximum number of key spans left by interrupted snapshot installs that a new install still clears. The on-disk record
- * of an install can hold only a few.
+ * An interrupted snapshot install can leave partial data in a key span, which the next install must clear. At most this
+ * many such spans are remembered, because the on-disk record of an install can hold only a few.
  */
 const BOUNDARIES_KEPT_MAX = 3
 
@@ -118,8 +118,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeTombstone(0, null) })
     const isHere = ({ descriptor }: StoredRange) => descriptor.replicas.some(({ store }) => store === storeId)
     for (const each of ranges) {
-      // This replica was removed from its group, but the process stopped before deleting it, so delete it now. Its
-      // tombstone forbids recreating it under any replica id that the range has used so far.
+      // This replica was removed from its Raft group, but the process stopped before deleting it. Delete it now and
+      // leave a tombstone. The tombstone prevents its recreation under any replica id that the range has used so far.
       if (!isHere(each)) {
         this.#erase(each.descriptor, each.log, {
           replica: storedConfig(engine, each.descriptor).next - 1,
@@ -184,8 +184,8 @@ export class ReplicaSet implements ReplicaOwner {
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
     if (own.role === 'voter' && (this.#context.lossy || hasLostWrites(engine))) {
-      // The descriptor lists this store as a voter, so the store once held the replica's state. That state is missing,
-      // which means that the disk lost it, and the replica must not vote again.
+      // The range descriptor lists this store as a voter, so the store must once have held a replica. That replica is
+      // missing, so the disk has lost it. A replica that has lost its state must not vote again.
       this.#dropUntrusted(descriptor, own.replica, LOSS)
       return own.replica
     }
@@ -249,8 +249,9 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // During a range merge, the right-hand replica has its log on disk up to the entry that freezes it. Schedule it
-    // only once: it schedules the left-hand replica whenever it advances, so the two would wake each other forever.
+    // The right-hand replica of the merge already has the freeze entry on disk, so mark that entry as committed. Wake
+    // the right-hand replica only once. It wakes the left-hand replica whenever it advances, so the two could otherwise
+    // wake each other forever.
     localReplica.group.learnCommitted(index, term)
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
@@ -291,14 +292,14 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // A replica that has no data can decline a snapshot because it already deleted its data to install a newer one.
-      // It still needs a snapshot, so it answers "too old" instead of "not needed".
+      // An uninitialized replica may have deleted its data to install a newer snapshot than the one offered. Such a
+      // replica still needs a snapshot, so it responds "too old" instead of "not needed".
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // Refuse a snapshot taken before the range was split. A snapshot taken after a range merge includes the data of the
-    // absorbed ranges, so it may overlap their local replicas, which are obsolete.
+    // Refuse a snapshot taken before the range was split. A snapshot may overlap other local replicas only if their
+    // ranges have been merged into this one. The snapshot then includes their data, so those replicas are obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {

@@ -95,9 +95,8 @@ export class WriteBuffer {
   }
 
   /**
-   * True if `size` more bytes of output would exceed the limit `max`. Only bytes that the socket could not send count
-   * against the client: output waiting for the end of the event loop turn is flushed first, and an empty buffer accepts
-   * one packet of any size.
+   * True if `size` more bytes would exceed the client's output limit `max`. Only bytes that the socket could not send
+   * should count, so buffered output is flushed before deciding. An empty buffer accepts one packet of any size.
    */
   isFull(size: number, max: number): boolean {
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
@@ -203,8 +202,8 @@ export class WriteBuffer {
    * DISCONNECT is sent.
    */
   discardSuspended(): void {
-    // If the client's CONNACK is still buffered, writing stays suspended, because a DISCONNECT must not be sent without
-    // a CONNACK.
+    // A DISCONNECT must not be sent without a CONNACK before it. So keep writing suspended if the CONNACK is still in
+    // the buffer.
     if (!this.#suspended || (this.writtenBytes === 0 && this.pendingBytes > 0)) return
     this.#suspended = false
     this.#queue.pendingBytes -= this.pendingBytes

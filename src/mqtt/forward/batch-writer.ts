@@ -96,8 +96,8 @@ export class BatchWriter {
 
   /**
    * Appends a message to the batch.
-   * @param force for a shared group: a member must take the message even if it has no capacity, and if there is no
-   * member, the message is not offered to another node
+   * @param force applies to shared subscriptions. A member on the destination node must take the message even without
+   * free capacity. If that node has no member, the message is not offered to another node.
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))

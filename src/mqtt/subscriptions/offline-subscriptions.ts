@@ -41,12 +41,12 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
-      // If the subscription existed before this failed request, it stays in the stored session, marked as pending. The
-      // client's next connection then adds it to the routing table again.
+      // Adding the route failed, but the subscription existed before this request. Keep it in the stored session,
+      // marked as pending. The client's next connection then adds it to the routing table.
       if (outcome === 'replaced') return failureReason(error)
-      // Adding the subscription to the routing table failed, so remove it from the stored session again. If the client
-      // has reconnected meanwhile, that removal fails: the subscription stays, and the new connection adds it to the
-      // routing table.
+      // The subscription could not be added to the routing table, so remove it from the stored session too. This
+      // removal fails if the client has reconnected meanwhile. In that case the subscription stays, and the new
+      // connection adds the missing route.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)
@@ -70,8 +70,8 @@ export class StoredSubscriptions {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // First mark the stored subscription as pending, which means that it may be missing from the routing table. If the
-    // client reconnects before the unsubscribe is complete, its connection then adds it to the table again.
+    // The client may reconnect after the route is removed but before the stored subscription is. So first mark the
+    // subscription as pending, which makes a new connection add its route again.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

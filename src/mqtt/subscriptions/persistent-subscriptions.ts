@@ -144,8 +144,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Writes subscriptions to the stored session, and returns the storage call's own promise. Chaining on that promise
-   * would add a microtask, and a following UNSUBSCRIBE could overtake this request.
+   * Writes subscriptions to the stored session. Returns the storage call's promise directly, because a chained promise
+   * would resolve one microtask later. That delay could let a following UNSUBSCRIBE overtake this SUBSCRIBE.
    */
   #store(subscriptions: readonly InboxSubscription[], claimedBytes: number) {
     const stored = this.#services.inbox.subscribe(this.#owner, subscriptions)
@@ -186,9 +186,9 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Start reading the shared subscription's queue even if the subscription may be missing from the routing table. The
-    // resumed connection cannot allocate packet ids until each such queue has reported which ids its unacknowledged
-    // messages still use.
+    // Open the shared subscription's queue now, even if its route may be missing. The queue reports which packet ids
+    // its unacknowledged messages still use. A resumed connection cannot allocate packet ids until all its queues have
+    // reported.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -210,9 +210,9 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Adds a stored subscription to the routing table. Returns 0 on success. On failure it removes the filter from the
-   * session and returns the MQTT reason code. As an exception, a subscription that existed before survives a temporary
-   * failure: it stays marked pending, and the next connection restores its route.
+   * Adds a stored subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason code. A
+   * failure normally removes the subscription from the session. But a temporary failure keeps a subscription that
+   * existed before: it stays marked as pending, and the next connection restores its route.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -221,8 +221,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // Clear the stored subscription's pending mark, now that it is in the routing table. If retained messages must be
-      // sent for it, `RetainedStream` clears the mark after sending them.
+      // The subscription is now in the routing table, so clear its pending mark in the stored session. If the client
+      // must first get retained messages, `RetainedStream` clears the mark after sending them.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0

@@ -51,7 +51,8 @@ export function messageRoutes({
     present: (message, content) => toStoredMessage(message, clock, content),
   })
   const hasClients = roles.includes('mqtt')
-  // A node with clients serves Retain too, because its writes then count towards the tenants' cluster-wide quotas.
+  // A node with MQTT clients also serves the Retain service. Retained messages written through such a node count
+  // towards the tenants' cluster-wide quotas.
   if (hasClients || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, retainServer)
   const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer))
   const live = new LiveMessages({

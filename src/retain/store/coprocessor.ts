@@ -167,8 +167,8 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // The tombstone of a deleted retained message is later removed through the range's index of expiry times. If the
-    // range's key span is too narrow to hold that index, no tombstone is written, because it would stay permanently.
+    // Deleting a retained message leaves a tombstone, which the range's expiry index later removes. A range with a very
+    // narrow key span cannot hold that index. Such a range writes no tombstone, because nothing would remove it.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)

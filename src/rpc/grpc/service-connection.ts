@@ -65,7 +65,10 @@ export class ServiceConnection {
     else this.#cancelIdle = this.#parts.clock.after(IDLE_MS, () => this.close('the connection was idle'))
   }
 
-  /** Resolves once both nodes have proven their identity. The handshake uses the path of the first method called. */
+  /**
+   * Resolves once both nodes have proven their identity. The first call starts this handshake, and sends it to the gRPC
+   * method `path`.
+   */
   ready(path: string): Promise<void> {
     this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
       // The connection to an older node is kept, so that its version is not probed on every call.

@@ -307,8 +307,8 @@ export class LinkedPeers implements Peers {
     this.#beforeFrames = []
     for (const callback of callbacks) callback()
     this.#flushPlanned = false
-    // A callback that just ran may have registered another one that must run before outgoing RPC frames are sent.
-    // Schedule one more flush, so that it runs too.
+    // These callbacks run just before outgoing RPC frames are sent, and may register new callbacks. Schedule another
+    // flush to run the new ones.
     if (this.#beforeFrames.length > 0) this.#planFlush()
     const senders = this.#flushing
     this.#flushing = []

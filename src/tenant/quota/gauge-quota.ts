@@ -104,8 +104,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Cancels quota reservations (amounts accepted but not yet in a usage report), oldest first, by as much as the
-   * reported usage has grown, so that nothing is counted twice.
+   * Avoids counting quota twice. A reservation covers data that is accepted but not yet in a usage report. When the
+   * reported usage grows, this cancels the same amount of reservations, oldest first.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

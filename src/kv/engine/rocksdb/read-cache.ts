@@ -17,8 +17,8 @@ const ENTRY_BYTES = 320
 /** The size of the hash table that marks keys with a write in flight. */
 const TOUCHED = 16_384
 /**
- * The number of recent deleteRanges that the read cache remembers. A cache entry older than all of them is treated as a
- * miss.
+ * How many recent `deleteRange` operations the read cache remembers. A cache entry older than all of them counts as a
+ * miss, because a forgotten operation may have deleted its key.
  */
 const RANGES_MAX = 64
 /**

@@ -58,8 +58,8 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // Report that the right-hand range of the cancelled merge is no longer frozen. It has since been merged into a
-      // different range, which is possible only after it was unfrozen.
+      // The merge was cancelled, and its right-hand range has since been merged into a different range. That is
+      // possible only after the right-hand range was unfrozen, so report it as unfrozen.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

@@ -249,9 +249,9 @@ export class RaftGroup {
   }
 
   /**
-   * Appends to `writes` the Raft log writes that {@link take} deferred in a single-replica group. If all those entries
-   * are already applied (their index is at most `applied`), their results reach the disk in this write batch or an
-   * earlier one. The entries themselves are then not stored, because no other replica needs them.
+   * In a single-replica group, {@link take} defers the Raft log writes. This method appends them to `writes`. The
+   * entries themselves are omitted if all of them are already applied (index at most `applied`). That is safe: their
+   * results reach the disk in this write batch or an earlier one, and no other replica needs them.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return

@@ -154,9 +154,9 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Appends `entries` in memory only, and returns writes that record the log on disk as compacted up to its end. This
-   * saves writing the entries. It is valid only if the results of applying them are in the same write batch or an
-   * earlier one, and no other replica needs the entries.
+   * Appends `entries` in memory only, which saves writing them to disk. The returned writes mark the on-disk log as
+   * fully compacted. This has two preconditions. The results of applying the entries must be in the same write batch or
+   * an earlier one. No other replica may need the entries.
    */
   settle(entries: readonly Entry[], hardState: HardState): Write[] {
     const writes: Write[] = []

@@ -230,9 +230,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // If this replica is the only voter, allow a second log entry in flight when enough commands are queued to fill it,
-    // so that it is applied while the first is being written. Do not propose both in one loop iteration: they would
-    // share a write batch, which gains nothing.
+    // This replica is the only voter. If enough commands are queued to fill a log entry, allow a second entry in
+    // flight. The second entry is then applied while the first is being written. Do not propose both in one loop
+    // iteration: they would share a write batch, which gains nothing.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
