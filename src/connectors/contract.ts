@@ -122,7 +122,7 @@ export interface ConnectorDriver<Definition extends ConnectorDefinition = Connec
 
 export interface Backlog {
   messages: number
-  /** The size that `backlog.bytesMax` limits. */
+  /** Total bytes of the messages in the partition's queue, limited by `backlog.bytesMax`. */
   bytes: number
   /** Age of the oldest queued message, or null if the queue is empty. */
   oldestAgeMs: number | null
@@ -184,7 +184,10 @@ export interface PartitionRunner {
   stop(): Promise<void>
 }
 
-/** Starts a runner. The manager replaces it with a new one when the connector changes. */
+/**
+ * Starts the loop that moves one connector partition's messages on this node. It is restarted when the connector's
+ * definition changes.
+ */
 export type StartRunner = (connector: Connector, partition: number) => PartitionRunner
 
 // The manager

@@ -202,7 +202,8 @@ export class KafkaClient<Library extends Base = Base> {
       const { socket } = connection
       socket?.once('close', () => this.#connections.delete(connection)).on('error', () => {})
       if (!socket) return
-      // The library's listener throws when a response is shorter than a header.
+      // The data listener of @platformatic/kafka throws when a response is shorter than a header. Catch that, so that a
+      // faulty server cannot crash the process.
       const emit = socket.emit.bind(socket)
       socket.emit = (event: string, ...args: unknown[]): boolean => {
         try {

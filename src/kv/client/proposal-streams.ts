@@ -89,9 +89,9 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // A split or merge has moved pending commands to other ranges (`arrived`). New commands for those ranges must be
-    // sent after the moved ones. So stop adding to each range's current command stream, which makes new commands start
-    // a new stream.
+    // Commands are sent to a range in numbered sequences (streams). A split or merge has moved pending commands to
+    // other ranges (`arrived`), and new commands must not overtake them. So each of these ranges starts a new stream,
+    // which is sent after the moved commands.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue
