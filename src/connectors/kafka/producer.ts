@@ -26,6 +26,8 @@ const SHOWN_NAME_LENGTH_MAX = 260
 const SIZE_ERRORS = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE']
 /** Errors of a topic that only an administrator can resolve. */
 const ACCESS_ERRORS = ['UNKNOWN_TOPIC_OR_PARTITION', 'TOPIC_AUTHORIZATION_FAILED']
+/** Errors with which a broker refuses writes to a partition that it has announced but is still creating. */
+const CREATION_ERRORS = ['NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION']
 
 /** The cause for each record that Kafka will never accept. */
 export type Rejections = Map<OutboundRecord, string>
@@ -36,6 +38,8 @@ type Detail = string | null | undefined
 interface Topic {
   metadata: TopicMetadata
   loadedMs: number
+  /** Until this time, {@link CREATION_ERRORS} are retried. It is 0 unless this producer waited for the topic's creation. */
+  creatingUntilMs: number
   /** Halved whenever Kafka finds a batch too large, so it converges on the topic's limit. */
   batchBytesMax: number
 }
@@ -105,13 +109,15 @@ export class KafkaProducer {
     })
     // Kafka reports a topic that it is creating as unknown. The wait for it happens once, not for every batch.
     const mayBeCreated = new Set(createTopics ? wanted.filter((name) => !this.#topics.has(name)) : [])
+    let creatingUntilMs = 0
     while (wanted.length > 0) {
       const topics = await this.#client.topics(wanted, createTopics)
       for (const metadata of topics) {
-        this.#topics.set(metadata.name, { metadata, loadedMs, batchBytesMax: BATCH_BYTES_MAX })
+        this.#topics.set(metadata.name, { metadata, loadedMs, creatingUntilMs, batchBytesMax: BATCH_BYTES_MAX })
       }
       if (this.#clock.monotonic() - loadedMs > timeoutMs / 3) return
       wanted = topics.filter((topic) => mayBeCreated.has(topic.name) && mayAppear(topic)).map(({ name }) => name)
+      creatingUntilMs = loadedMs + timeoutMs / 3
       if (wanted.length > 0) await this.#client.delay(CREATION_POLL_MS)
     }
   }
@@ -134,14 +140,21 @@ export class KafkaProducer {
         request,
         { compression },
       ])
+      const nowMs = this.#clock.monotonic()
+      let isCreating = false
       for (const { name, partitionResponses } of responses) {
         for (const response of partitionResponses) {
           const write = sent.get(`${name}:${response.index}`)
-          if (write !== undefined) settleBatch(write, response, rejections)
+          if (write === undefined) continue
+          const error = errorName(response.errorCode)
+          if (nowMs < write.topic.creatingUntilMs && error !== null && CREATION_ERRORS.includes(error))
+            isCreating = true
+          else settleBatch(write, response, rejections)
           sent.delete(`${name}:${response.index}`)
         }
       }
       if (sent.size > 0) throw new BrokerError('UNAVAILABLE', 'The response of Kafka omits a partition')
+      if (isCreating) await this.#client.delay(CREATION_POLL_MS)
     }
   }
 }
