@@ -35,11 +35,11 @@ RangeLog.begin = (engine, range, index, term) => {
 }
 
 const { take } = RaftGroup.prototype
-RaftGroup.prototype.take = function (this: RaftGroup, writes): Ready {
+RaftGroup.prototype.take = function (this: RaftGroup, ...args): Ready {
   const owner = owners.get(this.log)
-  if (owner === undefined) return take.call(this, writes)
+  if (owner === undefined) return take.apply(this, args)
   const before = this.status()
-  const ready = take.call(this, writes)
+  const ready = take.apply(this, args)
   owner.watcher.ready(owner.range, this, ready, before, this.status())
   return ready
 }
