@@ -28,8 +28,16 @@ test.each([
 test('the envelope of a binary message has base64 and the properties', () => {
   const properties = encodeForwarded({ correlationData: Buffer.from('hi'), userProperties: [['a', 'b']] })
   expect(messageEnvelope('7', 'acme', messageOf('t', Buffer.of(255), { properties, expirySeconds: 9 }))).toEqual({
-    ...{ id: '7', type: 'message', tenant: 'acme', clientId: 'device', timeMs: 1, topic: 't', qos: 1, retain: false },
-    ...{ encoding: 'base64', payload: '/w==' },
+    id: '7',
+    type: 'message',
+    tenant: 'acme',
+    clientId: 'device',
+    timeMs: 1,
+    topic: 't',
+    qos: 1,
+    retain: false,
+    encoding: 'base64',
+    payload: '/w==',
     properties: { correlationData: 'aGk=', userProperties: [['a', 'b']], messageExpiryInterval: 9 },
   })
 })

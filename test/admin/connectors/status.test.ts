@@ -19,7 +19,13 @@ const tenant = 'acme' as TenantId
 const [N1, N2] = ['n1', 'n2'] as [NodeId, NodeId]
 const REQUEST = { tenant, name: 'hook', by: 'test' }
 const VIEW: ConnectorView = {
-  ...{ tenant, name: 'hook', id: 'a1', type: 'http', version: 1, source: 'api', paused: false },
+  tenant,
+  name: 'hook',
+  id: 'a1',
+  type: 'http',
+  version: 1,
+  source: 'api',
+  paused: false,
   definition: { type: 'http', backlog: { messagesMax: 100, bytesMax: 1_000 } },
   nodes: [N1, N2],
 }
