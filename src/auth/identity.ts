@@ -45,9 +45,10 @@ export function splitUserName(username: string): { tenant: string; user: string 
 }
 
 /**
- * Determines the tenant and user that a CONNECT claims. The tenant has exactly one source. If the listener takes it
- * from the certificate, a user name with a different tenant is refused. If the certificate supplies only the user, the
- * tenant is the default one, regardless of the user name.
+ * Determines the tenant and user that a CONNECT claims. The tenant comes from the user name or from the client
+ * certificate, never from both:
+ * - Certificate supplies the tenant: a user name that names another tenant is refused.
+ * - Certificate supplies only the user: the default tenant is used, whatever the user name says.
  */
 export function readClaim(request: AuthRequest, mapping: CertificateMapping): Claim {
   const { certificate, username } = request

@@ -1,14 +1,14 @@
 /**
- * The names of the inboxes that hold connectors' queues: `U+0001 c NAME / ID / PARTITION / PARTITIONS`. No client
- * session can start with U+0001, and the queue of a shared subscription continues with `o` or `s`. Names and the hash
- * are stored data, so they must never change.
+ * Names the stored queues (inboxes) of connectors: `U+0001 c NAME / ID / PARTITION / PARTITIONS`. The prefix avoids
+ * collisions: no client id can start with U+0001, and shared subscriptions use U+0001 with `o` or `s`. Stored data
+ * depends on these names and on the partition hash, so neither may change.
  */
 import { hashText, murmurFinish } from './hash.ts'
 import type { InboxId } from './ids.ts'
 
 export const CONNECTOR_MARK = '\u0001c'
 
-/** Returns the prefix that the inbox names of all partitions of one connector share. */
+/** Returns the common name prefix of all stored queues of one connector. */
 export function connectorInboxPrefix({ name, id }: { name: string; id: string }): string {
   return `${CONNECTOR_MARK}${name}/${id}/`
 }
@@ -26,12 +26,18 @@ export function parseConnectorInbox(inbox: string): { name: string; partition: n
   return { name, partition: Number(partition), partitions: Number(partitions) }
 }
 
-/** Returns the partition of a topic or, for a client event, of a client id. */
+/**
+ * Chooses which of a connector's queues (partitions) gets a message, by hashing `key`. The key is the topic, or the
+ * client id for a client event.
+ */
 export function partitionOf(key: string, partitions: number): number {
   return murmurFinish(hashText(key)) % partitions
 }
 
-/** Whether a connector's inbox is the partition that queues the messages of `topic`. */
+/**
+ * A connector's messages are spread over several queues (partitions) by topic. Returns whether messages on `topic`
+ * belong in the queue named `inbox`.
+ */
 export function queuesTopic(inbox: string, topic: string): boolean {
   const { partition, partitions } = parseConnectorInbox(inbox)
   return partitionOf(topic, partitions) === partition

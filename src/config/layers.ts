@@ -232,7 +232,8 @@ export class Layers {
   #walkEntry(spec: MapOption | RecordsOption, entry: unknown, path: Path, file: ConfigFile): void {
     let content = entry
     if (spec.type === 'map' && spec.variants !== undefined && isMapping(entry)) {
-      // The type decides which other keys exist, so it is read first. Without it they cannot be checked.
+      // Read the entry's `type` key first, because it decides which other keys are allowed. Without a valid type, skip
+      // the other keys.
       const { type, ...rest } = entry
       this.#walkOption(spec.entries.type!, type, [...path, 'type'], file)
       if (this.#typeOf(path) === null) return

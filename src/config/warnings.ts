@@ -161,7 +161,7 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
   const unusedFor = (own: Partial<TenantSettings>) => ineffectiveSettings(effective(own), mqtt.limits)
   const all = Object.values(tenants)
   const warnings = Object.entries(tenants).flatMap(([tenant, own]) => {
-    // A setting under `tenants.default` has an effect as long as at least one tenant inherits and uses it.
+    // Do not warn about an unused setting in `tenants.default` if another tenant inherits it and does use it.
     const isUsedByOther = (name: keyof TenantSettings) =>
       tenant === 'default' && all.some((other) => other[name] === undefined && !unusedFor(other).has(name))
     return [...unusedFor(own)]

@@ -171,8 +171,9 @@ export interface InboxKey {
 }
 
 /**
- * The queues of connectors' partitions, named by `base/connector-inbox.ts`. They are read with {@link Inbox.open} and
- * released with {@link Inbox.detach}. The other operations on sessions neither see nor change them.
+ * Manages the stored message queues of connectors, one per partition. `base/connector-inbox.ts` defines their names.
+ * Like a session's queue, each is read with {@link Inbox.open} and released with {@link Inbox.detach}. All other
+ * session operations ignore them.
  */
 export interface ConnectorInboxes {
   /**
@@ -193,7 +194,10 @@ export interface ConnectorInboxes {
 export interface ConnectorInboxSetup {
   /** The version of the connector's definition. */
   version: number
-  /** The drop policy `newest` means backpressure: a full queue refuses messages instead of dropping them. */
+  /**
+   * The size limits of the connector's queue. With the drop policy `newest`, a full queue refuses new messages
+   * (backpressure) instead of dropping them.
+   */
   limits: InboxLimits
   /** The wanted subscriptions, each filter once. */
   subscriptions: readonly InboxSubscription[]
@@ -510,8 +514,8 @@ export interface PublishNumber {
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
   /**
-   * The lowest deduplication number of a QoS 2 publish that the client may still resend. Subscribers' queues may forget
-   * lower numbers ({@link Dedup.floor}).
+   * QoS 2 publishes are numbered so that subscribers' queues can detect duplicates. This is the lowest number that the
+   * client may still resend, so the queues may forget lower ones ({@link Dedup.floor}).
    */
   floor: number
 }
@@ -562,8 +566,8 @@ export interface InboxHead extends InboxKey {
 /** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user whose permission to publish the will must be checked. Null skips the check in two cases: the will was just
-   * authorized when the connection was lost, or its publication is being retried.
+   * The user whose permission must be checked before the will is published. Null if no check is needed, because the
+   * will was just authorized at disconnection or this is a retry.
    */
   user: string | null
 }
@@ -650,8 +654,8 @@ export interface InboxStats {
   drops: number
   willsFired: number
   /**
-   * `watching` is the number of queues that this node delivers to its clients using updates from another node.
-   * `watched` is the number of queues whose updates this node sends to other nodes.
+   * A client can be connected to one node while another node supplies the messages of its stored queue. `watching`
+   * counts the queues that this node receives from other nodes. `watched` counts those that it supplies to other nodes.
    */
   watching: number
   watched: number

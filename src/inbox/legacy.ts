@@ -1,4 +1,7 @@
-/** Offline subscriptions over the JSON control channel, to and from nodes that predate the Inbox service. */
+/**
+ * Compatibility with nodes whose older release lacks the Inbox gRPC service. Sends and serves their JSON requests for
+ * changing the subscriptions of offline sessions.
+ */
 
 import type { InboxRpc } from '../rpc/generated/inbox.ts'
 import type { CallContext, LegacyAdapter } from '../rpc/index.ts'
@@ -8,7 +11,10 @@ import type { SubscriptionEditor } from './server.ts'
 
 const SUBSCRIBE_REQUEST = 'stored-subscribe'
 
-/** @param reader reads the session, because the older node needs its incarnation */
+/**
+ * Adapts subscription calls to the JSON requests of nodes that run an older release.
+ * @param reader looks up the session's incarnation number, which those requests must include
+ */
 export function legacyInbox(
   control: LegacyControl,
   reader: () => Pick<InboxRpc, 'getSession'>,

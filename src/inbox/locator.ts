@@ -4,8 +4,8 @@ import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 /** A request to find the nodes that a persistent session's client, or a shared group's members, are connected to. */
 export interface Lookup extends InboxRef {
   /**
-   * Called just before the query that finds which nodes a stored session's or shared group's clients are connected to.
-   * The query's result reflects every write that was acknowledged before this call.
+   * Called just before the lookup is sent to the session store. The lookup's result reflects every write that was
+   * acknowledged before this call.
    */
   reading(): void
   /**
@@ -36,8 +36,8 @@ export class Locator {
   #requested: Lookup[] = []
 
   /**
-   * @param onResponse called after each query for session locations, once all lookups in that query have received their
-   * results
+   * @param onResponse called after each batch of session lookups, once every lookup in the batch has been given its
+   * result
    */
   constructor(ranges: InboxRanges, defer: (callback: () => void) => void, onResponse: () => void) {
     this.#ranges = ranges
@@ -83,8 +83,8 @@ export class Locator {
           // The response has no result for this session, so query it separately. Either a split moved it to another
           // range, or the leader runs an earlier release that looks up only one session per query.
           if (location === null) this.#query([lookup], linearizable)
-          // Do not trust a "no such session" result from a possibly lagging replica: it may not know the session yet,
-          // and the caller would remove the session's subscription routes.
+          // A lagging replica may report that a new session does not exist. The caller would then wrongly remove the
+          // session's subscriptions from the routing table. So trust that result only from a linearizable read.
           else lookup.located(location === 'absent' && !linearizable ? null : location)
         }
         this.#onResponse()

@@ -14,13 +14,16 @@ export interface Remaining {
   error: unknown
 }
 
-/** Call it when the run's sessions are disconnected. Returns null if everything was removed. */
+/**
+ * Removes the persistent sessions and retained messages that a benchmark run left behind. Call it after the run's
+ * clients have disconnected. Returns null if everything was removed.
+ */
 export async function cleanUp(context: Context): Promise<Remaining | null> {
   const { sessions, retained } = context.leftovers
   const nodes = new Failover(nodeOptions(context))
   let sessionsLeft = 0
   await forEachBounded(sessions, async ({ clientId, node }) => {
-    // A clean session replaces the persistent one, and ends with its connection.
+    // Delete the persistent session by connecting with the same client id and a clean session, and then disconnecting.
     const removed = await nodes.attempt(node, async (options) => {
       const link = new Link({ ...options, clientId })
       await link.open()
@@ -46,7 +49,10 @@ class Failover {
     this.#nodes = nodes
   }
 
-  /** Tries each node once, beginning with `first`. Returns whether the task succeeded. */
+  /**
+   * Runs `task` against one broker node after another, starting with `first`, until it succeeds. Returns false if it
+   * succeeds on none.
+   */
   async attempt(first: number, task: (options: LinkOptions) => Promise<void>): Promise<boolean> {
     for (let i = 0; i < this.#nodes.length; i++) {
       const node = (first + i) % this.#nodes.length

@@ -56,7 +56,7 @@ export class LatencyRecorder {
 
   #take(): void {
     if (this.#count === 0) return
-    // The send time may be slightly ahead of the clock. The difference then wraps to a negative value and counts as 0.
+    // A message's send time may be slightly later than the recorded receive time. Such a negative latency counts as 0.
     const micros = Math.min(Math.max(0, (this.#now - this.#sent) | 0), microsMax)
     this.#histogram.recordValueWithCount(micros, this.#count)
     this.#interval?.recordValueWithCount(micros, this.#count)

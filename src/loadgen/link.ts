@@ -25,7 +25,10 @@ import { clockMicros } from './latency.ts'
 import type { Version } from './spec.ts'
 
 const chunkBytes = 256 * 1024
-/** Space in front of the chunk for a saved partial packet. Longer ones take the slow path. */
+/**
+ * Bytes reserved at the start of the read buffer, where an incomplete packet from the previous read is put back. Longer
+ * incomplete packets take a slower path.
+ */
 const carryBytesMax = 64 * 1024
 const slabBytes = 1024 * 1024
 const filtersPerSubscribe = 200
@@ -65,7 +68,7 @@ export interface LinkOptions {
 }
 
 export interface LinkSupervisor {
-  /** Resolves when the link may connect, and rejects if it may not. */
+  /** Resolves when this benchmark client may connect to the broker, and rejects if it may not. */
   admit(link: Link): Promise<void>
   /** Called when an admitted link's connection has ended. */
   release(link: Link): void
@@ -121,7 +124,7 @@ export class Link implements Received {
     this.#keepsWrites = options.tls === true || options.openStream !== undefined
   }
 
-  /** The memory that unsent output takes. */
+  /** The number of bytes that are buffered in the socket and not yet sent. */
   get backlogBytes(): number {
     return this.#socket?.writableLength ?? 0
   }
@@ -238,7 +241,10 @@ export class Link implements Received {
     slabEnd = writeAck(slab, slabEnd, type, packetId)
   }
 
-  /** Writes the slab to this socket. Must be called before any other connection appends to the slab. */
+  /**
+   * Writes the contents of the output buffer to this connection's socket. All connections share that buffer, so call
+   * this before another connection uses it.
+   */
   protected flush(): void {
     if (slabEnd === 0) return
     const output = slab.subarray(0, slabEnd)

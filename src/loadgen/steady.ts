@@ -22,7 +22,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
 
   meter.enter('warm-up')
   flow.running = true
-  // Do not spin against a cluster, whose nodes share this core.
+  // Against a cluster, sleep between sends instead of busy-waiting, because the broker's nodes share this CPU core.
   const pause = spec.placing === 'one' ? 'spin' : 'sleep'
   if (spec.rate > 0) runSchedule(flow, { rate: spec.rate, pause })
   else for (const publisher of flow.publishers) publisher.pump()
@@ -61,7 +61,10 @@ export function anomalyCounts(flow: Flow): Record<string, number> {
   }
 }
 
-/** Creates one tracker per publisher. With fan-out, each subscriber has its own set, and otherwise they share one. */
+/**
+ * Creates the trackers that count received and lost messages, one per publisher. In a fan-out test each subscriber gets
+ * its own set of trackers. Otherwise all subscribers share one set.
+ */
 function createTrackers(context: Context, plan: Plan): Tracker[][] {
   const { spec } = context
   const windowMin = spec.rate > 0 ? 65_536 : Math.max(1024, 4 * spec.inFlight)

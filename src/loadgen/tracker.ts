@@ -1,8 +1,8 @@
 /**
  * Tracks one stream of numbered messages, and counts those received, duplicated, reordered and lost.
  *
- * `accept` returns how many messages it has settled, which is how many more a closed loop may send. A gap settles the
- * missing messages too, so that a broker that drops cannot stall the load.
+ * `accept` returns how many messages are no longer in flight, so that the publisher can send that many more. Skipped
+ * sequence numbers are included, so that dropped messages cannot stall the benchmark.
  *
  * Hot path: one `accept` per received message, 2 to 4 ns when in order.
  */
@@ -16,19 +16,25 @@ export interface Tracker {
    * delivery can continue. Returns how many were missing.
    */
   giveUp(below: number): number
-  /** Messages of `sent` that never arrived. */
+  /** Returns how many messages never arrived, given that `sent` were published. */
   lost(sent: number): number
 }
 
-/** How many missing sequences are remembered one by one; beyond it a late arrival counts as a duplicate. */
+/**
+ * Maximum number of missing sequence numbers to remember. If a message that is not remembered arrives late, it counts
+ * as a duplicate.
+ */
 const missingMax = 1_000_000
 
-/** A message carries its sequence modulo 2^32. Returns the full sequence that is nearest to `expected`. */
+/**
+ * Messages carry only the low 32 bits of their sequence number. Restores the full number by choosing the candidate
+ * nearest to `expected`.
+ */
 function unwrap(sequence: number, expected: number): number {
   return expected - sequence < 2 ** 31 ? sequence : sequence + Math.round((expected - sequence) / 2 ** 32) * 2 ** 32
 }
 
-/** A stream that one subscriber receives alone and in order. */
+/** Tracks a publisher's messages that all go to one subscriber and should arrive in order. */
 export class OrderedTracker implements Tracker {
   received = 0
   duplicated = 0
@@ -99,12 +105,12 @@ export class SharedTracker implements Tracker {
   received = 0
   duplicated = 0
   outOfOrder = 0
-  /** All sequences under this have arrived or were declared lost. */
+  /** Every message with a lower sequence number has arrived or was counted as lost. */
   #base = 0
   readonly #window: Uint8Array
   readonly #highest: Float64Array
 
-  /** @param windowMin sequences that may be open at once; rounded up to a power of two */
+  /** @param windowMin how many messages may be awaited at the same time; rounded up to a power of two */
   constructor(members: number, windowMin: number) {
     this.#window = new Uint8Array(2 ** Math.ceil(Math.log2(windowMin)))
     this.#highest = new Float64Array(members).fill(-1)
@@ -116,7 +122,8 @@ export class SharedTracker implements Tracker {
     const mask = window.length - 1
     const skipped = this.giveUp(sequence - mask)
     if (sequence < this.#base || window[sequence & mask] === 1) {
-      // Either a duplicate or a message already declared lost. Both were settled earlier.
+      // This message is a duplicate, or arrived after it was counted as lost. Either way it has already been accounted
+      // for.
       this.duplicated++
       return skipped
     }
@@ -146,13 +153,16 @@ export class SharedTracker implements Tracker {
   }
 }
 
-/** Settles a message once each of `copies` subscribers has settled it. */
+/**
+ * For fan-out benchmarks: counts a message as finished once all `copies` subscribers have received it or counted it as
+ * lost.
+ */
 export class CopyCounter {
   readonly #counts: Uint32Array
   readonly #next: Float64Array
   readonly #copies: number
 
-  /** @param windowMin sequences that may be open at once */
+  /** @param windowMin how many messages may be awaited at the same time */
   constructor(copies: number, windowMin: number) {
     this.#copies = copies
     this.#counts = new Uint32Array(2 ** Math.ceil(Math.log2(windowMin)))

@@ -1,10 +1,13 @@
 /**
- * Publishers and subscribers under steady load.
+ * Benchmark publishers and subscribers that produce a steady load, in one of two modes.
  *
- * Closed loop: a publisher has at most `inFlight` messages that its subscriber has not received, and at
- * QoS > 0 that the broker has not acknowledged. Both ends live here, so that QoS 0 needs no acks either.
- * Open loop: message i is due at start + i / rate whatever the broker does, and its latency counts from then
- * (Tene, "How NOT to Measure Latency": no coordinated omission).
+ * Closed loop: a publisher has at most `inFlight` messages that its subscriber has not received. At QoS 1 and 2, the
+ * same limit applies to messages that the broker has not acknowledged. Publishers and subscribers run in one process,
+ * so this works for QoS 0 too.
+ *
+ * Open loop: message i is due at `start + i / rate`, however slow the broker is. Its latency counts from that time,
+ * which avoids coordinated omission (Tene, "How NOT to Measure Latency").
+ *
  * Hot path: `onPublish` and `pump`.
  */
 
@@ -15,11 +18,11 @@ import type { Meter } from './meter.ts'
 import type { Measured, Qos } from './spec.ts'
 import type { CopyCounter, Tracker } from './tracker.ts'
 
-/** What all publishers and subscribers of a run share. */
+/** The state shared by all publishers and subscribers of one benchmark run. */
 export class Flow {
   readonly meter: Meter
   readonly publishers: Publisher[] = []
-  /** Publishers that may send again once the current chunk has been processed. */
+  /** Publishers that may send more messages once the data from the current socket read has been processed. */
   readonly #ready: Publisher[] = []
   /** Publishers send only while this is true. */
   running = false
@@ -62,13 +65,16 @@ export interface PublisherOptions {
   onePerSegment: boolean
   /** Total number of messages to publish, or Infinity. */
   limit: number
-  /** Whether a message stays in flight until its subscriber has it. */
+  /** If true, a message counts against the publisher's in-flight limit until the subscriber has received it. */
   untilReceived: boolean
-  /** If true, messages are sent only through `sendAt`. */
+  /** If true, the publisher sends on a fixed schedule (through `sendAt`) instead of as fast as the broker allows. */
   openLoop: boolean
   /** With fan-out, tracks when a message has reached all subscribers. */
   copies: CopyCounter | null
-  /** Count and time acknowledgements instead of deliveries. */
+  /**
+   * If true, the benchmark measures the broker's acknowledgements to the publisher instead of deliveries to
+   * subscribers.
+   */
   timeAcks?: boolean
 }
 
@@ -84,7 +90,7 @@ export class Publisher extends Link {
   #packetId = 1
   /** The actual or scheduled send time of each packet id. Null unless acknowledgements are timed. */
   readonly #sentAt: Uint32Array | null
-  /** Open loop: intended times of messages that wait for the ack window. */
+  /** For fixed-rate publishing: the scheduled send times of the messages that are held back by the in-flight limit. */
   readonly #due: number[] = []
 
   constructor(link: LinkOptions, flow: Flow, how: PublisherOptions) {
@@ -128,14 +134,17 @@ export class Publisher extends Link {
     this.pump()
   }
 
-  /** Sends what the window allows, and what was appended before. */
+  /** Publishes as many messages as the in-flight limit allows, then writes all buffered packets to the socket. */
   pump(): void {
     if (this.#how.openLoop) this.#sendDue()
     else if (this.#flow.running) this.#send(this.#windowLeft(), clockMicros())
     this.flush()
   }
 
-  /** Open loop: messages that should leave at `intended`. */
+  /**
+   * For fixed-rate publishing: sends `count` messages whose scheduled send time is `intended`, as soon as the in-flight
+   * limit allows.
+   */
   sendAt(intended: number, count = 1): void {
     for (let i = 0; i < count; i++) this.#due.push(intended)
     this.#sendDue()
@@ -190,7 +199,7 @@ export class Publisher extends Link {
 }
 
 export class Subscriber extends Link {
-  /** One per publisher. */
+  /** For each publisher, a tracker that counts its received, lost and duplicated messages. */
   readonly trackers: readonly Tracker[]
   readonly #flow: Flow
   readonly #index: number

@@ -33,7 +33,7 @@ interface Page {
 export class MqttServiceClient {
   readonly #client: ServiceClient<MqttRpc>
 
-  /** @param control the channel to nodes that predate the service */
+  /** @param control the JSON request channel, used to call nodes whose older release lacks this gRPC service */
   constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>) {
     this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
   }

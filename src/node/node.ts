@@ -154,8 +154,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const { left, depart } = leaveSignalOf(cluster)
   const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
-  // Stops the rebalancer if start-up fails partway. In a normal shutdown, a step that is registered further below has
-  // already stopped it.
+  // This shutdown step matters only if start-up fails partway. In a normal shutdown, another step (registered below)
+  // stops the rebalancer first.
   stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
   const maintenanceRoutes = serveNodeService({ ...parts, rebalance, status })
@@ -246,8 +246,8 @@ async function startHttp(
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { version, log } = context
-  // The InfluxDB export uses the metric sources registered by now, but the HTTP API's certificate metrics exist only
-  // once the API has started. Register a placeholder that forwards to them later.
+  // The InfluxDB export only sees metric sources that are registered before it starts. The HTTP API starts later, so
+  // register a placeholder now that forwards to the API's certificate metrics once they exist.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const nodeMetrics = startMetrics({

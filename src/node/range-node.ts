@@ -448,8 +448,8 @@ function rolesOf(host: MemberRecord): readonly string[] {
 }
 
 /**
- * Whether this node may create the first ranges: it is still bootstrapping, or its cluster never had another member. In
- * both cases no other node can have created them.
+ * Whether this node may create the cluster's first ranges. That is safe only if no other node can have created them:
+ * this node is still founding the cluster, or has always been its only member.
  */
 function mayBootstrap({ underlay }: RangeCluster): boolean {
   return underlay.cluster?.founding === true || underlay.cluster?.lonely === true

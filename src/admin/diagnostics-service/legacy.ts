@@ -11,7 +11,7 @@ import { fromTraceEvent, toTraceEvent } from './trace-events.ts'
 
 type LegacyEvents = Omit<ReadTraceResponse, 'events'> & { events: TracedEvent[] }
 
-/** Calls an older node. */
+/** Translates calls of the Diagnostics service into the JSON requests that nodes of older releases understand. */
 export function legacyDiagnosticsAdapter(control: Pick<LegacyControl, 'request'>): LegacyAdapter<DiagnosticsRpc> {
   return (node) => {
     const send = <Response>(ask: string, fields: object, call: CallContext) =>
@@ -29,7 +29,10 @@ export function legacyDiagnosticsAdapter(control: Pick<LegacyControl, 'request'>
   }
 }
 
-/** Serves the requests of older nodes from this node's instance, which validates them. */
+/**
+ * Handles the JSON diagnostics requests of nodes that run an older release. Each is passed to the local Diagnostics
+ * service, which validates it.
+ */
 export function serveLegacyDiagnostics(control: Pick<LegacyControl, 'handle'>, local: Stub<DiagnosticsRpc>): void {
   control.handle('trace-begin', (request: object) => local.beginTrace(request))
   control.handle('trace-read', async (request: object): Promise<LegacyEvents> => {

@@ -22,7 +22,10 @@ export interface DrainInfo {
 
 export type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
 
-/** An order starts a drain, null cancels it, and undefined only reads its status. */
+/**
+ * What to do about a node's drain: an object with the rate and redirect targets starts it, null cancels it, and
+ * undefined only reads its status.
+ */
 export type DrainAction = { perSecond: number | null; to: RedirectRequest['to'] } | null | undefined
 
 export interface DrainOptions {

@@ -51,8 +51,8 @@ export class FeatureGateAdmin {
   }
 
   /**
-   * Keeps the closed feature gates from opening, or lifts that hold. Without the hold, a gate opens permanently as soon
-   * as all nodes support its feature.
+   * Pauses or resumes the automatic enabling of new features (feature gates). Unless paused, a feature is enabled
+   * permanently as soon as all nodes support it.
    */
   async hold(held: boolean): Promise<{ held: boolean }> {
     const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }

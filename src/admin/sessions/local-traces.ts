@@ -82,8 +82,8 @@ export class LocalTraces {
   }
 
   /**
-   * Frees a slot for a new trace of the tenant `owner`. It picks the tenant with the most traces, and deletes that
-   * tenant's trace that ends first. Returns false, deleting nothing, if `owner` itself has the most.
+   * Makes room for a new trace of the tenant `owner`, at the expense of the tenant with the most traces. Deletes that
+   * tenant's trace with the earliest end time. Returns false and deletes nothing if that tenant is `owner`.
    */
   #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)

@@ -1,4 +1,7 @@
-/** Derives the path and headers of a request from a message, with the templates in the definition. */
+/**
+ * Builds the URL path and headers of an HTTP connector's request, by filling the configured templates from an MQTT
+ * message.
+ */
 import { unescape as percentDecode } from 'node:querystring'
 import { BrokerError } from '../../base/errors.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
@@ -11,7 +14,7 @@ export interface RequestTarget {
   headers: Record<string, string>
 }
 
-/** Stands in for a message when a definition is checked or tested. */
+/** A sample message for validating or testing an HTTP connector's configuration. */
 export const SAMPLE_MESSAGE: Message = {
   topic: Array(32).fill('test').join('/'),
   payload: NO_BYTES,
@@ -27,7 +30,10 @@ export const SAMPLE_MESSAGE: Message = {
 const LINE_LENGTH_MAX = 8_000
 const HEADERS_MAX = 32
 const HEADER = /^([\w!#$%&'*+.^`|~-]+):[ \t]*([\x20-\x7e]*)$/
-/** Headers that frame or route a request, or that the connector sets. */
+/**
+ * Headers that users may not configure, because HTTP needs them for framing or routing, or the connector sets them
+ * itself.
+ */
 const RESERVED_HEADERS = [
   ...['host', 'content-length', 'transfer-encoding', 'connection', 'upgrade', 'expect'],
   ...['idempotency-key', 'flockmq-signature'],
@@ -74,7 +80,7 @@ export function compileTarget(
   })
 }
 
-/** Returns why a request must not be sent to this target, or null. */
+/** Checks the URL path and headers of an HTTP request. Returns why it must not be sent, or null if it is valid. */
 export function targetProblem({ path, headers }: RequestTarget): string | null {
   if ([path, ...Object.values(headers)].some((line) => line.length > LINE_LENGTH_MAX)) {
     return `The URL or a header would be longer than ${LINE_LENGTH_MAX} characters`
@@ -103,7 +109,10 @@ function urlProblem(url: string): string | null {
   return problem === null ? null : `is invalid: ${problem}`
 }
 
-/** Adds the header's name to `names`. The problem never quotes the value, which may be a secret. */
+/**
+ * Validates one configured header line and adds its name to `names`. Returns an error text, or null if the line is
+ * valid. The text never quotes the header's value, which may be a secret.
+ */
 function headerProblem(line: string, names: Set<string>): string | null {
   const [, written, value = ''] = HEADER.exec(line) ?? []
   if (written === undefined) return 'must be "Name: value" in printable ASCII'

@@ -26,7 +26,7 @@ export interface ControlOptions {
   catalog: ConnectorCatalog
   manager: Pick<ConnectorManager, 'nodesOf' | 'localStatus'>
   queues: Pick<ConnectorQueues, 'backlog'>
-  /** Checks that the other side is reachable and accepts the credentials. */
+  /** Checks that the connector's remote system is reachable and accepts the credentials. */
   test(connector: Connector): Promise<void>
   nodeName(node: string): string
 }
@@ -116,7 +116,10 @@ export class ConnectorOperations implements ConnectorControl {
     })
   }
 
-  /** Prefers this node's copy, which needs no quorum. A connector that another node has just created may be missing there. */
+  /**
+   * Looks up a connector's record, first in this node's copy of the catalog, which needs no quorum. That copy may lack
+   * a newly created connector, so a miss falls back to a read from the cluster.
+   */
   async #find(tenant: TenantId, name: string): Promise<ConnectorRecord> {
     const key = checkedKey(tenant, name)
     return this.#catalog.records.get(key) ?? (await this.#catalog.read(key)) ?? notFound(tenant, name)

@@ -12,7 +12,10 @@ const IN_MEMORY = { credit: 2_048, bytesMax: 16 * 1024 * 1024 }
 
 type Parts = Pick<QueueParts, 'inbox' | 'events' | 'clock' | 'random'>
 
-/** The owner of one partition's inbox. It reads the inbox as a persistent session's connection would. */
+/**
+ * Reads the stored message queue (inbox) of one connector partition, as its only consumer. It works like a client
+ * connection that reads a persistent session's queue.
+ */
 export class InboxPartitionQueue implements PartitionQueue {
   readonly #parts: Parts
   readonly #idPrefix: string
@@ -21,7 +24,10 @@ export class InboxPartitionQueue implements PartitionQueue {
   readonly #unacknowledged = new Fifo<number>()
   #lastAcknowledged = 0
   #attached: { owner: SessionHandle; feed: Feed; lost: (error: Error) => void } | null = null
-  /** True while this node's lease is overdue. Another node may be about to take over, so nothing new is read. */
+  /**
+   * True while this node is late in renewing its lease on the queue. Another node may be about to take the queue over,
+   * so no new messages are read.
+   */
   #isSuspended = false
   #ended: Error | null = null
   #released: Promise<void> = Promise.resolve()
@@ -66,7 +72,8 @@ export class InboxPartitionQueue implements PartitionQueue {
     assert(this.#wake === null, 'A partition queue has one pending read at a time')
     const { inbox, clock } = this.#parts
     for (;;) {
-      // A process that was paused must notice that its lease has ended before it sends anything.
+      // Check this node's lease on the queue before returning messages. If the process was paused, the lease may have
+      // expired unnoticed, and then nothing may be sent.
       const nowMs = clock.monotonic()
       if (nowMs >= inbox.lease.untilMs) inbox.lease.check(nowMs)
       if (this.#ended !== null) throw this.#ended
@@ -118,7 +125,10 @@ export class InboxPartitionQueue implements PartitionQueue {
     if (this.#end(error)) this.#attached?.lost(error)
   }
 
-  /** Returns false if the queue had already ended. */
+  /**
+   * Stops reading the queue because of `error`, and gives up its ownership. Returns false if reading had already
+   * stopped.
+   */
   #end(error: Error): boolean {
     if (this.#ended !== null) return false
     this.#ended = error
@@ -127,7 +137,10 @@ export class InboxPartitionQueue implements PartitionQueue {
     return true
   }
 
-  /** Detaches the inbox, which a new owner on another node waits for. If that fails, the lease ends the ownership. */
+  /**
+   * Gives up ownership of the stored queue, so that another node can take it over. If this fails, the ownership ends
+   * with this node's lease.
+   */
   async #release(): Promise<void> {
     if (this.#attached === null) return
     const { owner } = this.#attached

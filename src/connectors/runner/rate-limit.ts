@@ -1,8 +1,8 @@
 import { TokenBucket } from '../../base/token-bucket.ts'
 
 /**
- * Limits the messages or bytes that a partition sends per second. A burst is a tenth of a second's worth, because the
- * other side may measure the rate over any one second.
+ * Limits the messages or bytes per second that one connector partition sends. Bursts are limited to a tenth of that
+ * rate, because the remote system may enforce its own limit over any one-second window.
  */
 export class RateLimit {
   /**
@@ -22,7 +22,7 @@ export class RateLimit {
     return this.#bucket?.waitMs(nowMs, Math.min(amount, this.burst)) ?? 0
   }
 
-  /** A negative amount is a refund. */
+  /** Counts messages or bytes against the rate limit. A negative amount gives that allowance back. */
   spend(amount: number): void {
     this.#bucket?.spend(amount)
   }

@@ -1,6 +1,6 @@
 /**
- * Moves messages from an open queue to the current remote connection. This is a hot path: promises and timers are per
- * batch, never per message.
+ * Sends messages from a connector's queue to the remote system. This is a hot path: promises and timers are per batch,
+ * never per message.
  */
 import { connectorClientId } from '../../base/connector-inbox.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -10,17 +10,26 @@ import type { InboundMessage, OutboundMessage, PartitionQueue, RemoteConnection,
 import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
 
-/** Characters of an invalid inbound topic that its dead letter keeps. They fit into an MQTT string. */
+/**
+ * When an inbound message has an invalid topic, its dead letter includes at most this many characters of that topic.
+ * That many always fit into an MQTT string.
+ */
 const REJECTED_TOPIC_LENGTH_MAX = 16_000
 
-/** Reads pause while this many messages or payload bytes have been read but not yet acknowledged to the queue. */
+/**
+ * Limits on the messages, and their payload bytes, that were read from the connector's queue but are not yet
+ * acknowledged. Reading pauses at either limit.
+ */
 const WINDOW_MESSAGES_MAX = 16_384
 const WINDOW_BYTES_MAX = 64 * 1024 * 1024
 
 export interface SenderListener {
-  /** The other side has answered a batch. */
+  /** Called when the connector's remote system has responded to a batch of messages. */
   progressed(): void
-  /** A batch has failed or timed out. The listener must detach the connection. */
+  /**
+   * Called when sending a batch fails or times out. The listener must then take the remote connection away from the
+   * sender.
+   */
   sendFailed(error: unknown): void
   readFailed(error: unknown): void
 }
@@ -38,8 +47,8 @@ interface Batch {
 
 /**
  * Sends a connector partition's queued messages to the remote system in batches, and handles the responses in sending
- * order. After a failure it resends the oldest unanswered batch and all later ones, even those already answered. This
- * ensures that the last message of a topic is also the last to arrive.
+ * order. After a failure, it resends everything from the oldest unanswered batch onwards, including later batches that
+ * had succeeded. The newest message of each topic therefore always arrives last.
  */
 export class Sender {
   readonly #queue: PartitionQueue
@@ -51,7 +60,10 @@ export class Sender {
   /** All messages that were read and not yet acknowledged to the queue, in queue order. */
   readonly #window = new Fifo<Entry>()
   #windowBytes = 0
-  /** Batches waiting to be sent. They are never merged, so that a retry has the same idempotency key. */
+  /**
+   * Batches waiting to be sent. Two batches are never combined, because a resent batch must keep the idempotency key by
+   * which the receiver detects duplicates.
+   */
   #unsent: Entry[][] = []
   #inFlight: Batch[] = []
   #connection: RemoteConnection | null = null
@@ -90,9 +102,13 @@ export class Sender {
     this.#cancelRateWait = null
   }
 
-  /** Publishes a dead letter for an inbound message that FlockMQ will never accept. Returns false if `close` interrupted it. */
+  /**
+   * Reports a message from the remote system that FlockMQ can never accept, by publishing it as a dead letter. Returns
+   * false if this sender was closed meanwhile.
+   */
   async rejectInbound(message: InboundMessage, reason: string): Promise<boolean> {
-    // The dead letter has the topic in a user property, which must be a valid MQTT string.
+    // The rejected message is republished as a dead letter, with its original topic in a user property. Make that topic
+    // a valid MQTT string.
     const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]/gu, ' ')
     const publisher = connectorClientId(this.#options.connector.name)
     await this.#deadLetters.add({ ...message, topic, publisher, timestamp: 0 }, reason)
@@ -105,7 +121,10 @@ export class Sender {
     this.#deadLetters.close()
   }
 
-  /** Sends and reads as much as the limits allow. */
+  /**
+   * Reads messages from the connector's queue and sends them to the remote system, until a rate limit or in-flight
+   * limit is reached.
+   */
   #pump(): void {
     for (;;) {
       const connection = this.#connection
@@ -143,7 +162,10 @@ export class Sender {
     this.#pump()
   }
 
-  /** Takes the next batch, without its expired messages. Returns none, and sets a timer, if the rate limit is reached. */
+  /**
+   * Takes the next batch of messages to send, leaving out expired ones. If the rate limit is reached, returns an empty
+   * batch and sets a timer to try again.
+   */
   #takeBatch(messagesMax: number, bytesMax: number): Entry[] {
     const entries = this.#withoutExpired(this.#unsent.shift()!)
     let count = 0
@@ -228,7 +250,7 @@ export class Sender {
     })
   }
 
-  /** Removes the finished messages at the front of the window from the queue. */
+  /** Acknowledges finished messages to the connector's queue, in order, stopping at the first unfinished one. */
   #acknowledge(): void {
     let count = 0
     for (; this.#window.peek()?.isDone; count++) this.#windowBytes -= bytesOf(this.#window.shift()!)

@@ -90,8 +90,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Called after this node has re-evaluated the leases that it grants to nodes, because a range's leadership,
-   * boundaries or node records changed.
+   * Called after this node, as a range leader, has updated the leases that it grants. That happens when a range's
+   * leader, key bounds or list of permitted nodes changes.
    */
   onChange: () => void = () => {}
 
@@ -134,8 +134,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Handles a node's request for the lease under which it serves a range's persistent sessions. There is no response if
-   * this node does not lead the range.
+   * Handles another node's request for a lease, which is the right to serve the persistent sessions stored in a range.
+   * Only the range's leader responds.
    */
   handleRequest(range: string, request: LeaseRequest, reply: (response: LeaseResponse) => void): void {
     const replica = this.#replicas.get(range)
@@ -224,8 +224,8 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // After two ranges merge, this leader does not know which leases the absorbed range's leader had granted to
-      // nodes. It therefore assumes that every node with attached sessions holds one.
+      // This range has absorbed another one in a merge, and its leader does not know which leases the other range had
+      // granted. To be safe, assume that every node with connected sessions holds a lease.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)

@@ -66,12 +66,12 @@ export interface ConfigureCommand extends ConnectorInboxSetup {
 }
 
 /**
- * Changes a range's record of a node. `key` is any key in the range.
+ * Records whether one incarnation of a node may serve the sessions stored in a range. `key` is any key in the range.
  *
- * - `enter`: this incarnation may attach sessions from now on, and earlier incarnations are fenced.
- * - `fence`: this incarnation may no longer hold sessions.
- * - `exit`: this incarnation has detached all of its sessions and is stopping.
- * - `routed`: the routes of the fenced incarnations have been removed.
+ * - `enter`: this incarnation may serve sessions from now on, and earlier ones are barred (fenced).
+ * - `fence`: this incarnation may no longer serve sessions.
+ * - `exit`: this incarnation has released all its sessions and is stopping.
+ * - `routed`: the subscriptions of the fenced incarnations have been removed from the routing table.
  */
 export interface NodeCommand {
   type: 'enter' | 'fence' | 'exit' | 'routed'
@@ -91,8 +91,8 @@ export interface Fenced {
 }
 
 /**
- * Identifies a member of the shared subscription whose queue is stored under the key prefix `key`. A command with these
- * fields is accepted only from the connection that is reading that queue as that member.
+ * Identifies the shared subscription member that sends a command. `key` is the key prefix of the subscription's stored
+ * queue. The command is accepted only if `connection` is the member's current connection.
  */
 export interface Member {
   key: Uint8Array
@@ -106,8 +106,8 @@ export interface AttachCommand {
   connection: string
   node: string
   /**
-   * The incarnation of the requesting node. The request to attach the session is rejected if that incarnation has lost
-   * the right to hold sessions.
+   * The incarnation number of the node that the client is connecting to. The command is rejected if that incarnation
+   * has been fenced (barred from serving sessions).
    */
   nodeIncarnation: number
   cleanStart: boolean
@@ -171,16 +171,15 @@ export interface TrimCommand extends Fenced {
   bytes: number
   /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /** The highest queue sequence number that the connection requests permission to send to its client. */
+  /** The connection asks to send queued messages to its client up to this sequence number. */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The incarnation of the member's session. `attachment` counts the connections that this session has had. The two
-   * values order a member's connections, so that an old connection cannot replace a newer one in the shared
-   * subscription.
+   * The incarnation of the group member's session. With `attachment`, the session's connection counter, it tells which
+   * of a member's connections is newer. An old connection thus cannot replace a newer one in the shared subscription.
    */
   incarnation: number
   attachment: number
@@ -278,8 +277,8 @@ export interface Receiver {
 }
 
 /**
- * Where a QoS 0 message for a session or shared subscription must go: to one of the connected receivers. If `queue` is
- * true, the message is stored when no receiver takes it.
+ * The connected clients that can receive a QoS 0 message for a session or shared subscription. If none takes the
+ * message, it is stored only if `queue` is true.
  */
 export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
@@ -293,8 +292,8 @@ export type Query =
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up the nodes to which a QoS 0 message for a session's queue must go. `others` adds more queues to the same
-   * query, and the response is then of type `locations`. Nodes of earlier releases ignore `others`.
+   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. `others` lists more sessions to look up
+   * in the same query, and changes the response type to `locations`. Earlier releases ignore `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /** Lists the sessions in [from, to), up to the end of the range. */
@@ -358,8 +357,8 @@ export type Effect =
   /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A connection has attached to the session or is waiting to attach. `attachment` is its serial number among the
-   * session's connections. Any other connection with the same or a lower number must release the session.
+   * A new connection has attached to the session or is waiting to attach. `attachment` numbers the session's
+   * connections. Every other connection whose number is not higher must release the session.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
@@ -385,7 +384,7 @@ export interface WillEffect {
   user: WillOwner['user']
 }
 
-/** A node's status in this range has changed, such as which of its incarnations may hold sessions. */
+/** Reports a change in a node's permission to serve the sessions that this range stores. */
 export interface NodeEffect {
   type: 'node'
   node: string

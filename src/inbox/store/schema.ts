@@ -95,9 +95,9 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which the range may be split. The result always looks like the key prefix of a stored
- * session, even if no such session exists. This keeps the new range's metadata keys from being mistaken for session
- * keys.
+ * Returns a key near `key` at which the range may be split. The result always has the form of a session's key prefix,
+ * even if no such session exists. A range stores its metadata under its start key, and this form keeps that metadata
+ * from being mistaken for session data.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')

@@ -17,8 +17,8 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
 /**
- * The number of unacknowledged messages that a newly attached connection is assumed to allow, until it requests a send
- * window of its own.
+ * The assumed limit of unacknowledged messages for a new connection. It applies until the connection tells the session
+ * store how many queued messages it wants to send.
  */
 const FIRST_CREDIT = 32
 
@@ -89,8 +89,8 @@ function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   disarmExpiry(txn, inbox, session)
   const queue = inbox.queue.get()!
-  // The session's previous connection did not end cleanly, so it is unknown which messages it sent. Assume that it sent
-  // every queue entry in its send window, so that those are resent with the DUP flag.
+  // The previous connection was never detached, so there is no record of which queued messages it sent. Treat every
+  // message that it was allowed to send as sent. Those messages are then resent with the DUP flag.
   if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
   inbox.queue.set(queue)
 }
@@ -221,8 +221,8 @@ function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: n
   txn.count.attached--
   const queue = inbox.queue.get()!
   queue.attached = false
-  // Never lower `sentUpTo`, the sequence number of the last queue entry that counts as sent. An earlier connection may
-  // have sent more entries than this one has resent.
+  // `sentUpTo` is the sequence number of the last queued message that the client may have received. It must never
+  // decrease, because an earlier connection may have got further through the queue than this one.
   queue.sentUpTo = Math.max(queue.sentUpTo, Math.min(sentUpTo, queue.window))
   queue.window = Math.max(queue.sentUpTo, queue.droppedTo)
   inbox.queue.set(queue)

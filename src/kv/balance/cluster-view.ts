@@ -6,9 +6,11 @@ import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.
 import { ServiceLoads } from './service-loads.ts'
 
 /**
- * The analysis behind one planning round: which stores stay, each range's target voters, and how many replicas each
- * store will have once all moves complete. It is deterministic, so every store can plan for the whole cluster and
- * execute only its own part, and two leaders never both pick the same empty store.
+ * The balancers' analysis of the cluster for one planning round: which stores stay, which voters each range should
+ * have, and the resulting replica count per store.
+ *
+ * The analysis is deterministic. Every store computes the same plan for the whole cluster and executes only its own
+ * part. Two leaders therefore never both pick the same empty store.
  */
 export class ClusterView implements MergeView {
   readonly rules: Rules
@@ -149,9 +151,11 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns the range's target voter count: the largest odd number that exceeds neither the configured count nor the
-   * number of live stores. Node failures alone never reduce it below three. With two survivors the quorum is both of
-   * them, so acknowledged writes stay on two disks instead of one.
+   * Returns how many voters the range should have. This is the configured count, capped at the number of live stores
+   * and rounded down to an odd number.
+   *
+   * Node failures alone never reduce it below three. If only two nodes survive, a quorum then needs both, so
+   * acknowledged writes are still on two disks.
    */
   voterCount(range: RangeView): number {
     const now = storesOf(range, 'voter').length
@@ -165,8 +169,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the rules require a replica on this store, as a voter or a learner. If there are fewer live stores than
-   * configured voters, the non-voting stores keep a copy too: a two-node cluster has one voter and one learner.
+   * True if the placement rules require a replica of the range on this store, as a voter or a learner. In a cluster
+   * that is too small for the configured voter count, the stores without a voter get a learner. For example, a two-node
+   * cluster has one voter and one learner.
    */
   wanted(range: RangeView, id: string): boolean {
     const { learnersOn, voters } = this.service(range)
@@ -219,15 +224,18 @@ export class ClusterView implements MergeView {
     )
   }
 
-  /** Returns the writes per second by which the range is placed, or 0 if it is placed by count. */
+  /**
+   * Returns the range's weight for load balancing, in writes per second. Returns 0 if the range is balanced by replica
+   * count instead.
+   */
   weight(range: RangeView): number {
     return this.loads.weight(range)
   }
 
   /**
-   * True if the range is split under load according to the number of nodes in the cluster. Such splits help only if
-   * there are more nodes than voters per range. Otherwise every node applies every write anyway, and more Raft groups
-   * would only make the batches smaller.
+   * True if a busy range should be split to spread its writes over more nodes. That helps only if the cluster has more
+   * nodes than a range has voters. Otherwise every node applies every write anyway, and more Raft groups would only
+   * make the batches smaller.
    */
   splitsByNodes(range: RangeView): boolean {
     const { service } = range.descriptor
@@ -240,7 +248,10 @@ export class ClusterView implements MergeView {
     return this.#mergeTargets.get(range.descriptor.id)
   }
 
-  /** Returns how long after a change the range may be moved for balance, or null if it must stay where it is. */
+  /**
+   * Returns how long the balancer must wait after a change to the range before moving it, in ms. Returns null if the
+   * range must not be moved.
+   */
   moveCoolDownMs(range: RangeView): number | null {
     if (this.#merging.has(range.descriptor.id)) return null
     if (this.weight(range) === 0) return this.rules.coolDownMs
@@ -282,9 +293,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if moving one voter or leader from the store `from` to the store `to` improves the balance enough. Every such
-   * move lowers the sum of squares of the stores' voter or leader counts (within the service, or else overall), so
-   * balancing terminates.
+   * True if the store `from` has so many more voters (or leaders) than the store `to` that one should move. Counts are
+   * compared within the service first, and then across all services. Each such move lowers the sum of the squared
+   * counts, so balancing terminates.
    */
   uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
@@ -293,8 +304,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if moving the range's load from the store `from` to the store `to` improves the balance enough. Every such
-   * move lowers the sum of squares of the stores' loads. The margin keeps measurement noise from moving it back.
+   * True if the store `from` is so much busier than the store `to` that the range should move there. Each such move
+   * lowers the sum of the squared loads. A safety margin stops measurement noise from moving the range back.
    */
   unevenLoad(loads: ReplicaCounts, range: RangeView, from: string, to: string): boolean {
     const { service } = range.descriptor

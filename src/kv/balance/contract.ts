@@ -16,7 +16,10 @@ export interface ClusterState {
   gaps?: readonly ServiceName[]
 }
 
-/** The state of one node's store. A store that is not listed counts as dead, but its replicas are not replaced. */
+/**
+ * The state of one node's store, as the balancers see it. If there is no such record for a store, they treat the store
+ * as dead but do not replace its replicas.
+ */
 export interface StoreView {
   id: string
   /** The store's failure domain. Stores without a configured zone share the zone ''. */

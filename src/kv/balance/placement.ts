@@ -58,17 +58,17 @@ export function leastCrowding(voters: number, zones: number): number {
 }
 
 /**
- * Chooses a range's next voter set. It keeps the current voters that the placement rules allow, drops any surplus, and
- * fills vacancies first with learners and then with new stores. A learner that no rule requires was added to move a
- * replica, so it replaces a voter.
+ * Chooses a range's next voter set. It keeps the current voters that the placement rules allow, and drops any surplus.
+ * Vacancies are filled with learners first, and then with new stores. A learner that was added in order to move a
+ * replica takes the place of a voter.
  */
 export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
   const wanted = view.voterCount(range)
   const size = nextCount(now.length, wanted)
   let chosen = fill(view, range, keepable(view, range, now, size), size)
-  // The voter count normally shrinks in steps. If there are too few stores for the next step, go straight to the final
-  // count.
+  // A range's voters are normally reduced over several configuration changes. If too few nodes are available for the
+  // intermediate voter count, go straight to the final count.
   if (chosen.length < size && wanted < size) chosen = fill(view, range, keepable(view, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
     return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
@@ -87,8 +87,8 @@ function nextCount(now: number, wanted: number): number {
 }
 
 /**
- * Returns at most `size` current voters to keep. One configuration change may add only {@link ADDED_VOTERS_MAX} voters,
- * so some voters that must be replaced may be kept until a later change.
+ * Chooses up to `size` of the range's current voters to keep. One configuration change can add only {@link
+ * ADDED_VOTERS_MAX} new voters. If more need replacing, the rest are kept until a later change.
  */
 function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => view.keeps(id, range))
@@ -143,8 +143,8 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
 }
 
 /**
- * Replaces one voter with a pending learner, provided that the voter is dead or the swap improves the balance. A
- * learner that replaces no voter is not needed, and is removed later.
+ * Completes a replica move by choosing a learner in place of one voter. The voter must be dead, or the swap must
+ * improve the balance. Learners that are not chosen are removed later.
  */
 function exchange(view: PlacementView, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor

@@ -14,8 +14,8 @@ export class ProposalStreams<Command, Response> {
   /** For each range id, the ordered stream through which this client proposes new commands to that range. */
   readonly #open = new Map<string, ProposalStream<Command, Response>>()
   /**
-   * The command streams that take no new commands and only finish sending those that a range split or merge moved,
-   * oldest first.
+   * The queues of commands that were pending during a range split or merge, oldest first. They finish sending those
+   * commands and accept no new ones.
    */
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
@@ -49,8 +49,7 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Returns the newer command streams of the same range, which may not send until the given stream has delivered all
-   * its commands.
+   * Returns the command queues that must wait until `stream` is empty. These are the newer queues for the same range.
    */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
@@ -59,8 +58,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * After a range split or merge, old command streams stay open until they have delivered their pending commands. This
-   * closes those that are done. Returns true if it closed any, because newer streams that waited for them may now send.
+   * Closes the command queues left over from a range split or merge that are now empty. Returns true if it closed any,
+   * which means that newer queues may start sending.
    */
   settle(): boolean {
     if (!this.#draining.some((stream) => stream.length === 0)) return false
@@ -89,9 +88,9 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // Commands are sent to a range in numbered sequences (streams). A split or merge has moved pending commands to
-    // other ranges (`arrived`), and new commands must not overtake them. So each of these ranges starts a new stream,
-    // which is sent after the moved commands.
+    // A split or merge has moved pending commands to the ranges in `arrived`. New commands for these ranges must not
+    // overtake the moved ones. So close each range's current queue to new commands, which will start a new queue that
+    // is sent last.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

@@ -189,9 +189,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether a range's queue of pending commands is full, so that a new command must be rejected. After a rejection, the
-   * queue stays full until the caller has received that rejection. Otherwise a later, smaller command could be accepted
-   * ahead of the rejected command's retry.
+   * Whether a new command must be rejected because the range's queue of pending commands is full. The queue also counts
+   * as full while an earlier rejection has not reached its caller. This stops a smaller command from overtaking the
+   * rejected one, which the caller will retry.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -209,8 +209,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Assigns waiting commands to their ranges, which were unknown when the commands were submitted. The commands keep
-   * their order and go ahead of newer ones. Commands that wait for the same range time out together.
+   * Retries routing the commands that could not be assigned to a range when they were submitted. They keep their order
+   * and go ahead of newer commands. Those that wait for the same range time out together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -350,15 +350,15 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Handles a batch of commands that failed at a range. `answered` is the last command sequence number that the range
-   * had acknowledged when the batch was sent.
+   * Handles the failure of a batch of commands that was sent to a range.
+   * @param answered the highest command sequence number that the range had acknowledged before the batch was sent
    */
   #failed(stream: ProposalStream<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     stream.lastError = error
     const growth = refusesGrowth(error)
     if (ERRORS[error.code].retry === 'never' || growth) {
-      // If the disk is full, also fail all later commands that need space. Otherwise they could be applied before the
-      // retries of the failed commands once space is freed.
+      // If the disk is full, also fail all later commands that need disk space. Otherwise, once space is freed, they
+      // could overtake the callers' retries of the failed commands.
       const to = growth ? Number.POSITIVE_INFINITY : run.first + run.count
       const failed = stream.extract(
         ({ number, answered, command }) =>
@@ -367,14 +367,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // Commands are numbered within a stream, and a range detects duplicates by remembering each stream's last applied
-      // number. If that number is lower than one that the range has already acknowledged, the range has forgotten the
-      // stream. It has then applied none of the pending commands, so they can be resent on a new stream.
+      // To detect duplicates, a range remembers the last applied sequence number of each stream of commands. Here it
+      // reports a lower number than it has already acknowledged, so it has forgotten this stream. None of the pending
+      // commands was applied, so it is safe to resend them as a new stream.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
-    // After a disk-full error, the commands that need disk space have already been failed above. The remaining ones can
-    // be resent immediately.
+    // Resend without backoff if the error brought new routing information or reported a full disk. In the second case,
+    // only commands that need no disk space are still pending.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
@@ -440,8 +440,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Responses are delivered in call order, so a pending call holds back later responses. Such a call may just have
-    // moved to another range. Deliver the responses that it no longer holds back.
+    // Callers get their responses in call order, so an unanswered call blocks the responses behind it. A split or merge
+    // may have just moved such a call to another range's queue, so deliver any responses that are now unblocked.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -468,8 +468,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
         this.#retry(stream, false)
       }
     }
-    // Check for pending commands last, because the range cache updates above may have moved commands to the queues of
-    // other ranges.
+    // Decide only now whether another timer tick is needed. The code above may have moved pending commands between the
+    // ranges' queues.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
     // A callback above may have made a new call and so already restarted the timer.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
@@ -484,8 +484,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Fails all pending commands for a range after a timeout, along with the commands for other ranges that must be
-   * applied after them. If those stayed pending, they could be applied before the retries of the failed ones.
+   * Fails all commands in a range's queue after a timeout. Commands in other queues that wait for this one fail too.
+   * Otherwise they could overtake the callers' retries of the failed commands.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

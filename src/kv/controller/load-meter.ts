@@ -33,7 +33,7 @@ const WARM_UP_MS = 3_000
  * leader change.
  */
 const KEEP_MS = 60_000
-/** The number of periods into which the window of the peak load is divided. */
+/** A range's peak load is tracked over a sliding time window, which is divided into this many periods. */
 const PEAK_PERIODS = 4
 const IDLE: Load = { writeLoad: 0, queryLoad: 0 }
 
@@ -100,8 +100,8 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // This range is the right half of a split, so estimate its load from the original range. The load history of that
-    // range may have the boundaries from before or after the split.
+    // This range is the right half of a split, so assume half the load of the original range. If the original's history
+    // already shows it as the left half, its load is already halved and is used as it is.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

@@ -30,7 +30,8 @@ interface RangeLease {
   /** When the lease expires. */
   untilMs: number
   /**
-   * True if open client connections may depend on this lease. Those connections must be closed when the lease expires.
+   * True if clients whose sessions this range stores may be connected to this node. They must be disconnected when the
+   * node's lease on the range expires.
    */
   open: boolean
 }
@@ -73,8 +74,8 @@ export class NodeHolder {
   }
 
   /**
-   * Starts requesting leases from a range that stores sessions which this node serves or is about to serve.
-   * @param from the range that stored these sessions before a split or merge. Its lease still covers them.
+   * Starts requesting a lease on a range, so that this node may serve the sessions stored there.
+   * @param from the range that stored these sessions before a split or merge; this node's lease on it carries over
    */
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
@@ -91,7 +92,10 @@ export class NodeHolder {
     })
   }
 
-  /** Stops leasing a range in which the node has no more sessions. */
+  /**
+   * Forgets this node's lease on a range and stops renewing it. Called when the node no longer serves any session
+   * stored in that range.
+   */
   leave(range: string): void {
     this.#ranges.delete(range)
   }
@@ -196,9 +200,9 @@ export class NodeHolder {
   }
 
   /**
-   * Returns the time until which this node may read from and write to the connections whose sessions the range stores.
-   * From then until the lease expires, the connections stay open but suspended, because the range's leader may revoke
-   * the lease early (see `takeover.ts`).
+   * Returns the time until which this node may serve the clients whose sessions are stored in `range`. This is before
+   * the node's lease expires, because the range's leader may revoke the lease early (see `takeover.ts`). In between,
+   * the connections stay open but are neither read nor written.
    */
   activeUntilMs(range: string): number {
     const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY

@@ -10,8 +10,8 @@ export interface HardState {
   term: number
   vote: ReplicaId | null
   /**
-   * The highest log index known to be committed. It gets no disk write of its own, but is saved with other writes. Safe
-   * configuration changes rely on each entry being stored with the commit index that was known when it arrived.
+   * The highest log index known to be committed. A change to it alone causes no disk write. It is always saved along
+   * with new log entries, which configuration changes need in order to be safe.
    */
   commit: number
 }
@@ -148,9 +148,12 @@ export interface HeartbeatResponse extends Envelope {
 }
 
 /**
- * Vote requests and responses carry the sender's commit index, so that the recipient can learn of a committed removal
- * of a voter. Otherwise a Raft group could fail to elect a leader. The replica that knows of the removal can no longer
- * lead. The replica that could lead still campaigns under the old configuration, and lacks uncommitted entries.
+ * Vote requests and responses carry the sender's commit index, so that the recipient can learn that a voter's removal
+ * is committed.
+ *
+ * Without this, elections could deadlock. A replica that knows of the removal may no longer be allowed to lead. Another
+ * replica that is allowed to lead may still campaign under the old configuration, and lose because it lacks uncommitted
+ * entries.
  */
 interface VoteEnvelope extends Envelope {
   commit: number
@@ -325,16 +328,17 @@ export interface Ready {
   refused: readonly Refused[]
   reads: readonly ReadGrant[]
   /**
-   * The highest log index that a quorum has received, at least in memory, so that its entries survive the failure of a
-   * minority. It is reported only for proposals with the `early` flag, and is 0 if none of them has advanced.
+   * The highest log index that a quorum has received, though possibly not yet written to disk. Entries up to it survive
+   * the failure of a minority. It is reported only when a proposal with the `early` flag reaches a quorum, and is 0
+   * otherwise.
    */
   received: number
   /** The replica's new Raft role, term and leader; null if unchanged. */
   leadership: Leadership | null
   /**
-   * True if this Ready batch was cut short by a size limit, so the driver should call `ready` again soon. It stays
-   * false when entries are missing only because the log storage could not supply them yet. The driver then calls
-   * `ready` once they are available.
+   * True if a size limit cut this batch of Raft output short, so the driver should call `ready` again soon. Entries
+   * that the log storage cannot supply yet do not set this flag. For those, the driver calls `ready` when they become
+   * available.
    */
   more: boolean
 }

@@ -19,8 +19,8 @@ import { checksumOfLast, checksumOfOffer } from './wire.ts'
 
 export interface ReceiverOptions {
   /**
-   * The snapshot offer to install. The caller has checked that the replica needs the snapshot and that its keys overlap
-   * no other local replica.
+   * The sender's description of the snapshot to install. The caller has already checked that the snapshot is needed,
+   * and that its keys overlap no other replica on this node.
    */
   offer: SnapshotOffer
   /**
@@ -87,15 +87,15 @@ export class SnapshotReceiver {
     this.#recordBounds = { start: prefix, end: afterPrefix(prefix) }
     const marker = { replica: to, snapshot, boundaries: [...boundaries, { start, end }] }
     this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true }]
-    // Acknowledge the leader's snapshot offer without allowing any chunks yet, so that the sender does not time out
-    // while this replica's old data is being deleted.
+    // Deleting this replica's old data may take long, so respond to the snapshot's sender now to keep it from timing
+    // out. The response grants no flow control credit, so no data is sent yet.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
     this.#lastActivityMs = nowMs
   }
 
   /**
-   * Whether no batch of snapshot data is being written. The replica may be reopened once this is true and the install
-   * has finished or failed.
+   * True while no snapshot data is being written to disk. After an install has finished or failed, wait for this before
+   * reopening the replica.
    */
   get idle(): boolean {
     return !this.#inFlight

@@ -40,8 +40,8 @@ export class BatchScheduler {
   /** Whether the next write batch is ready and waits only for the batch in flight to complete. */
   #due = false
   /**
-   * The monotonic time by which the pending write batch must go to disk, if it holds only writes that may be deferred.
-   * 0 if no such deadline is set.
+   * Non-urgent writes may be delayed so that they share a disk write with later ones. This is the monotonic time by
+   * which they must be written, or 0 if there is no such deadline.
    */
   #lazyMs = 0
   #stopTimer: (() => void) | null = null

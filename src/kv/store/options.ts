@@ -14,8 +14,9 @@ export interface StoreOptions {
   engine: Engine
   clock: Clock
   /**
-   * Receives the timestamp of each replica's last applied entry. A range's timestamps never decrease, so the node's
-   * clock must catch up with them: otherwise deadlines would stall, and new messages would look older than stored ones.
+   * Reports the timestamp of each replica's last applied log entry, so that the node can advance its clock to it.
+   * Timestamps in a range never decrease. With a clock that is behind them, deadlines would stall and new messages
+   * would look older than stored ones.
    */
   observeTime?: (timeMs: number) => void
   random: Random

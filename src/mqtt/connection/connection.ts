@@ -52,8 +52,8 @@ const SLOW_SHARE = 0.9
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
 
 /**
- * Maximum time to search the unread input of a closed connection for a DISCONNECT. When the client reconnects, it waits
- * for this search and for its old connection's pending publishes. Both waits therefore have the same time limit.
+ * Maximum time to search a closed connection's unread input for a DISCONNECT. A reconnecting client waits for this
+ * search. It also waits for its old connection's pending publishes, so that wait has the same limit.
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
@@ -233,16 +233,16 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // If reads were not paused, one more poll of the socket delivers all unread input. The event loop polls between
-      // two deferred calls, so the search for a DISCONNECT can end after the second call. If reads were paused, the
-      // search must continue, because much more input may be waiting in the kernel and in the client.
+      // If reads were not paused, the event loop's next I/O poll delivers all remaining input. Deferring twice waits
+      // for that poll, and then the search for a DISCONNECT ends. If reads were paused, much more input may be waiting
+      // in the kernel and the client, so the search continues.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }
 
   /**
-   * Skips buffered packets until it finds a DISCONNECT. Returns true if that DISCONNECT discards the will, false if it
-   * does not, and null if no DISCONNECT has arrived.
+   * Searches the buffered input for a DISCONNECT and discards the packets before it. Returns null if there is none.
+   * Otherwise returns whether it is a normal disconnection, which discards the will.
    */
   #skipToDisconnect(): boolean | null {
     while (this.#reader.next() === FRAME_READY) {

@@ -6,8 +6,8 @@ import { TenantFairQueue } from '../../base/fair-queue.ts'
  */
 const FRESH_MS = 0.1
 /**
- * In each event loop turn, queued new connections get this fraction of the time that other work took, and at least one
- * of them always runs. A connection burst therefore lengthens turns only proportionally, and is spread over many turns.
+ * The time spent on new connections in one event loop turn, as a fraction of the time spent on other work. At least one
+ * new connection is always handled. A burst of connections is thus spread over many turns instead of stalling one.
  */
 const OPENING_SHARE = 0.25
 const OPENING_MS_MAX = 1
@@ -25,7 +25,10 @@ export class ReadScheduler {
   readonly #monotonic: () => number
   readonly #defer: (callback: () => void) => void
   #startMs = 0
-  /** Monotonic time at which the scheduler last finished running a queued new connection. */
+  /**
+   * New connections wait in a queue for their turn to be processed. This is the monotonic time at which the scheduler
+   * finished processing the latest one.
+   */
   #openedAtMs = 0
   #running = false
   readonly #waiting = new TenantFairQueue<Resumable>()
@@ -109,8 +112,8 @@ export interface Resumable {
   /** True until the connection's CONNECT has been accepted. */
   readonly isConnecting?: boolean
   /**
-   * True if this connection does part of its work in promise callbacks, whose duration the scheduler cannot measure.
-   * After resuming it, the scheduler therefore starts no other new connection in the same event loop turn.
+   * True if resuming this connection starts asynchronous work, whose duration the scheduler cannot measure. The
+   * scheduler then handles no further new connection in that event loop turn.
    */
   readonly continuesAsync?: true
   resume(): void

@@ -10,8 +10,8 @@ import type { Services } from '../services.ts'
 /** Keeps the publishes of one connection, and their acknowledgements, in order. */
 export interface PublishOrder {
   /**
-   * The position that the connection's next publish gets in the order of acknowledgements. {@link expectAck} advances
-   * it.
+   * A connection's publishes are numbered so that they are acknowledged in order. This is the number of the next
+   * publish. {@link expectAck} increments it.
    */
   readonly nextPosition: number
   /**
@@ -19,7 +19,10 @@ export interface PublishOrder {
    * once with the outcome of the publish.
    */
   expectAck(type: number, packetId: number, topic: string, bytes: number): Published
-  /** Returns the error with which a publish must fail so that it cannot overtake a refused one, or null if there is none. */
+  /**
+   * After a publish is refused, later ones may have to fail too, to preserve message order. Returns the error for this
+   * publish, or null if it may proceed.
+   */
   refusalFor(packetId: number, topic: string, position: number): Error | null
   /**
    * Records that a publish may be forwarded to other nodes. If the client reconnects, its new connection waits until
@@ -49,10 +52,11 @@ interface Failure extends PendingPublish {
  * Handles incoming QoS 2 publishes of a persistent session. Each gets a deduplication number, which is committed before
  * the message is routed, so that subscribers' queues can drop a retransmission.
  *
- * When the connection closes, publishes that still wait for the route table to be confirmed current are abandoned and
- * their numbers released, and so are all later ones. The client retransmits them in order, and no subscriber has seen
- * them. An MQTT 5 client gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its later publishes
- * in order.
+ * A publish may have to wait until this node's routing table is confirmed to be current. If the connection closes
+ * meanwhile, that publish and all later ones are abandoned, and their numbers are released. This is safe because no
+ * subscriber has seen them, and the client retransmits them in order.
+ *
+ * An MQTT 5 client gets a negative PUBREC for each failure. `refused-publishes.ts` keeps its later publishes in order.
  */
 export class Qos2Inbound {
   readonly #client: ClientInfo
@@ -102,8 +106,8 @@ export class Qos2Inbound {
           )
         })
       },
-      // Keep the QoS 2 publish's deduplication number despite the error: this attempt or an earlier transmission may
-      // have stored it.
+      // The number that identifies this QoS 2 publish for deduplication may be stored despite the error, by this
+      // attempt or an earlier one. Keep it, so that a retransmission gets the same number.
       (error: Error) => fail(error, true),
     )
   }
@@ -131,8 +135,8 @@ export class Qos2Inbound {
 
   #fail(failure: Failure): void {
     this.#failed.set(failure.packetId, failure)
-    // Remember the earliest failure, so that later publishes cannot overtake its retransmission. This is unnecessary if
-    // the client gets a negative PUBREC, because it then does not retransmit.
+    // A client that gets no negative PUBREC will retransmit the failed publish. Remember the earliest such failure, so
+    // that later publishes cannot overtake the retransmission.
     if (!this.#canSendRefusal && failure.at < (this.#firstAbandoned?.at ?? Number.POSITIVE_INFINITY))
       this.#firstAbandoned = failure
   }

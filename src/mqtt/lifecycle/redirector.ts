@@ -11,7 +11,10 @@ export interface RedirectRequest {
   /** The number of connections to keep on this node. Redirecting stops when only this many are left. */
   keep: number
   perSecond: number
-  /** Target servers and how many clients each should get. Clients beyond the total get no server reference. */
+  /**
+   * The servers to redirect clients to, and how many clients each should get. Any further clients are disconnected
+   * without an MQTT 5 Server Reference.
+   */
   to: readonly { reference: string; count: number }[]
 }
 

@@ -69,8 +69,8 @@ export class SharedAckTimeout {
   }
 
   /**
-   * Suspends this client as a member of its ordered shared subscriptions, and redelivers its messages to other members.
-   * Repeated at each check, because other nodes learn of the suspension with a delay.
+   * Stops giving this unresponsive client messages of its ordered shared subscriptions, and redelivers its pending ones
+   * to other members. This runs again at every timeout check, because other nodes learn of the suspension late.
    */
   async #suspend(acknowledged: number): Promise<void> {
     const { tenant, clientId, session } = this.#client

@@ -5,8 +5,8 @@ export const AWAITS_PUBACK = 1
 export const AWAITS_PUBREC = 2
 export const AWAITS_PUBCOMP = 3
 /**
- * State of a packet id whose message the client has fully acknowledged, but which is still stored in the queue of a
- * shared subscription.
+ * A packet id state for shared subscriptions: the client has acknowledged the message, but the id cannot be reused
+ * until the message is deleted from the stored queue.
  */
 export const AWAITS_TRIM = 4
 /**

@@ -71,9 +71,10 @@ export function reportDenied(
 }
 
 /**
- * True if the stored session belongs to another user and has subscriptions that this user is denied. Knowing a client
- * id must not give access to its queue. Rejects if the authorizer is unavailable, because the session must then be
- * neither resumed nor deleted.
+ * True if this user must not resume the stored session, because it belongs to another user and has subscriptions that
+ * this user's ACL denies. Otherwise knowing a client id would be enough to read its queued messages.
+ *
+ * Rejects if the authorizer is unavailable. The session must then be neither resumed nor deleted.
  */
 export async function belongsToOtherUser(
   inbox: Inbox,

@@ -70,8 +70,9 @@ export class StoredSubscriptions {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // The client may reconnect after the route is removed but before the stored subscription is. So first mark the
-    // subscription as pending, which makes a new connection add its route again.
+    // Unsubscribing has two steps: remove the route, then remove the stored subscription. A client that reconnects in
+    // between would have a subscription without a route. So first mark the subscription as pending, which makes a new
+    // connection add the route again.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

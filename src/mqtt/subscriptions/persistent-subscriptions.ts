@@ -186,9 +186,9 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Open the shared subscription's queue now, even if its route may be missing. The queue reports which packet ids
-    // its unacknowledged messages still use. A resumed connection cannot allocate packet ids until all its queues have
-    // reported.
+    // A resumed connection cannot allocate packet ids until it knows which ones its unacknowledged messages still use.
+    // Each queue reports its ids when it is opened. So open the shared subscription's queue now, without waiting for
+    // the routing table update.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -210,9 +210,10 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Adds a stored subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason code. A
-   * failure normally removes the subscription from the session. But a temporary failure keeps a subscription that
-   * existed before: it stays marked as pending, and the next connection restores its route.
+   * Adds a stored subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason code.
+   *
+   * On failure, the subscription is removed from the session. The exception is a temporary failure for a subscription
+   * that already existed. That one stays, and the client's next connection adds it to the routing table.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -221,8 +222,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // The subscription is now in the routing table, so clear its pending mark in the stored session. If the client
-      // must first get retained messages, `RetainedStream` clears the mark after sending them.
+      // The stored session lists this subscription as pending. Confirm it now that it is in the routing table. If
+      // retained messages must be sent first, `RetainedStream` confirms it afterwards.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -313,8 +314,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Applies this client's subscription options to a QoS 0 message of a shared subscription, because the group's queue
-   * forwards QoS 0 without looking at them.
+   * Applies this client's Retain As Published option and subscription identifier to a QoS 0 message of a shared
+   * subscription. The session store does not apply them to such messages.
    */
   #adapt(entry: FeedEntry, filter: string): void {
     const options = this.#filters.get(filter)

@@ -36,8 +36,8 @@ const RETRIES_PENDING_MAX = 20_000
 const RETRY_MS = 1_000
 
 /**
- * Maximum size of the cache of shared subscription groups whose queue limits this node has already updated. There is
- * one cache per version of a tenant's settings.
+ * When a tenant's settings change, this node updates the queue limits of each shared subscription once. This is the
+ * maximum number of shared subscriptions that it remembers as already updated, per version of the settings.
  */
 const LIMITED_MAX = 10_000
 

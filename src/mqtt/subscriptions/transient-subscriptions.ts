@@ -83,8 +83,9 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately: a closing clean session need not wait for its pending subscription changes. The cluster's
-   * routing table lists only its node, and the node tracks its own subscribers in memory.
+   * Resolves immediately, because a clean session can close without waiting for its pending subscription changes. The
+   * cluster's routing table points to nodes, not to individual clean sessions, which each node tracks in its own
+   * memory.
    */
   async settled(): Promise<void> {}
 

@@ -93,8 +93,8 @@ export const VERSION_LEAP_MAX = 2 ** 40
 export function checkOverlayOptions(options: OverlayOptions): void {
   assert(options.gossipIntervalMs <= options.syncIntervalMs, 'gossipIntervalMs must not exceed syncIntervalMs')
   assert(options.gossipNodes >= 1, 'gossipNodes must be at least 1')
-  // A gossip packet must be able to hold the checksums of all 256 buckets of the shared last-writer-wins map, which
-  // take 1,024 bytes.
+  // Nodes compare their copies of the gossiped key-value map by exchanging 256 checksums. These take 1,024 bytes and
+  // must fit into one packet.
   assert(options.packetBytesMax >= 1_100, 'packetBytesMax must be at least 1,100 to hold the hint checksums')
   const largest = KEY_BYTES_MAX + VALUE_BYTES_MAX + 256
   assert(

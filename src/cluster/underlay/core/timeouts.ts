@@ -55,8 +55,8 @@ export function pushPullIntervalMs(hosts: number, options: SwimOptions): number 
 }
 
 /**
- * Returns the increase of the local health score for a stall or measured lag: 1 for each `lagPerHealthMs`. Lifeguard
- * (IV-A) only infers slowness from missed nacks, but an event loop can be measured directly.
+ * Returns how much an event loop delay adds to this node's Lifeguard health score: 1 per `lagPerHealthMs`. This extends
+ * Lifeguard (IV-A), which infers that a node is slow only from missed nacks.
  */
 export function lagPenalty(lagMs: number, options: SwimOptions): number {
   return Math.min(options.healthMultiplierMax - 1, Math.floor(Math.max(0, lagMs) / options.lagPerHealthMs))

@@ -201,8 +201,8 @@ function readState(body: BinaryReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.u32()
   const record = readRecord(body)
-  // A state message carries two incarnation numbers: that of the state (such as suspect) and that of the enclosed
-  // member record. It is malformed if the first is lower than the second.
+  // The message reports a member's state (such as suspect) at some incarnation, and includes the member's record. It is
+  // malformed if that record has a higher incarnation than the state.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

@@ -29,8 +29,8 @@ export class Qos0Forwarder {
   }
 
   send(node: NodeId, message: ForwardedQos0): void {
-    // Drop the QoS 0 message if the link to its node is down. The link would buffer it until it reconnects, and by then
-    // it could arrive after the publisher's later messages.
+    // Drop the QoS 0 message if the connection to the destination node is down. If the message were buffered until the
+    // reconnect, it could arrive after newer messages from the same publisher.
     if (!this.reaches(node)) return this.#refused([message])
     let own = this.#writers.get(node)
     if (own === undefined) this.#writers.set(node, (own = { writer: new WatchRequestWriter(), messages: [] }))

@@ -32,8 +32,8 @@ interface Entry {
   /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
   /**
-   * Key range deletions (`deleteRange`) are numbered. This is the latest one known not to affect this cache entry, so
-   * only later ones must be checked against its key.
+   * The sequence number of the last `deleteRange` operation that this cache entry was checked against. A lookup only
+   * has to check whether a later one deleted the key.
    */
   range: number
   /** True while a write to this cached key is in flight. `next` then holds the value being written. */
@@ -100,8 +100,8 @@ export class FamilyCache {
   /** The read cache entries whose keys are being changed by the disk writes in flight. */
   #changing: Entry[] = []
   /**
-   * The deletions of key ranges (`deleteRange`) in flight. While there are any, a key's final value depends on the
-   * order of the writes, so a write drops the key's cache entry instead of updating it.
+   * The `deleteRange` operations in flight. Their order relative to other writes decides a key's final value. So while
+   * there are any, writing a key removes it from the cache instead of updating it.
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
   /**

@@ -58,8 +58,8 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // The merge was cancelled, and its right-hand range has since been merged into a different range. That is
-      // possible only after the right-hand range was unfrozen, so report it as unfrozen.
+      // The sender asks to unfreeze a range after a cancelled merge, but that range has since been merged into a
+      // different one. It must have been unfrozen for that to happen, so report it as unfrozen.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

@@ -102,8 +102,8 @@ export class Merger {
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // A cancelled merge is over once the right-hand range is unfrozen. Unfreezing increments that range's boundary
-    // version, so a higher committed version proves it.
+    // A merge freezes the right-hand range, so a cancelled merge ends only when that range is unfrozen. Unfreezing
+    // increments the range's `epoch.version`, which is how it is detected here.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -113,8 +113,8 @@ export class Merger {
   }
 
   /**
-   * Handles a request to freeze or unfreeze this range as the right-hand side of a merge. Returns null if this replica
-   * is not the leader, or cannot respond yet.
+   * Before a range is merged into its left neighbour, it must stop serving requests (freeze). This handles the
+   * neighbour's request to freeze or unfreeze. Returns null if this replica is not the leader or cannot respond yet.
    */
   handleRequest({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
     const { range, group } = this.#replica
@@ -208,8 +208,8 @@ export class Merger {
   }
 
   /**
-   * Returns `step`, the next log entry of a range merge. Throws if the range's boundary version is no longer `version`.
-   * That happens if a split was ahead of this entry in the proposal queue.
+   * Returns `step` (a log entry for a range merge) after checking that the range's key bounds are still at `version`.
+   * Throws if they have changed, which happens when a split was proposed first.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest

@@ -54,7 +54,10 @@ export class RangeLog implements LogStorage {
   #sizes: number[] = []
   #cache: Entry[] = []
   #cacheBytes = 0
-  /** Log entries up to this position exist only in memory and will never be written to disk; see {@link settle}. */
+  /**
+   * The last Raft log entry that was appended in memory only, by {@link settle}. Entries up to this one are never
+   * written to disk.
+   */
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
@@ -154,9 +157,11 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Appends `entries` in memory only, which saves writing them to disk. The returned writes mark the on-disk log as
-   * fully compacted. This has two preconditions. The results of applying the entries must be in the same write batch or
-   * an earlier one. No other replica may need the entries.
+   * Appends `entries` to the Raft log in memory only, to save disk writes. Returns writes that mark the log on disk as
+   * fully compacted.
+   *
+   * This is safe only if no other replica needs the entries. In addition, the results of applying them must be written
+   * in the same write batch or an earlier one.
    */
   settle(entries: readonly Entry[], hardState: HardState): Write[] {
     const writes: Write[] = []
@@ -171,8 +176,9 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Called when the results of the log entries up to `index` are in the storage engine. Evicts those entries from the
-   * cache, where each one keeps its whole network frame alive, and drops memory-only entries from the log.
+   * Called once the Raft log entries up to `index` are applied and their results are stored. Evicts them from the
+   * cache, because a cached entry keeps its whole network buffer in memory. Those that were never written to disk are
+   * also dropped from the log.
    */
   resultsPersisted(index: number): void {
     if (this.cached) this.#evictUpTo(index)
@@ -184,7 +190,10 @@ export class RangeLog implements LogStorage {
     this.#compactedTo(to)
   }
 
-  /** Compacts the log: drops the oldest entries, at most up to `index`, until no more than `keptBytes` remain. */
+  /**
+   * Compacts the Raft log by dropping its oldest entries until at most `keptBytes` remain. Entries after `index` are
+   * never dropped.
+   */
   compact(index: number, keptBytes: number): Write[] {
     const writes: Write[] = []
     let to = this.#compacted.index

@@ -21,10 +21,11 @@ import type { ReplicaHandle } from './replica-handle.ts'
 import { ScheduledCommands } from './scheduled-commands.ts'
 
 /**
- * Maximum uncommitted log entries per Raft group. Each entry costs every replica a network frame, a write and a
- * response, about as much as 30 commands. So normally only one entry is in flight while the next accumulates. This
- * higher limit applies when a full entry is queued or a client wants an early acknowledgement (bench: `cluster
- * offline-acks`).
+ * Maximum uncommitted log entries per Raft group. It is used when enough commands are queued to fill an entry, or when
+ * a client wants an early acknowledgement (bench: `cluster offline-acks`).
+ *
+ * Otherwise only one entry is in flight, and new commands are batched into the next. The reason is overhead: an entry
+ * costs each replica a network frame, a write and a response, about as much as 30 commands.
  */
 const ENTRIES_IN_FLIGHT_MAX = 4
 
@@ -192,8 +193,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * The range descriptor that clients currently see, plus the newer ones that are applied but not yet on disk. There
-   * can be several newer ones, for example after a merge followed by a split.
+   * All versions of this range's descriptor that are in use: the one that clients see, and any newer ones that are not
+   * on disk yet. A merge followed by a split, for example, leaves two newer ones.
    */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])
@@ -230,9 +231,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // This replica is the only voter. If enough commands are queued to fill a log entry, allow a second entry in
-    // flight. The second entry is then applied while the first is being written. Do not propose both in one loop
-    // iteration: they would share a write batch, which gains nothing.
+    // With a single voter, allow a second log entry in flight if enough commands are queued to fill it. One entry can
+    // then be applied while the other is written to disk. They must be proposed in different loop iterations, or they
+    // would share one disk write and nothing would overlap.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
@@ -308,8 +309,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // A leadership change fails no requests if this replica is the only voter. It is then re-elected immediately, so
-    // its pending requests stay valid.
+    // There is no error if this replica is the only voter. It is re-elected immediately, so its pending requests need
+    // not fail.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)

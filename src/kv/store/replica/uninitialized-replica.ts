@@ -26,7 +26,10 @@ export class UninitializedReplica implements ReplicaHandle {
   readonly id: string
   readonly service: ServiceName
   readonly group: RaftGroup
-  /** The range descriptor received from another store, or the one known when the replica's data was cleared. */
+  /**
+   * The last known descriptor (key bounds and replicas) of this replica's range. It came from another node, or was kept
+   * when this replica's data was cleared.
+   */
   readonly descriptor: RangeDescriptor
   readonly halted = null
   readonly waits = false
@@ -55,9 +58,8 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // The write batch writes its `last` list after all other writes. That list may delete an earlier replica of the
-    // same range. If the list is not empty, append the new term and vote to it, so that such a deletion cannot erase
-    // them.
+    // `writeBatch.last` is written after the rest of the batch, and may delete an earlier replica of this range. That
+    // deletion would also erase the new Raft term and vote. So if `last` is not empty, write them at its end.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)

@@ -25,9 +25,9 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * Delivers a buffered vote request to a newly opened replica. After a split, the original range's leader creates the
-   * new range first and campaigns immediately. Dropping its vote request would leave the new range without a leader for
-   * an election timeout.
+   * Delivers a vote request that arrived before this replica existed. This happens after a range split: the leader
+   * creates its replica of the new range before the followers do, and campaigns immediately. Without the buffered
+   * request, the new range would have no leader for an election timeout.
    */
   opened(localReplica: ReplicaHandle): void {
     this.#context.runQueue.wake(localReplica)
@@ -115,14 +115,14 @@ export class RaftRouter implements ReplicaOpenListener {
   #onMessageDuringInstall(store: string, range: string, message: Message, snapshotTerm: number): void {
     const { type, from: to, to: from, term } = message
     if (type === 'vote-request') {
-      // An election means that the leader, which is sending the snapshot, may be dead. If so, this replica's vote
-      // matters more than finishing the snapshot.
+      // A vote request suggests that the leader that is sending this replica a snapshot has died. Keep the request, and
+      // abort the snapshot if its sender has gone silent, so that this replica can vote.
       this.#bufferVote(store, range, message)
       this.#context.snapshots.abortIfSenderSilent(range)
     }
     if (type !== 'heartbeat' || term < snapshotTerm) return
-    // Acknowledge the heartbeat with round number 0, so that a replica without state never counts towards the quorum
-    // for a read or a lease.
+    // This replica has no data yet, so it must not count towards the quorum that confirms a read or a lease. It
+    // therefore responds with round 0, which confirms no ReadIndex round.
     this.#outbox.send(store, { type: 'raft', range, message: { type: 'heartbeat-answer', from, to, term, round: 0 } })
   }
 

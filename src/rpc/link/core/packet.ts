@@ -83,9 +83,9 @@ export interface Terms {
    */
   credit: number
   /**
-   * The state of the RPC link's session, as reported in the handshake. The dialling node sends true if the session was
-   * already accepted on an earlier connection. The accepting node sends true if it resumes or creates the session, and
-   * false if it no longer has it.
+   * Used in the handshake to agree on whether an RPC session survives a reconnect. From the connecting node, true means
+   * that the session was accepted on an earlier connection. From the accepting node, true means that the session is
+   * resumed or created, and false that it was lost.
    */
   established: boolean
   /** The wall clock of the node that opened the connection, in ms since 1970, or 0 if not sent. */
