@@ -1,7 +1,8 @@
 import { EXIT } from './cli/exit.ts'
 import { run } from './cli/index.ts'
 
-// Restores the environment variables that the shell launcher, which .build.js generates, would otherwise drop.
+// The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names.
+// The launcher (see .build.js) packs them into one variable. Unpack them here.
 for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'base64')
   .toString()
   .split('\0')) {

@@ -75,7 +75,10 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   return program
 }
 
-/** Commander prints headings and commands in the order of `program.commands`, so this sorts that list as well. */
+/**
+ * Groups the commands under headings in the help text. It also sorts `program.commands`, because the Commander library
+ * prints headings and commands in that order.
+ */
 function groupCommands(program: Command): void {
   const order = Object.values(COMMAND_GROUPS).flat()
   const commands = program.commands as Command[]

@@ -22,12 +22,15 @@ import { COMMON_OPTIONS, type DefinitionProblem } from './options.ts'
 
 /** Maximum connectors in a cluster. */
 export const CONNECTORS_MAX = 256
-/** Maximum size of a definition as JSON. The rest of a 64 KiB metadata value is for the connector's state. */
+/**
+ * Maximum size in bytes of a connector definition as JSON. The definition and the connector's state must fit together
+ * into one 64 KiB value of the cluster metadata.
+ */
 const DEFINITION_BYTES_MAX = 48 * 1024
-/** Maximum problems in one error message. */
+/** Maximum number of validation problems listed in one error message. */
 const PROBLEMS_MAX = 20
 
-/** Shorter secrets are not searched for in error messages, where they would match ordinary text. */
+/** Minimum length of a secret that is masked in error messages. A shorter one would also match ordinary text. */
 const SECRET_LENGTH_MIN = 4
 
 export const NAME_RULE = '1 to 64 letters, digits, _ and -'
@@ -59,8 +62,10 @@ export function isConnectorName(name: string): boolean {
 }
 
 /**
- * Validates a definition and fills in its defaults. Throws INVALID_ARGUMENT with the key and cause of each problem.
- * @param previous the definition that is being replaced; it supplies the secrets that `input` omits or has masked
+ * Validates a connector definition and fills in its defaults. Throws INVALID_ARGUMENT with the key and cause of each
+ * problem.
+ * @param previous the definition that is being replaced. A secret that is omitted or masked in `input` is taken from
+ * it.
  */
 export function parseDefinition(input: unknown, previous?: ConnectorDefinition): ConnectorDefinition {
   const problems: DefinitionProblem[] = []
@@ -117,12 +122,15 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
   return [...problems, ...checkByType(definition).filter(({ key }) => !reported.has(key))]
 }
 
-/** Returns the definition with its secrets, and the credentials in its URLs, masked. */
+/** Returns a copy of a connector definition in which secrets and URL credentials are masked. */
 export function redactDefinition(definition: ConnectorDefinition): Values {
   return redactTable(optionsOf(definition.type), definition)
 }
 
-/** Masks the definition's secrets in a text, such as an error in which the other side has echoed a credential. */
+/**
+ * Masks a connector's secrets wherever they occur in `text`. For example, an error message from the remote system may
+ * repeat a password.
+ */
 export function maskSecrets(definition: ConnectorDefinition, text: string): string {
   const secrets = secretsOf(optionsOf(definition.type), definition).filter(({ length }) => length >= SECRET_LENGTH_MIN)
   return secrets.sort((a, b) => b.length - a.length).reduce((masked, secret) => masked.replaceAll(secret, MASK), text)
@@ -132,7 +140,8 @@ function secretsOf(table: OptionTable, values: Values): string[] {
   return Object.entries(table).flatMap(([name, spec]) => {
     if (spec.type === 'group') return secretsOf(spec.options, values[name] as Values)
     const texts = [values[name]].flat().filter((item) => typeof item === 'string')
-    // The last word of a header such as `Authorization: Bearer abc` may be echoed on its own.
+    // Also treat the last word of a secret as a secret. For `Authorization: Bearer abc`, an error message may repeat
+    // only `abc`.
     if (isSecret(spec)) return texts.flatMap((text) => [text, text.split(/[\s:]/).at(-1)!])
     const urls = texts.filter((text) => text.includes('://') && URL.canParse(text)).map((text) => new URL(text))
     return urls.flatMap(({ password, searchParams }) => [password, unescapeUrl(password), ...searchParams.values()])
@@ -229,8 +238,8 @@ function readScalar(
   const stored = [previous ?? []].flat()
   const unmask = (item: unknown, index = 0): unknown => {
     if (typeof item !== 'string' || !item.includes(MASK)) return item
-    // Find the stored value that this masked item stands for. Several items of a list can look the same when masked, so
-    // try the one at the same index first.
+    // The input may contain a masked secret, which means "keep the stored value". Find that stored value. Several list
+    // items can look the same when masked, so try the item at the same index first.
     const original = [stored[index], ...stored].find(
       (old) => old === item || (old !== undefined && redactValue(spec, old) === item),
     )

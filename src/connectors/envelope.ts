@@ -27,11 +27,11 @@ export interface EnvelopeProperties {
   payloadFormatIndicator?: number
   contentType?: string
   responseTopic?: string
-  /** In base64. */
+  /** The MQTT 5 Correlation Data, encoded in base64. */
   correlationData?: string
   /** Name and value pairs in their original order. A name may occur more than once. */
   userProperties?: readonly (readonly [string, string])[]
-  /** In seconds from `timeMs`. */
+  /** The message's lifetime in seconds, counted from the envelope's `timeMs`. */
   messageExpiryInterval?: number
 }
 

@@ -121,7 +121,10 @@ export const OUT_RULE_OPTIONS = {
   },
 } as const satisfies OptionTable
 
-/** The TLS options of a connection to the other side. The files must exist on every node that has the mqtt role. */
+/**
+ * The TLS options for a connector's connection to the remote system. The files must exist on every node that has the
+ * mqtt role.
+ */
 export const TLS_OPTIONS = {
   ca: {
     type: 'string',

@@ -75,8 +75,8 @@ export class SessionOwnership {
   }
 
   /**
-   * Wakes the connections that wait to take over this session, once its release by the previous connection was applied
-   * on this node.
+   * Wakes the connections that are waiting to take over the named session. Called when this node has applied the
+   * command that releases the session from its previous connection.
    */
   freed(name: string): void {
     for (const signal of this.#waiting.get(name) ?? []) signal.fire()
@@ -122,8 +122,8 @@ export class SessionOwnership {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // No detach is needed if an earlier process of this node attached the session: the range detaches all of that
-    // process's sessions when it marks the process as failed (fences it).
+    // A session that an earlier process of this node attached needs no detach command. The range detaches all sessions
+    // of that process when it marks the process as failed (fenced).
     if (nodeIncarnation < incarnation) return 'done'
     try {
       if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
@@ -143,8 +143,8 @@ export class SessionOwnership {
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.fire)
       try {
-        // Stop if the client has disconnected. Otherwise this attach could take the session away from the client's next
-        // attempt.
+        // Give up if the client has disconnected. It may be reconnecting, and this attempt could take the session away
+        // from its new connection.
         if (left?.aborted)
           throw new BrokerError('CANCELLED', 'Cannot open a persistent session: the client has disconnected')
         const response = await this.#propose(command, deadlineMs)

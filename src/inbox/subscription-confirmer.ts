@@ -19,13 +19,14 @@ interface Waiting {
 }
 
 /**
- * Confirms new subscriptions of persistent sessions. A subscription is stored as pending until its route is added and
- * its retained messages are sent, and the confirmation clears that mark. Nothing waits for it, so the confirmations of
- * many sessions are batched into one log entry. If one is lost, both steps are repeated when the client next connects.
+ * Confirms new subscriptions of persistent sessions. A new subscription is first stored as pending. It is confirmed
+ * after two steps: its route is added, and its retained messages are sent. If the confirmation is lost, both steps are
+ * repeated when the client next connects. Nothing waits for a confirmation, so those of many sessions share one log
+ * entry.
  *
- * A confirmation is proposed only after the messages that the client acknowledged before it are trimmed from the queue.
- * Those may include retained messages that were skipped because newer ones had arrived. If a crash restored them to the
- * queue, the subscription must still be pending, so that the newer ones are sent after them.
+ * A confirmation is delayed until the messages acknowledged before it are deleted from the session's queue. These can
+ * include an old retained message that was skipped because a newer one had arrived. A crash could put the old message
+ * back in the queue. The subscription must then still be pending, so that the newer message is sent after it.
  */
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
@@ -51,8 +52,8 @@ export class SubscriptionConfirmer implements DelayedWriter {
   }
 
   /**
-   * Proposes now the delayed commands that mark the connection's new subscriptions as fully set up. Call it before the
-   * connection changes its subscriptions or detaches from its session.
+   * Proposes the connection's delayed subscription confirmations to Raft now. A confirmation marks a new subscription
+   * as fully set up. Call this before the connection changes its subscriptions or detaches from its session.
    */
   flush({ connection }: SessionHandle): void {
     const waiting = this.#waiting.get(connection)

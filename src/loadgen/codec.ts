@@ -95,11 +95,16 @@ export interface RingOptions {
   version: Version
   qos: Qos
   retain: boolean
-  /** At least `STAMP_BYTES`. */
+  /**
+   * The payload size in bytes. It must be at least `STAMP_BYTES`, to hold the publisher, sequence number and send time.
+   */
   payloadBytes: number
   publisher: number
   topics: readonly string[]
-  /** Minimum number of slots. The topics are repeated to reach it, up to `ringBytesMax`. */
+  /**
+   * Minimum number of pre-encoded PUBLISH packets in the ring buffer. The topics are repeated to reach this number, as
+   * long as the buffer stays within `ringBytesMax`.
+   */
   slotsMin: number
 }
 
@@ -118,7 +123,7 @@ function pseudoRandomBytes(length: number): Buffer {
   const words = new Uint32Array(length / 4)
   let state = 0x9e3779b9
   for (let i = 0; i < words.length; i++) {
-    // xorshift32
+    // One step of the xorshift32 pseudo-random number generator.
     state ^= state << 13
     state ^= state >>> 17
     state ^= state << 5
@@ -131,12 +136,17 @@ function pseudoRandomBytes(length: number): Buffer {
 export class PublishRing {
   readonly bytes: Buffer
   readonly slots: number
-  /** Start of each slot; the end of the last one is the last element. */
+  /**
+   * The byte offset of each packet in the ring buffer. One extra element at the end holds the offset after the last
+   * packet.
+   */
   readonly starts: Int32Array
   readonly #view: DataView
   readonly #payloads: Int32Array
   readonly #idOffset: number
-  /** Number of random bytes after the stamp in each payload. */
+  /**
+   * Number of random bytes in each payload. They follow the header with the publisher, sequence number and send time.
+   */
   readonly #noisy: number
   readonly #publisher: number
 

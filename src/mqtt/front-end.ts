@@ -310,8 +310,8 @@ export function checkMqttOptions(options: MqttOptions): void {
 }
 
 /**
- * Builds a Quota Exceeded refusal that tells the client to retry. The quota may free up soon: other clients may
- * disconnect, and the clients of a crashed node stay counted for only a few seconds while they reconnect.
+ * Builds a Quota Exceeded refusal that tells the client to retry, because the quota may free up soon. Other clients may
+ * disconnect. Also, the clients of a crashed node remain counted for only a few seconds while they reconnect.
  */
 function temporaryQuotaRefusal(reason: string): Refusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }

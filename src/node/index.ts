@@ -18,7 +18,7 @@ export async function startNode(
 ): Promise<RunningNode> {
   const stops: (() => Promise<void>)[] = []
   const stop = async () => {
-    // A step that fails must not keep the remaining modules running.
+    // Stop every module, even if stopping an earlier one fails.
     const errors: unknown[] = []
     for (const stopOne of stops.splice(0).reverse()) await stopOne().catch((error: unknown) => errors.push(error))
     if (errors.length > 0) throw errors[0]

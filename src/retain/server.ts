@@ -22,7 +22,7 @@ import type { Retain, RetainLimits, RetainResult } from './contract.ts'
 /** Maximum bytes per page of retained messages. A larger message gets a page of its own. */
 const PAGE_BYTES = 1024 * 1024
 export const PAGE_MESSAGES_MAX = 500
-/** The limits of a delete, which needs no storage and so is not subject to the tenant's quotas. */
+/** The limits used when deleting a retained message. A delete needs no storage, so the tenant's quotas do not apply. */
 const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
 
 const SET_RESULTS: Readonly<Record<RetainResult, SetResult>> = {

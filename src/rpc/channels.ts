@@ -37,8 +37,8 @@ export const CHANNEL = {
    */
   retained: 12,
   /**
-   * Carries two things for a persistent session: requests from the client's node to be notified of new messages by the
-   * Raft leader of the session's queue, and the session's QoS 0 messages.
+   * Carries requests to watch a persistent session's queue, which the client's node sends to the queue's Raft leader.
+   * Also carries QoS 0 messages for persistent sessions.
    */
   inboxWatch: 14,
   /** Carries administrative requests to and from nodes that predate the gRPC services. */

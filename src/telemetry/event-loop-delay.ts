@@ -31,7 +31,10 @@ export class EventLoopDelay implements MetricSource {
   }
 }
 
-/** Node.js reports the interval between two timer firings in nanoseconds, so the timer's own period is subtracted. */
+/**
+ * Converts a Node.js event loop delay sample to seconds. A sample is the whole interval between two timer firings, in
+ * ns, so the timer's period is subtracted.
+ */
 function delaySeconds(intervalNs: number): number {
   return Math.max(0, intervalNs / 1e9 - RESOLUTION_MS / 1e3)
 }

@@ -57,7 +57,7 @@ export function replicasFromProto({ ranges, more }: proto.ListLocalReplicasRespo
   const reports = ranges.map(
     (report): ReplicaReport => ({
       ...report,
-      // A role that only a newer version knows is not the leader's, which `leads` reports.
+      // Treat an unknown Raft role from a newer release as `follower`. Leadership is reported separately, in `leads`.
       role: RAFT_ROLES.find((role) => roleToProto(role) === report.role) ?? 'follower',
       replicas: report.replicas.map(({ store, replica, voter }) => ({
         store,
@@ -129,7 +129,9 @@ export function drainStatusFromProto(progress: proto.DrainProgress): DrainStatus
   return { ...progress, quorumAtRisk: progress.quorumAtRisk?.ids }
 }
 
-/** Null stands for the configured level, and undefined for no change. */
+/**
+ * Converts a log level change to protobuf. Null means a reset to the configured level, and undefined means no change.
+ */
 export function levelToProto(level: LogLevel | null | undefined): proto.LogLevel {
   if (level === undefined) return 'LOG_LEVEL_UNSPECIFIED'
   return `LOG_LEVEL_${upperCase(level ?? 'configured')}`

@@ -109,10 +109,10 @@ export function pageOf(stats: readonly RangeStats[], query: RangeQuery): Replica
 }
 
 /**
- * Merges one page of replica reports from each node into one page of ranges. If some nodes have further pages, the
- * result stops where the first of their current pages ends. Otherwise a range could appear to lack a replica that is
- * merely on its node's next page. `gossiped` holds the leaders' gossiped reports, which also cover ranges whose nodes
- * do not respond.
+ * Merges one page of replica reports from each node into one page of ranges. The nodes' pages can end at different
+ * ranges. The result is cut at the earliest end among the nodes that have more pages, so that no range appears to lack
+ * a replica.
+ * @param gossiped the reports that range leaders have gossiped. They also cover ranges whose nodes do not respond.
  */
 export function mergePages(
   pages: ReadonlyMap<string, ReplicaReportPage>,

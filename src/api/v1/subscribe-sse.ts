@@ -18,7 +18,10 @@ const PER_SECOND_MAX = 5_000
 const COST_UNIT_BYTES = 4096
 /** Page size for retained messages. The next page is read only after the client has consumed this one. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
-/** Maximum topics whose latest live message is tracked while retained messages are being sent. */
+/**
+ * Maximum number of topics for which an HTTP subscription remembers the latest newly published message. It remembers
+ * them only while it sends retained messages, to skip outdated ones.
+ */
 const LIVE_TOPICS_MAX = 10_000
 
 const OPTIONS = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
@@ -114,8 +117,8 @@ class Reader {
   readonly watcher = new InternalSubscriber((message) => this.#onMessage(message))
   gone = false
   /**
-   * Timestamp of the latest live message per topic, kept while retained messages are sent so that no older one follows
-   * it.
+   * For each topic, the timestamp of the latest newly published message. While retained messages are being sent, this
+   * keeps an older retained message from following a newer message.
    */
   live: Map<string, number> | null
   readonly #clock: Clock

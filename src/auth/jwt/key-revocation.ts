@@ -67,7 +67,9 @@ export class SigningKeys {
   }
 }
 
-/** Wraps permissions so that they are revoked together with the token's signing key. */
+/**
+ * Returns a copy of a client's permissions that counts as revoked once the key that signed the client's JWT is revoked.
+ */
 export function signedBy(signer: SigningKey, permissions: Permissions): Permissions {
   return {
     ...permissions,

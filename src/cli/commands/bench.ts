@@ -19,13 +19,16 @@ import { formatLine, formatTable } from '../table.ts'
 const URLS_MAX = 64
 const PREFIX_BYTES_MAX = 128
 const RAMP_SECONDS_MAX = 3600
-/** Limits the payload bytes that are in flight, and those that an open loop sends per second. */
+/** Maximum payload bytes that a benchmark has in flight. It also limits the bytes per second of a fixed-rate run. */
 const LOAD_BYTES_MAX = 1e9
-/** Limits the messages that a scenario stores or reads back, because the generator tracks each of them. */
+/** Maximum messages that a benchmark scenario stores or reads back. The load generator tracks each of them. */
 const STORED_MESSAGES_MAX = 100_000_000
-/** Limits the publishers of `shared`, because each has a tracker of up to 72 KB. */
+/** Maximum publishers in the benchmark scenario `shared`. Tracking one publisher's messages takes up to 72 KB. */
 const SHARED_PUBLISHERS_MAX = 10_000
-/** Limits the clients of `retained`, because every reader has a tracker for every publisher. */
+/**
+ * Maximum clients in the benchmark scenario `retained`. Memory grows quadratically, because every reader tracks the
+ * messages of every publisher.
+ */
 const RETAINED_CLIENTS_MAX = 500
 
 const VERSIONS = { '3.1': 3, '3.1.1': 4, '5': 5 } as const
@@ -105,7 +108,7 @@ function loadOf(scenario: ScenarioName, defaults: Load, flags: Load): Load {
   return load
 }
 
-/** Checks the prefixes and the limits that involve several flags. */
+/** Validates the benchmark's topic and client id prefixes, and the limits that depend on several flags together. */
 function checkSpec(spec: Spec, connectRate: number): void {
   const { scenario, topicPrefix, clientPrefix, connections, payload, messages } = spec
   if (
@@ -160,7 +163,9 @@ async function endpointsOf(flags: BenchFlags): Promise<Endpoint[]> {
   return endpoints
 }
 
-/** Parses the certificates once instead of for every connection. */
+/**
+ * Parses the TLS certificates into one context that all benchmark connections share, so that they are parsed only once.
+ */
 function withSecureContext(transport: TransportOptions): TransportOptions {
   const { rejectUnauthorized = true, ...files } = transport.tls
   try {
@@ -207,7 +212,10 @@ function formatResult(result: BenchResult): string {
   return formatTable([scenario, ['brokers', result.urls.join(', ')], ...summaryRows(result)])
 }
 
-/** Fails before the run, so that a mistyped path does not waste it. */
+/**
+ * Throws if the report file cannot be written. Called before the benchmark, so that a mistyped path does not waste a
+ * run.
+ */
 function checkWritable(file: string): void {
   try {
     const exists = existsSync(file)

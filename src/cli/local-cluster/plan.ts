@@ -3,7 +3,7 @@ import { join } from 'node:path'
 
 export interface ClusterOptions {
   nodes: number
-  /** MQTT port of the first node. All other ports are shifted from their defaults by the same amount. */
+  /** The MQTT port of the first node. Its offset from the default of 1883 is also added to all other default ports. */
   basePort: number
   /** Parent directory of the nodes' data directories. */
   data: string
@@ -23,7 +23,7 @@ export interface NodePlan {
   args: readonly string[]
 }
 
-/** The broker's default MQTT port. `FIRST` has the defaults of the other ports. */
+/** The broker's default MQTT port. */
 export const MQTT_PORT = 1883
 const FIRST = { ws: 8083, api: 8091, gossip: 7946, rpc: 7947 }
 /** Maximum cluster size. A ninth node's WebSocket port would collide with the first node's HTTP port. */

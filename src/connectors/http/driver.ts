@@ -28,7 +28,10 @@ export const httpDriver: ConnectorDriver<HttpDefinition> = {
     return new HttpConnection(context, await createClient(context))
   },
 
-  /** Sends OPTIONS, because even an empty POST may trigger an action. Endpoints need not implement that method. */
+  /**
+   * Tests the HTTP endpoint with an OPTIONS request, because even an empty POST may trigger an action. The test also
+   * passes if the endpoint does not implement OPTIONS.
+   */
   async test(context) {
     const { tenant, definition } = context.connector
     const client = await createClient(context)
@@ -65,22 +68,29 @@ async function createClient(context: DriverContext<HttpDefinition>): Promise<Htt
 
 interface BatchRequest {
   target: RequestTarget
-  /** For each message of the request, its position in the runner's batch, its id and its JSON envelope. */
+  /**
+   * The messages of this HTTP request. Each has its index in the batch that was passed to `send`, its id and its JSON
+   * text.
+   */
   items: { index: number; id: string; json: string }[]
 }
 
 /**
- * Posts one request at a time, because concurrent requests could be processed out of order. Each `send` makes at most
- * one request and defers the messages that do not belong in it.
+ * Sends a connector's messages as HTTP POST requests, one request at a time, because concurrent ones could be processed
+ * out of order. Each call of `send` makes at most one request. Messages that cannot join that request are left for a
+ * later call.
  */
 class HttpConnection implements RemoteConnection {
   readonly limits: SendLimits
   readonly #context: DriverContext<HttpDefinition>
   readonly #client: HttpClient
   readonly #targetOf: (message: Message) => RequestTarget
-  /** The target of every request if the definition has no placeholders. */
+  /** The URL and headers of every HTTP request. Null if they contain placeholders, and so depend on the message. */
   readonly #fixedTarget: RequestTarget | null
-  /** Maximum messages in the next request. It halves when a request is rejected, which isolates the bad message. */
+  /**
+   * Maximum messages in the next HTTP request. The limit is halved whenever the endpoint rejects a request, to find the
+   * message that caused the rejection.
+   */
   #requestMessagesMax: number
 
   constructor(context: DriverContext<HttpDefinition>, client: HttpClient) {
@@ -113,7 +123,10 @@ class HttpConnection implements RemoteConnection {
     this.#client.close()
   }
 
-  /** Collects the messages that have the same target as the first. Rejects, in `results`, those that cannot be sent. */
+  /**
+   * Builds the next HTTP request from the messages that have the same URL and headers as the first one. A message that
+   * cannot be sent is marked as rejected in `results`.
+   */
   #nextRequest(messages: readonly OutboundMessage[], results: SendResult[]): BatchRequest | null {
     const { tenant } = this.#context.connector
     const deferredTopics = new Set<string>()

@@ -56,7 +56,7 @@ export class KafkaClient<Library extends Base = Base> {
   readonly #settings: ClientSettings
   readonly #bootstrap: BrokerAddress
   readonly #connections = new Set<Connection>()
-  /** Rejects each pending operation. */
+  /** The `reject` functions of the pending Kafka operations. Closing the client calls all of them. */
   readonly #pending = new Set<(error: Error) => void>()
   #failure: Error | null = null
 
@@ -159,7 +159,7 @@ export class KafkaClient<Library extends Base = Base> {
     })
   }
 
-  /** Waits, and rejects early if the client is closed. */
+  /** Resolves after `delayMs`. Rejects early if the Kafka client is closed. */
   delay(delayMs: number): Promise<void> {
     return this.#race((resolve) => this.#settings.clock.after(delayMs, resolve))
   }
@@ -174,7 +174,10 @@ export class KafkaClient<Library extends Base = Base> {
     for (const connection of this.#connections) connection.socket?.destroy()
   }
 
-  /** @param start starts the operation, and returns a function that cancels its timer */
+  /**
+   * Runs an operation, and rejects early if the Kafka client is closed.
+   * @param start starts the operation, and returns a function that cancels the operation's timer
+   */
   async #race<Result>(start: (resolve: (result: Result) => void, reject: (error: Error) => void) => () => void) {
     if (this.#failure) throw this.#failure
     let cleanUp = (): void => {}
@@ -195,9 +198,9 @@ export class KafkaClient<Library extends Base = Base> {
   /** Keeps the failures of a connection from becoming uncaught exceptions, which would stop the node. */
   #watch(connection: Connection): void {
     this.#connections.add(connection)
-    // The library also reports each of these errors to the requests that it affects.
+    // Ignore the connection's error events: the Kafka library also fails the affected requests with the same errors.
     connection.on('error', () => {})
-    // The socket exists only after this event.
+    // The Kafka library has not created the socket yet, so defer the rest to a microtask.
     queueMicrotask(() => {
       const { socket } = connection
       socket?.once('close', () => this.#connections.delete(connection)).on('error', () => {})
@@ -223,7 +226,9 @@ export function errorName(code: number): string | null {
   return code === 0 ? null : (protocolErrorsCodesById[code] ?? `error ${code}`)
 }
 
-/** Returns the innermost causes of an error of the library, whose outer messages say only that something failed. */
+/**
+ * Describes an error from the Kafka library by its innermost causes. The outer errors say only that something failed.
+ */
 export function describeError(error: unknown): string {
   if (error instanceof ProtocolError) return [error.apiId, error.serverErrorMessage ?? error.message].join(': ')
   if (error instanceof AggregateError) return [...new Set(error.errors.filter(Boolean).map(describeError))].join('; ')

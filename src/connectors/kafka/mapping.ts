@@ -16,18 +16,26 @@ const STRING_BYTES_MAX = 65_535
 
 export interface OutboundRecord {
   topic: string
-  /** True if the topic comes from a placeholder, so that clients can choose it. */
+  /** True if the Kafka topic name is filled in from a placeholder, which means that MQTT clients can choose it. */
   isTopicDerived: boolean
   key: Buffer | undefined
-  /** Selects the partition. It is the key, or for a record without one, text that keeps related records in order. */
+  /**
+   * The bytes that select the Kafka partition. This is the record's key if it has one. Otherwise it is a text that
+   * related records share, so that they stay in order.
+   */
   partitionKey: Buffer
   value: Buffer
-  /** Buffers are distinct as keys of a map, so a name can occur more than once. */
+  /**
+   * The Kafka record headers. A header name can occur more than once, because a Map compares Buffer keys by identity.
+   */
   headers: Map<Buffer, Buffer> | undefined
   timeMs: number
 }
 
-/** Returns a function that gives the records of a queued message: one for each Kafka topic that its rules name. */
+/**
+ * Returns a function that converts a queued MQTT message to Kafka records. It creates one record for each Kafka topic
+ * that the matching outbound rules name.
+ */
 export function outboundMapping({
   tenant,
   out,

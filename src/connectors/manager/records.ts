@@ -19,9 +19,11 @@ export interface ConnectorRecord {
   name: string
   version: number
   paused: boolean
-  /** False from a change of the definition until its queues and routes are in effect. */
+  /**
+   * True once the connector's queues and routes match its definition. A change of the definition resets it to false.
+   */
   applied: boolean
-  /** The nodes whose configuration had this connector when they last started. */
+  /** The nodes that declared this connector in their configuration at their last start. */
   declaredBy: readonly NodeId[]
   definition: ConnectorDefinition
 }

@@ -7,12 +7,18 @@ import { InboxPartitionQueue } from './partition-queue.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 import { ensurePartition, removePartition } from './setup.ts'
 
-/** Keeps each partition's queue in a replicated inbox, to which the router appends the matching messages. */
+/**
+ * Stores the outgoing messages of connectors. Each partition of a connector has a replicated queue (an inbox), like a
+ * persistent session. The router appends the matching messages to that queue.
+ */
 export class InboxConnectorQueues implements ConnectorQueues {
   readonly #parts: QueueParts
-  /** The publishers that have pending messages, by connector id. */
+  /**
+   * The objects that publish a connector's inbound messages, by connector id. Only those with pending messages are
+   * kept.
+   */
   readonly #publishers = new Map<string, InboundPublisher>()
-  /** The feeds of the connectors that carry client events, by connector id. */
+  /** The buffers of client events that are not yet stored in a connector's queue, by connector id. */
   readonly #eventFeeds = new Map<string, ClientEventFeed>()
 
   constructor(parts: QueueParts) {

@@ -22,16 +22,16 @@ export async function ensurePartition(parts: Parts, connector: Connector, partit
   await changeRoutes(parts, key, incarnation, 'remove', without(before.subscriptions, wanted))
   const after = await connectors.configure(key, { ...setup, routed: true })
   if (after?.version === version) return
-  // The connector was changed or deleted concurrently. The route updates above may have overwritten that change, so
-  // make the routes match the currently stored subscriptions.
+  // The connector was changed or deleted while this function was updating its routes. This function may have undone
+  // that change, so make the routes match the subscriptions that are stored now.
   const current = after?.subscriptions ?? []
   await changeRoutes(parts, key, incarnation, 'add', current)
   await changeRoutes(parts, key, incarnation, 'remove', without(wanted, current))
 }
 
 /**
- * Deletes a partition's queue and then its routes. A crash in between leaves stale routes, which the range leader or
- * the next matching publish removes.
+ * Deletes the queue of one connector partition, and then its subscription routes. A crash in between leaves stale
+ * routes. The range leader or the next matching publish removes those.
  */
 export async function removePartition(parts: Parts, connector: Connector, partition: number): Promise<void> {
   const key = partitionKey(connector, partition)

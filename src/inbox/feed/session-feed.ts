@@ -104,8 +104,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Whether a new QoS 0 message may be delivered directly instead of through the stored queue. It may not if it could
-   * overtake a QoS 0 message in that queue.
+   * Whether a new QoS 0 message may bypass the session's stored queue. False while that queue may hold an unsent QoS 0
+   * message, which the new one would overtake.
    */
   get acceptsQos0(): boolean {
     return this.#state !== 'closed' && (!this.#queuesQos0 || this.#next > this.#tail)
@@ -116,8 +116,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * The serial number of the trim command (a deletion of acknowledged queue entries) that covers every acknowledgement
-   * so far. That command may not have been sent yet.
+   * Acknowledged queue entries are deleted by numbered trim commands. Returns the number of the trim command that
+   * covers the latest acknowledgement. That command may not have been sent yet.
    */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
@@ -129,8 +129,9 @@ export class SessionFeed implements Feed, WatchingFeed {
 
   /**
    * Queries the state of the session's stored queue. Called when delivery starts and whenever updates may have been
-   * missed. With `here`, the query goes to the local replica first. If that replica does not yet know that this
-   * connection owns the session, the query is repeated at the leader.
+   * missed.
+   * @param here true to query the local replica first. A lagging replica may not know yet that this connection owns the
+   * session; the query is then repeated at the leader.
    */
   resync(here = !this.remote): void {
     if (this.#state === 'closed') return
@@ -230,9 +231,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     }
     if (this.#state !== 'open') return
     this.#pump()
-    // QoS 0 messages normally wait until the earlier queue entries have been sent. If flow control blocks those
-    // entries, send the QoS 0 messages anyway. Do not do so if the stored queue may hold QoS 0 messages too, because
-    // those would be overtaken.
+    // To keep the order, QoS 0 messages normally wait until the earlier queue entries have been sent. They stop waiting
+    // when flow control blocks those entries. The exception is a queue that may itself hold QoS 0 messages, which must
+    // not be overtaken.
     this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
     this.#deliver()
     if (this.remote) this.#allow()
@@ -282,8 +283,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // Discard the buffered queue entries that the stored session records as already sent. A lagging replica may have
-    // reported them as new although the client has acknowledged them.
+    // Discard the buffered queue entries that, according to the stored session, were already sent. A lagging replica
+    // can report entries as new after the client has acknowledged them.
     this.#forget(response.sentUpTo)
     this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
@@ -329,8 +330,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Skip expired messages. The exception is a retained message that was queued for a new subscription (`standing`).
-    // The connection is waiting for that message, so pass it on and let the connection drop it.
+    // Skip expired messages, except a retained message that was queued for a new subscription (`standing`). The
+    // connection waits for such a message, so pass it on. The connection then drops the expired message itself.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
@@ -413,9 +414,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // `floor` tells the store that all queue entries below it are acknowledged and deleted. An earlier delete command
-    // can still be in flight when this reader closes. That command may fail, so keep `floor` at or below the first
-    // entry that it deletes.
+    // `floor` tells the session store that all queue entries below it are acknowledged and deleted. During close, an
+    // earlier delete command can still be in flight and may yet fail. So `floor` must not pass the first entry of that
+    // command.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',

@@ -1,12 +1,15 @@
 /**
- * Tracks which nodes may have sessions attached in a range, and which are fenced.
+ * Tracks which nodes may have sessions attached in a range of the session store. A node that loses its lease is fenced:
+ * the range no longer lets it attach sessions.
  *
- * Each range keeps its own records. A node may be fenced in one range but not in another, until it notices and returns
- * with a new incarnation. A fence is one small log entry, after which the leader detaches the node's sessions in
- * slices. A fenced node cannot attach sessions, so each session is detached once and its will is handled once.
+ * A fence is one small log entry. The range's leader then detaches the node's sessions, a few at a time. Since the node
+ * cannot attach them again, each session is detached once and its will is handled once.
  *
- * The right half of a split starts without node records and finds them while it builds its time index. After a merge, a
- * node that only the right range had fenced is no longer fenced, because it may still hold sessions in the left range.
+ * Each range keeps its own records. A node may therefore be fenced in only some ranges, until it notices and returns
+ * with a new incarnation.
+ *
+ * After a split, the new right range has no node records. It recreates them while it builds its timer index. A merge
+ * lifts a fence that only the right range had, because the node may still hold sessions in the left range.
  */
 import { BinaryWriter } from '../../base/binary.ts'
 import type { Write } from '../../kv/engine/engine.ts'
@@ -189,8 +192,8 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
 }
 
 /**
- * Whether an earlier command in the batch being applied changed the record of which incarnations of `node` may hold
- * sessions in this range.
+ * Each range keeps a record of which incarnations of a node may hold sessions. Returns true if an earlier command in
+ * the current batch has changed the record of `node`.
  */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))

@@ -30,8 +30,8 @@ export function onlineMembers({ members }: SharedGroupRecord): GroupMember[] {
 }
 
 /**
- * Returns how many more queued messages a shared subscription's member may be assigned. A member holds at most its fair
- * part of the queue, by count and by bytes, so one that stops acknowledging cannot block the others.
+ * Returns how many more queued messages may be assigned to a member of a shared subscription. Each member may hold only
+ * a fair share of the queue's message and byte limits. A member that stops acknowledging thus cannot block the others.
  * @param online the number of connected members
  */
 export function capacityOf({ queue }: GroupContext, { credit, assigned }: GroupMember, online: number): number {
@@ -100,8 +100,8 @@ export function assignedKey(opened: GroupContext, member: GroupMember, sequence:
 }
 
 /**
- * Returns the number of unacknowledged messages that members returned to the shared subscription's queue and that are
- * not yet reserved for another member.
+ * A message that a member leaves unacknowledged goes back to the shared subscription's queue. Returns how many of these
+ * messages are not yet reserved for another member.
  */
 export function unplacedCount({ returned, members }: SharedGroupRecord): number {
   return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)

@@ -8,8 +8,8 @@ export interface SharedGroupRecord {
   /** Index in `members` of the member whose turn it is to receive a message (round robin). */
   turn: number
   /**
-   * Number of entries in the group's queue that wait to be delivered to a member: those that a member returned
-   * unacknowledged, plus those reserved for a particular member of an ordered group.
+   * Number of entries in the shared subscription's queue that wait for a member. It counts the entries that a member
+   * gave back unacknowledged. In an ordered group, it also counts those reserved for a particular member.
    */
   returned: number
 }
@@ -27,8 +27,8 @@ export interface GroupMember {
    */
   connection: string
   /**
-   * A counter of the connections that the member's session has had, as of when it last started receiving from the
-   * shared subscription. A command with a lower number comes from an older connection.
+   * Each new connection of a session gets a higher attachment number. This is the number of the connection that last
+   * started receiving for this member. A command with a lower number comes from an older connection.
    */
   attachment: number
   /** The id of the node to which this shared subscription member is connected. */
@@ -45,9 +45,9 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * All queue entries reserved for this shared subscription member have sequence numbers below this one. It is set when
-   * the member's newest entries are dropped, so that later commands in the same batch need not scan past them. Not
-   * persisted.
+   * An exclusive upper bound on the sequence numbers of the queue entries reserved for this shared subscription member.
+   * It is set when the member's newest entries are dropped, to shorten the scans of later commands in the same batch.
+   * It is not persisted.
    */
   waitsBefore?: number | undefined
 }

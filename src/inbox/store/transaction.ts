@@ -105,8 +105,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * In a shared subscription's queue, entries taken back from one member wait to be assigned to another. No such entry
-   * has a sequence number below this value, so later commands in the same batch start scanning here.
+   * A lower bound on the sequence numbers of the shared subscription's queue entries that were taken back from a member
+   * and await reassignment. Later commands in the same batch start their scan here.
    */
   returnedFrom = 0
   /**
@@ -169,8 +169,8 @@ export class InboxState {
   }
 
   /**
-   * Remembers a write to a queue entry, so that later commands in the same batch read the new value. Call {@link
-   * entryKey} first: it selects the session incarnation that the entry belongs to.
+   * Remembers a write to a queue entry, so that later commands in the same batch read the new value. The caller must
+   * first call {@link entryKey}, which selects the session that the entry belongs to.
    */
   recordEntry(sequence: number, value: Uint8Array | null): void {
     this.#entries ??= new Map()
@@ -388,8 +388,8 @@ export class InboxTxn {
   }
 
   /**
-   * Stops adding usage to the tenant's counters while a connector's queue is accessed. Such a queue has its own limits
-   * and does not count towards tenant quotas.
+   * Turns off the counting of tenant usage while a connector's queue is accessed. A connector's queue has its own
+   * limits and does not count towards the tenant's quotas.
    */
   #countNothing(): void {
     this.count = this.#uncounted

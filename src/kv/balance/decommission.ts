@@ -26,11 +26,14 @@ export interface DecommissionPlan {
 }
 
 /**
- * Plans the permanent removal of all replicas from a store. It is used both to check a request and to report progress.
+ * Plans the permanent removal of all replicas from a store. The plan is used to check a decommission request and to
+ * report its progress.
  *
- * The removal is refused if one of the store's ranges has no leader or no quorum, or if no other store can take its
- * data. A dead store is also refused while any range lacks a leader: only a leader knows a range's current replicas, so
- * the store may hold one of the copies that the range needs.
+ * The removal is refused if one of the store's ranges has no leader or no quorum. It is also refused if no other store
+ * can take the data.
+ *
+ * Removing a dead store also requires that every range in the cluster has a leader. Only a leader knows its range's
+ * current replicas, so a leaderless range might need a replica on the dead store.
  */
 export function decommissionPlan(state: ClusterState, nowMs: number, rules: Rules, store: string): DecommissionPlan {
   const stores = state.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))

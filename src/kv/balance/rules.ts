@@ -13,15 +13,15 @@ export const LOAD_RULES: readonly string[] = ['spreadLoad', 'loadCoolDownMs']
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
   /**
-   * Which range balancers are enabled. All are on by default, but `merge` only if `loadAware` is set. The `catch-up`
-   * balancer completes changes that others began, so it cannot be disabled.
+   * Which range balancers are enabled. By default all are, except that `merge` needs `loadAware`. The `catch-up`
+   * balancer cannot be disabled, because it completes the changes that other balancers began.
    */
   enabled: Partial<Record<BalancerName, boolean>>
   /** Whether the feature gate {@link LOAD_BALANCING} is open. Operators cannot set this. */
   loadAware: boolean
   /**
-   * Load threshold in writes per second for the `inbox` and `retain` services. A service that reaches it is split into
-   * ranges according to its number of nodes, and those ranges are placed by load. 0 disables both steps.
+   * The writes per second at which the `inbox` or `retain` service is spread over the nodes. The service is then split
+   * into more ranges, depending on the number of nodes, and the ranges are placed by load. 0 disables this.
    */
   spreadLoad: number
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
@@ -34,9 +34,9 @@ export interface Rules {
    */
   coolDownMs: number
   /**
-   * Time in ms that balancers wait after a change to a range before they change it again to spread load. It is long
-   * enough to measure the range's load again. For such changes it replaces `coolDownMs`, unless the operator has set
-   * only `coolDownMs`.
+   * Time in ms that balancers wait after changing a range before they change it again to spread load. The wait lets
+   * them measure the range's new load. If the operator has set `coolDownMs` but not this rule, `coolDownMs` is used
+   * instead.
    */
   loadCoolDownMs: number
   /** Time in ms for which two adjacent ranges must stay cold and keep their boundaries before they may be merged. */
@@ -71,8 +71,8 @@ export interface ServiceRules {
   /** Size threshold in bytes. A larger range is split in the middle. */
   splitBytes: number
   /**
-   * Load threshold in commands and queries per second. A range above it is split at the key that halves its load.
-   * Setting it explicitly turns off the rule that splits the service according to its number of nodes.
+   * A range with more commands and queries per second than this is split at the key that halves its load. If this is
+   * set explicitly, ranges are no longer split according to the number of nodes.
    */
   splitLoad: number
   /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */

@@ -6,11 +6,14 @@ import type { Rules } from './rules.ts'
 const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
 
 /**
- * Limits one range's write load, as a fraction of the average load per node. A busier range is split. A node that leads
- * two ranges at this limit has 1.7 times the average load.
+ * Maximum write load of one range, as a fraction of the average load per node. A busier range is split. With 0.85, a
+ * node that leads two such ranges has 1.7 times the average load.
  */
 const RANGE_SHARE_MAX = 0.85
-/** A range with less than this fraction of `spreadLoad` is not worth splitting, however many nodes there are. */
+/**
+ * The minimum load at which a range is split to spread writes over the nodes, as a fraction of the `spreadLoad`
+ * setting. It applies however many nodes there are.
+ */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
  * A range whose load is below this fraction of `spreadLoad` counts as cold, and may be merged. The threshold is a
@@ -31,7 +34,8 @@ export class ServiceLoads {
       const own = ranges.filter(({ descriptor }) => descriptor.service === service)
       const total = own.reduce((sum, { writeLoad }) => sum + Math.round(writeLoad), 0)
       this.#totals.set(service, total)
-      // While a range's report is missing, the other ranges' shares look larger than they are.
+      // Treat a service as busy only if all of its ranges have reported their load. A missing report would make the
+      // other ranges' shares of the total look too large.
       if (total >= this.#spreadLoad && isFullyReported(own)) this.#busy.add(service)
     }
   }
@@ -50,15 +54,18 @@ export class ServiceLoads {
     return this.#busy.has(service)
   }
 
-  /** The load below which a range is placed by count and may be merged. */
+  /**
+   * A range with a write load below this value is cold. Balancers ignore a cold range's load when placing it, and may
+   * merge it.
+   */
   get coldLoad(): number {
     return this.#spreadLoad * COLD_FRACTION
   }
 
   /**
-   * Returns the write load that the balancer uses to place a range, or 0 if the range is balanced by count instead.
-   * Placement by load continues until the service's total load falls below half of `spreadLoad`. This margin keeps a
-   * load near `spreadLoad` from switching back and forth between the two methods.
+   * Returns the write load by which the balancer places a range, or 0 if the range is balanced by replica count
+   * instead. Placement by load ends only when the service's total load falls below half of the `spreadLoad` threshold.
+   * This hysteresis keeps the balancer from alternating between the two methods.
    */
   weight({ descriptor: { service }, writeLoad }: RangeView): number {
     if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0

@@ -37,9 +37,9 @@ const ELECTION_MS = 3_000
 const ADVERTISED_MAX = 256
 
 /**
- * Tracks the ranges that have no leader. Only leaders advertise their ranges, so a range that loses its quorum disappears
- * from gossip. The catalog detects this as a hole in the key space, and fills the hole from the last advertisement, from
- * local replicas, and from what the surviving replicas on other nodes report.
+ * Tracks the ranges that have no leader. Only leaders advertise their ranges by gossip, so a range that loses its
+ * quorum leaves a gap in the advertised key space. The catalog identifies the missing range from three sources: its
+ * last advertisement, the local replicas, and the reports of surviving replicas on other nodes.
  */
 export class RangeCatalog {
   readonly #options: CatalogOptions
@@ -84,8 +84,8 @@ export class RangeCatalog {
   }
 
   /**
-   * Whether all of the service's unadvertised keys were split off moments ago. The new range of a split is advertised
-   * only after its first election, so such a gap is not a fault.
+   * Whether the service's key space has gaps in gossip, and recent splits explain all of them. Such a gap is not a
+   * fault: the new range of a split is advertised only after its first election.
    */
   isSplitting(service: ServiceName): boolean {
     const { holes, splitOff } = this.#coverage(service)
@@ -158,13 +158,13 @@ interface Coverage {
   /** The parts of the key space that are not covered by any range that a leader advertises by gossip. */
   holes: Bounds[]
   /**
-   * The descriptors seen in gossip since the advertised ranges last covered the whole key space. They identify the
-   * range behind a gap when its leader disappears.
+   * The range descriptors seen in gossip since the key space was last fully covered. When a range loses its leader and
+   * vanishes from gossip, they show which range is missing.
    */
   lastSeen: Map<string, RangeDescriptor>
   /**
-   * The key intervals that were recently split off from ranges advertised by gossip. `sinceMs` is the monotonic time at
-   * which this node saw the split.
+   * The key intervals that recent splits have moved into new ranges, as seen in gossip. `sinceMs` is the monotonic time
+   * at which this node saw the split.
    */
   splitOff: (Bounds & { sinceMs: number })[]
 }

@@ -34,9 +34,8 @@ interface Held {
 }
 
 /**
- * The response to a subscription change is held until every node with a lease on the subscriptions has applied the
- * change. This is the maximum number of Raft log entries per range whose responses are held. Each entry can carry many
- * commands.
+ * Maximum number of Raft log entries per range whose responses the leader holds back. It holds the response to a
+ * subscription change until every node with a lease has applied the change. One entry can carry many changes.
  */
 const HELD_MAX = 10_000
 /**
@@ -92,9 +91,9 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * While this range is frozen to be merged into its left neighbour, returns that neighbour's id; otherwise null. The
-   * neighbour may already have absorbed this range, so routing publishes from this range's subscriptions needs a valid
-   * lease on the neighbour too.
+   * The id of the left neighbour that this range is being merged into, or null if this range is not frozen for a merge.
+   * The merge may already have happened on the neighbour. So this range's subscriptions may be used for routing only
+   * with a valid lease on both ranges.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
@@ -175,8 +174,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Renews the lease on this replica's copy of the subscriptions if that is due, and sends the responses to
-   * subscription changes that have waited their maximum time for other replicas.
+   * Renews this replica's lease on the subscriptions when that is due. Also sends the held-back responses to
+   * subscription changes whose wait for other replicas has timed out.
    */
   tick(nowMs: number): void {
     const { group } = this.#replica

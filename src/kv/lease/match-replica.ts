@@ -135,9 +135,9 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Call this when the adjacent range with higher keys has been merged into this one. Leases granted on the absorbed
-   * range may still be valid, so the leader delays acknowledging route changes, as a new leader does. Once that range
-   * is frozen for the merge, a replica uses its routes only while it also has a valid lease on this range.
+   * Call this after the right neighbour range has been merged into this range. Leases on the neighbour may still be
+   * valid, so the leader delays acknowledging route changes, as it does after an election. From the start of the merge,
+   * replicas use the neighbour's routes only while they also have a valid lease on this range.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)

@@ -128,8 +128,8 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // Committed entries may remain to be applied. Report that as more work only if this call could read some from the
-    // log storage. If it could not, the driver calls `ready` again when the storage has them.
+    // Report more work if committed entries remain to be applied, but only if this call was able to read some.
+    // Otherwise the log storage does not have them yet, and the driver calls `ready` again when it does.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -268,8 +268,8 @@ export class RaftNode {
       case 'snapshot':
         return this.#handleLeaderMessage(message)
       case 'timeout-now':
-        // Start the election for a leadership transfer only in the next call of `ready`, because entries committed
-        // along with this message must be applied first.
+        // The leader is transferring leadership to this replica. Delay the election until the next call of `ready`,
+        // because newly committed entries must be applied first.
         this.#isTransferTarget = true
         return
       case 'vote-answer':
@@ -313,8 +313,8 @@ export class RaftNode {
   #handleVoteRequest(request: VoteRequest): void {
     const replica = this.#replica
     if (!shouldConsiderVote(replica, request)) return refuseVote(replica, request)
-    // Ignore pre-vote requests while this replica is writing a vote to disk. That vote may decide the election, and a
-    // vote in a new term could not be persisted any sooner.
+    // Ignore pre-vote requests while this replica is writing a vote to disk. The pending vote may still decide the
+    // current election. A new election would be no faster, because its vote would also have to wait for the disk.
     if (request.pre && replica.writes.hasVote) return
     if (request.term > replica.term && !request.pre) this.#becomeFollower(request.term, null)
     answerVote(replica, request)
@@ -324,8 +324,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // The rival candidate rejected this replica's pre-vote while it still followed a leader. Now the rival is
-    // campaigning itself, so it has no leader and would grant the pre-vote. Start the pre-vote again.
+    // The rival candidate rejected this replica's pre-vote earlier, when the rival still had a leader. The rival is now
+    // campaigning, so it has lost that leader and would grant the pre-vote. Start the pre-vote again.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

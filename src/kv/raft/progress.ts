@@ -126,9 +126,10 @@ export class Progress {
   }
 
   /**
-   * Handles a follower's rejection of the append after `index`. `hint` is the highest index at which the logs may
-   * match. A rejection is ignored as stale if `index` has been acknowledged since, or is not the one being probed. If
-   * the rejection does not lower `next`, the probe is not repeated immediately.
+   * Handles a follower's rejection of an append. A stale rejection is ignored: one whose `index` was acknowledged
+   * since, or is not the index being probed. The leader probes again immediately only if the rejection lowers `next`.
+   * @param index the log index that precedes the rejected entries
+   * @param hint the highest index at which the two logs may match
    */
   refused(index: number, hint: number): void {
     if (this.state === 'replicate') {

@@ -6,8 +6,8 @@ import type { RaftState } from './state.ts'
 /** A follower is late if persisting an entry takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
 /**
- * A follower's disk counts as fast if the follower has not been late in persisting any log entry for this many election
- * timeouts. `LATE_SHARE` defines what is late.
+ * A follower's disk counts as fast after this many election timeouts without a slow log write. `LATE_SHARE` sets the
+ * threshold for a slow write.
  */
 const FAST_TIMEOUTS = 2
 

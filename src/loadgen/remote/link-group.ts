@@ -2,10 +2,13 @@ import { disconnectPacket } from '../codec.ts'
 import { sleep, untilDone } from '../context.ts'
 import type { Link, LinkSupervisor } from '../link.ts'
 
-/** How long closing waits for a broker that does not read or does not acknowledge. */
+/** Maximum time in ms that the end of a benchmark waits for the broker to read or acknowledge the last packets. */
 const closeMsMax = 2000
 
-/** The connections of one run. It paces new ones, and closes all of them however the run ends. */
+/**
+ * The client connections of one benchmark run. The group limits the rate of new connections, and closes all connections
+ * even if the run fails.
+ */
 export class LinkGroup implements LinkSupervisor {
   readonly #links = new Set<Link>()
   readonly #intervalMs: number
@@ -17,12 +20,12 @@ export class LinkGroup implements LinkSupervisor {
     this.#intervalMs = connectRate === 0 ? 0 : 1000 / connectRate
   }
 
-  /** The number of links that are connected or connecting. */
+  /** The number of the benchmark's client connections that are open or being opened. */
   get size(): number {
     return this.#links.size
   }
 
-  /** The memory that unsent messages take. */
+  /** The bytes of unsent messages, summed over all connections. */
   get backlogBytes(): number {
     return this.#sum((link) => link.backlogBytes)
   }
@@ -40,13 +43,16 @@ export class LinkGroup implements LinkSupervisor {
     this.#links.delete(link)
   }
 
-  /** Waits for the acknowledgements of the messages in flight, so that none is stored after the cleanup. */
+  /**
+   * Waits until the broker has acknowledged the messages in flight. Otherwise it could store one after the benchmark
+   * has cleaned up its data.
+   */
   async settle(): Promise<void> {
     const unacknowledged = () => this.#sum((link) => link.unacknowledged)
     await untilDone(() => unacknowledged() === 0, unacknowledged, closeMsMax)
   }
 
-  /** Disconnects every link, and rejects further ones. */
+  /** Disconnects all of the benchmark's client connections, and rejects new ones. */
   async close(): Promise<void> {
     this.#closed = true
     const links = [...this.#links]

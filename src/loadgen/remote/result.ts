@@ -6,7 +6,7 @@ export interface BenchResult {
   scenario: ScenarioName
   urls: string[]
   startedAt: string
-  /** The settings that apply to the scenario, by flag name in camel case. */
+  /** The settings that the benchmark scenario used. Each key is a command-line flag's name in camel case. */
   settings: Record<string, string | number>
   topicPrefix: string
   clientIdPrefix: string
@@ -16,14 +16,19 @@ export interface BenchResult {
   received: number
   receivedPerSecond: number
   latencyMicros: Latency | null
-  /** This count and the next four cover the whole run, including the warm-up. */
+  /**
+   * `sent`, `lost`, `duplicated`, `outOfOrder` and `rejected` count messages over the whole benchmark run, including
+   * the warm-up.
+   */
   sent: number
   lost: number
   duplicated: number
   outOfOrder: number
   /** Publishes that an MQTT 5 broker acknowledged with an error. */
   rejected: number
-  /** The rate of the storing phase in `persistent-offline` and `retained`, and otherwise null. */
+  /**
+   * Messages stored per second in the benchmark scenarios `persistent-offline` and `retained`. Null in other scenarios.
+   */
   storedPerSecond: number | null
   generatorCpuPercent: number
   cleanedUp: boolean

@@ -56,9 +56,9 @@ export interface ClaimantOutcome<Token> {
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * Maximum number of times that a CONNECT retries registering its client id with a later timestamp. One retry is needed
- * when another node's clock is ahead, so that an older connection there looks newer. Each further retry means that
- * another CONNECT came in between.
+ * Maximum retries of a CONNECT's client id registration, each with a later timestamp. The first retry covers clock
+ * skew: an older connection looks newer if its node's clock is ahead. Further retries happen only when other CONNECTs
+ * compete for the same client id.
  */
 const RESTAMPS_MAX = 8
 
@@ -176,9 +176,9 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // The node responsible for this client id has refused its registration as older than another. A CONNECT that is
-    // still waiting registers again with a later timestamp. A connection that was already accepted, because that node
-    // did not respond in time, cannot prove that it is the newer one and is closed.
+    // The node responsible for this client id has refused the registration, because it knows a newer one. If the
+    // CONNECT is still waiting, register again with a later timestamp. Otherwise the CONNECT was already accepted after
+    // a timeout. Close that connection, because it cannot prove that it is the newer one.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
@@ -207,8 +207,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // There is no need to withdraw the client id's registration if the node that stored it has left, or if a `reset`
-    // message has already made it discard all of this node's registrations.
+    // Skip the withdrawal if the client id's registration is already gone. That happens when the node that stored it
+    // has left, or has discarded this node's registrations after a `reset` message.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

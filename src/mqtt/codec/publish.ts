@@ -63,10 +63,10 @@ export function parsePublish(
 ): number {
   const qos = (first >> 1) & 3
   const dup = (first & 8) !== 0
-  // QoS 3 does not exist.
-  if (qos === 3) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-4]
-  // QoS 0 must not have DUP set.
-  if (dup && qos === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-2]
+  // QoS 3 does not exist [MQTT-3.3.1-4].
+  if (qos === 3) return REASON.MALFORMED_PACKET
+  // QoS 0 must not have DUP set [MQTT-3.3.1-2].
+  if (dup && qos === 0) return REASON.MALFORMED_PACKET
   const topicStart = body + 2
   if (topicStart > end) return REASON.MALFORMED_PACKET
   const topicEnd = topicStart + ((buffer[body]! << 8) | buffer[body + 1]!)
@@ -77,8 +77,8 @@ export function parsePublish(
     at += 2
     if (at > end) return REASON.MALFORMED_PACKET
     packetId = (buffer[topicEnd]! << 8) | buffer[topicEnd + 1]!
-    // A packet id must not be 0.
-    if (packetId === 0) return REASON.PROTOCOL_ERROR // [MQTT-2.2.1-3]
+    // A packet id must not be 0 [MQTT-2.2.1-3].
+    if (packetId === 0) return REASON.PROTOCOL_ERROR
   }
   view.buffer = buffer
   view.frameStart = start
@@ -113,8 +113,8 @@ export function checkTopicName(buffer: Uint8Array, start: number, end: number): 
   let multibyte = false
   for (let i = start; i < end; i++) {
     const byte = buffer[i]!
-    // A topic name must not contain wildcards or U+0000.
-    if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.2-2]
+    // A topic name must not contain wildcards or U+0000 [MQTT-3.3.2-2].
+    if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET
     if (byte >= 0x80) multibyte = true
   }
   return multibyte && !isStrictUtf8(buffer, start, end) ? REASON.MALFORMED_PACKET : 0

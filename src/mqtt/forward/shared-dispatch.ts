@@ -169,8 +169,8 @@ export class SharedDispatcher {
   }
 
   /**
-   * Returns a reachable node whose members of the shared group had no capacity for this message, or null if there is
-   * none. Such a node either declined the message or was skipped.
+   * Finds a reachable node whose shared subscription members had no capacity for this message. That is a node that
+   * declined the message or was skipped. Returns null if there is none.
    */
   #findFullNode({ groupMessage, tried, full }: Offer): string | null {
     for (const member of groupMessage.group.members) {

@@ -30,13 +30,13 @@ interface Refusal {
   /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
-   * True while this refused publish makes new publishes on its topic fail too. That lasts until its negative
-   * acknowledgement is sent. It is false for a publish that was itself refused only because of an earlier one.
+   * True while new publishes on this refused publish's topic must fail too, which is until its negative acknowledgement
+   * is sent. Always false if this publish was refused only because an earlier one was.
    */
   blocksNew: boolean
   /**
-   * True if the packet id of this refused publish may be stored in the persistent session. Forgetting the refusal then
-   * requires a write to the session.
+   * True if this refused publish's packet id has possibly been written to the persistent session. If so, it must be
+   * deleted there when the refusal is forgotten.
    */
   written: boolean
 }
@@ -52,8 +52,8 @@ export class RefusedPublishes {
    */
   readonly #blocking = new Map<string, Set<Refusal>>()
   /**
-   * Packet ids of publishes that earlier connections of the session refused, and that the client has not retransmitted
-   * so far.
+   * Packet ids of the publishes that the broker refused on the client's earlier connections. An id is removed when the
+   * client retransmits that publish.
    */
   readonly #inherited = new Set<number>()
   /**
@@ -87,17 +87,17 @@ export class RefusedPublishes {
   }
 
   /**
-   * Whether the broker's refusal of an earlier publish from the client affects this publish. If so, {@link store} and
-   * {@link errorFor} must be called before it is routed.
+   * Whether this publish may have to fail because the broker refused an earlier one with the same packet id or topic.
+   * If so, call {@link store} and {@link errorFor} before routing this publish.
    */
   affects(packetId: number, topic: string): boolean {
     return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
   }
 
   /**
-   * Stores the packet ids of a topic's refused publishes in the session, after which the next publish on that topic may
-   * be routed. Returns null if there is nothing to store. The promise never rejects: if a write fails, that refusal
-   * keeps blocking the topic.
+   * Persists the packet ids of the publishes that were refused on `topic` in the session. The next publish on the topic
+   * must wait for this. Returns null if there is nothing to persist. The promise never rejects: after a failed write,
+   * the topic stays blocked.
    */
   store(topic: string): Promise<void> | null {
     const store = this.#store
@@ -124,8 +124,8 @@ export class RefusedPublishes {
 
   failed(packetId: number, topic: string, position: number, error: Error): void {
     const written = this.#retransmitted.delete(packetId)
-    // Only a publish that failed by itself blocks new publishes on its topic. If a blocked publish blocked others in
-    // turn, a client that publishes steadily would never succeed again.
+    // A failed publish makes later publishes on its topic fail, to keep their order. Those later failures must not
+    // block the topic in turn, or a client that publishes steadily would never succeed again.
     const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
     const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
     const earlier = this.#all.get(packetId)
@@ -146,8 +146,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * A new PUBLISH can prove that the client has received the negative acknowledgements of earlier refused publishes.
-   * Forgets those refusals, because the client will not retransmit them.
+   * Forgets the refused publishes that the client will no longer retransmit. A new PUBLISH can prove this, by showing
+   * that the client has received their negative acknowledgements.
    */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)

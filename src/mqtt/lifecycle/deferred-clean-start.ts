@@ -4,7 +4,9 @@ import type { Inbox, InboxKey } from '../../inbox/index.ts'
 /** Maximum number of old sessions that wait to be deleted after a Clean Start. Further ones are left to expire. */
 const PENDING_MAX = 10_000
 const RETRY_MS = 5_000
-/** Number of old sessions whose deletion is attempted in one retry round. */
+/**
+ * Number of old sessions that one retry round tries to delete. These are sessions that a Clean Start failed to delete.
+ */
 const SLICE = 64
 
 interface PendingDeletion {

@@ -118,8 +118,8 @@ export const byMessages = ({ messagesIn, messagesOut }: BusyTenant) => messagesI
 export const bySlowness = ({ lost, waitingBytes }: BusyClient) => lost * 1e9 + waitingBytes
 
 /**
- * Minimum buffered bytes for a client to count as slow. Less than this is normal batching of output over one or two
- * event loop turns.
+ * A client counts as slow if at least this many bytes are buffered for it. A smaller amount is normal, because output
+ * is batched over one or two event loop turns.
  */
 const WAITING_BYTES_MIN = 16_384
 

@@ -57,8 +57,8 @@ function sendPlain(publication: Publication, subscribers: readonly Subscriber[],
 }
 
 /**
- * Appends `count` QoS 0 packets with a total of `size` bytes, or drops them if the client is too slow. Returns 1 if
- * they were sent and 0 if not, for the caller to add up.
+ * Appends `count` QoS 0 packets, `size` bytes in total, to a subscriber's output. Drops them if the client is too slow.
+ * Returns 1 if they were sent and 0 if not, so that the caller can count the receivers.
  */
 export function sendQos0(
   subscriber: Subscriber,

@@ -136,7 +136,8 @@ export class Session {
   }
 
   #onConnect(packet: Connect): void {
-    if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'CONNECT was sent twice') // [MQTT-3.1.0-2]
+    // A second CONNECT on the same connection is a protocol error [MQTT-3.1.0-2].
+    if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'CONNECT was sent twice')
     this.state = 'authenticating'
     this.connect = packet
     const method = packet.properties.authenticationMethod
@@ -255,7 +256,8 @@ export class Session {
       // If the tenant's settings forced the Session Expiry Interval to 0, DISCONNECT cannot raise it.
       this.#expirySeconds = this.agreement!.expirySeconds === 0 ? 0 : allowedExpiry(expiry, this.settings!)
     }
-    this.#discardWill = packet.reasonCode === REASON.SUCCESS // [MQTT-3.14.4-3]
+    // Only a DISCONNECT with reason code 0 discards the will [MQTT-3.14.4-3].
+    this.#discardWill = packet.reasonCode === REASON.SUCCESS
     this.#close(packet.reasonCode, 'The client disconnected', 'client')
   }
 

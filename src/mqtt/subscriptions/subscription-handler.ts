@@ -172,8 +172,8 @@ export class SubscriptionHandler {
   }
 
   /**
-   * Checks the client's subscriptions again if the ACL has changed since version `generation`. This covers a change
-   * between the authorization of a request and its completion.
+   * Checks the client's subscriptions again if the ACL is no longer at version `generation`. The ACL can change after a
+   * request was authorized but before the request completes.
    */
   enforceAclSince(generation: number): void {
     if (generation !== this.#services.auth.generation) this.enforceAcl()
@@ -195,8 +195,8 @@ export class SubscriptionHandler {
   }
 
   /**
-   * A subscription that an ACL change removed is normally restored once it is allowed again. This cancels the restoring
-   * for `filters`, because the client has since subscribed to them or unsubscribed from them itself.
+   * Prevents the subscriptions to `filters` from being restored when the ACL allows them again. Called when the client
+   * itself subscribes to these filters or unsubscribes from them.
    */
   #forgetRevoked(filters: readonly string[]): void {
     if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))

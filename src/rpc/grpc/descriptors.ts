@@ -20,7 +20,10 @@ const PATH = { message: 4, enum: 5, service: 6, nestedMessage: 3, nestedEnum: 4,
 
 const described = new Map<string, ProtoFile>()
 
-/** Describes files of proto/ and their imports. This module is imported on the first reflection request. */
+/**
+ * Returns the gRPC reflection descriptors of the named .proto files and their imports. This module is loaded only on
+ * the first reflection request.
+ */
 export function describeFiles(names: Iterable<string>): ProtoFile[] {
   const all = new Set([...names].flatMap((name) => [name, ...describeFile(name).imports]))
   return Array.from(all, describeFile)
@@ -60,7 +63,8 @@ class DescriptorBuilder {
   readonly comments: object[] = []
 
   message(type: protobuf.Type, path: number[]): object {
-    // The oneofs that stand for `optional` fields must follow the declared ones.
+    // A protobuf descriptor represents each `optional` field by a synthetic oneof. Synthetic oneofs must come after the
+    // declared ones.
     const isSynthetic = (oneof: protobuf.OneOf) => Number(isOptional(oneof.fieldsArray[0]!))
     const oneofs = type.oneofsArray.toSorted((a, b) => isSynthetic(a) - isSynthetic(b))
     const nested = only(protobuf.Type, type.nestedArray)

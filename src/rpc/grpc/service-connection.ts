@@ -11,11 +11,14 @@ import { captureSocket, DIAL_OPTIONS } from './transport.ts'
 const OPTIONS: ChannelOptions = {
   ...DIAL_OPTIONS,
   'grpc.max_receive_message_length': RESPONSE_BYTES_MAX,
-  // The called node enforces its own limit on requests.
+  // Do not limit the request size here, because the receiving node enforces its own limit.
   'grpc.max_send_message_length': -1,
 }
 const HANDSHAKE_MS_MAX = 5_000
-/** An unused connection is closed after this long, before the server's 15 s, so that no call races with its closing. */
+/**
+ * Time in ms after which an unused connection is closed. It is below the server's 15 s idle timeout, so that the server
+ * never closes the connection just as a call starts.
+ */
 const IDLE_MS = 12_000
 
 export interface ConnectionParts {
@@ -25,13 +28,16 @@ export interface ConnectionParts {
   closed: () => void
 }
 
-/** One authenticated HTTP/2 connection to the typed services of a node. It never reconnects: it is replaced. */
+/**
+ * One authenticated HTTP/2 connection to another node's gRPC services. It never reconnects; after a failure, a new
+ * instance replaces it.
+ */
 export class ServiceConnection {
   readonly client: Client
   readonly node: Member
-  /** The calls that are using the connection or waiting for its handshake. */
+  /** The number of gRPC calls that are using this connection or waiting for its handshake. */
   calls = 0
-  /** True if the connection accepts no more calls. It closes after the last one. */
+  /** True if the connection accepts no new calls. It closes when its running calls have finished. */
   retired = false
   /** Why the connection was closed, or null while it is open. */
   closedBecause: string | null = null
@@ -66,12 +72,13 @@ export class ServiceConnection {
   }
 
   /**
-   * Resolves once both nodes have proven their identity. The first call starts this handshake, and sends it to the gRPC
-   * method `path`.
+   * Resolves once both nodes have authenticated each other. The first call starts the handshake.
+   * @param path the gRPC method that the handshake calls are sent to
    */
   ready(path: string): Promise<void> {
     this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
-      // The connection to an older node is kept, so that its version is not probed on every call.
+      // Retire the connection after a failed handshake, unless the other node runs an older release. Keeping that
+      // connection avoids probing the node's version on every call.
       if (!(error instanceof LegacyNodeError)) this.retire()
       throw error
     })
@@ -118,7 +125,10 @@ export class ServiceConnection {
     }
   }
 
-  /** Makes a call without a request, which the node refuses, and returns one of the trailers. */
+  /**
+   * Performs one step of the authentication handshake, as a gRPC call with an empty body. The other node rejects the
+   * call and puts its response in the gRPC trailers. Returns the value of the trailer named `trailer`.
+   */
   async #exchange(path: string, metadata: Metadata, trailer: string): Promise<string> {
     const bytes = (value: Buffer) => value
     const options = { deadline: Date.now() + HANDSHAKE_MS_MAX }

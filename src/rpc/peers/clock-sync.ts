@@ -54,8 +54,8 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
  */
 const SYNC_MS = 1_000
 /**
- * Time limit in ms for sending this node's latest timestamp to all peers. A peer that has not responded by then no
- * longer needs the timestamp, because its own clock has passed it.
+ * Maximum time in ms to wait for the other nodes to confirm that they have seen this node's latest timestamp. After
+ * that time their own clocks have passed the timestamp, so no confirmation is needed.
  */
 const ROUND_MS_MAX = 100
 
@@ -162,9 +162,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Each node's clock has a rank, and a node adopts the time of a higher-ranked clock. If the ranks differ, one of
-    // the two nodes is about to replace its time anyway. So advance the hybrid logical clock to the peer's timestamp
-    // only if the ranks are equal.
+    // Advance the hybrid logical clock to the peer's timestamp only if both nodes' clocks have the same rank. With
+    // different ranks, the lower-ranked node is about to adopt the other node's time anyway.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -104,8 +104,9 @@ export class GaugeQuota {
   }
 
   /**
-   * Avoids counting quota twice. A reservation covers data that is accepted but not yet in a usage report. When the
-   * reported usage grows, this cancels the same amount of reservations, oldest first.
+   * Cancels `grown` units of quota reservations, oldest first, after the reported usage has grown by that amount. A
+   * reservation only covers accepted data until a usage report includes it. Keeping the reservation longer would count
+   * the data twice.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

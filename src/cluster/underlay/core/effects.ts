@@ -10,7 +10,7 @@ export type Command =
   | { type: 'tick' }
   /**
    * Reports event loop lag that the driver has measured, so that the failure detector allows for this node's own
-   * stalls. A stall that it already detected from a late tick is not counted twice.
+   * stalls. The detector may already have noticed the same stall from a late tick, and then counts it only once.
    */
   | { type: 'lag'; lagMs: number }
   /** Changes this node's address or metadata. Omitted fields keep their values. */

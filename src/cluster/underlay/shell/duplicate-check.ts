@@ -1,11 +1,11 @@
 /**
- * Checks whether another running node has this node's id, before this node announces itself. A node started from a
- * copied data directory would otherwise claim a higher incarnation, and the other nodes would drop their links to the
- * original.
+ * Checks whether another running node has this node's id, before this node announces itself. Duplicate ids come from
+ * copied data directories. Without the check, the copy would claim a higher incarnation, and the other nodes would drop
+ * their links to the original.
  *
- * The check only sends pings, so it changes nothing in the cluster and works with every release. A peer answers a ping
- * from a new process with the record that it has for the id, which gives the address to ping next. Only a process with
- * this id acknowledges a ping that targets it.
+ * The check first pings known peers. A peer replies with its record for this id, which contains an address. The check
+ * then pings that address, and only a running process with this id acknowledges. Pings change nothing in the cluster
+ * and work with every release.
  */
 import type { Clock } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'

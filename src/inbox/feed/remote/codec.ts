@@ -32,8 +32,8 @@ export type WatchRequest =
   | ForwardedQos0
 
 /**
- * A QoS 0 message for a session that is believed to be on the receiving node. `hops` counts how often it was already
- * forwarded.
+ * A QoS 0 message that is forwarded to the node where the session's client is believed to be connected. `hops` is the
+ * number of times that the message was forwarded before.
  */
 export interface ForwardedQos0 {
   type: 'pass'
@@ -44,9 +44,9 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * `inbox` names the shared subscription member that gets the QoS 0 message, and is empty for an ordinary
-   * subscription. `after` is the queue entry that must be delivered first. Sent only when the feature gate `qos0-order`
-   * is open, because earlier releases cannot read it.
+   * `inbox` names the shared subscription member that gets the QoS 0 message. It is empty for an ordinary subscription.
+   * `after` is the sequence number of the queue entry that must be delivered before this message. Earlier releases
+   * cannot read this field, so it is sent only when the feature gate `qos0-order` is open.
    */
   position?: { inbox: string; after: number }
 }

@@ -64,7 +64,10 @@ const WATCHES_MAX = 1_000_000
  * Hot path: a queue entry is encoded once, into a buffer that is sent at the end of the event loop turn.
  */
 export class FeedWatchServer {
-  /** Number of queue entries sent to other nodes. `malformed` counts their requests that could not be decoded. */
+  /**
+   * `pushed` counts the queue entries sent to other nodes. `malformed` counts the requests from other nodes that could
+   * not be decoded.
+   */
   pushed = 0
   malformed = 0
   readonly #options: FeedWatchServerOptions
@@ -345,8 +348,9 @@ class Stream {
   }
 
   /**
-   * Sends the buffered session queue updates to the other node. If flow control blocks the RPC stream, they stay
-   * buffered. Until it resumes, new updates are skipped and only control messages (`lost`, `watching`) are buffered.
+   * Sends the buffered session queue updates to the watching node. While flow control blocks the RPC stream, the
+   * updates stay in the buffer. During that time only control messages (`lost`, `watching`) are added to the buffer,
+   * and new updates are skipped.
    */
   #send(): void {
     if (this.#ended) return

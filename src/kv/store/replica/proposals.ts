@@ -51,8 +51,8 @@ export class Proposals {
    */
   #waiting = { commands: 0, bytes: 0, early: 0 }
   /**
-   * The time, in ms since 1970, at which the queued timer commands (such as expiries) were found to be due. The log
-   * entry that carries them must not have an earlier timestamp, or they would not be due when it is applied.
+   * The time at which the queued timer commands (such as expiries) were found to be due, in ms since 1970. Their log
+   * entry gets at least this timestamp, so that they are still due when the entry is applied.
    */
   #dueMs = Number.NEGATIVE_INFINITY
 

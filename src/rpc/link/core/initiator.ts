@@ -50,8 +50,8 @@ export type InitiatorInput =
    */
   | { type: 'restarted'; lastIncarnation: number }
   /**
-   * Reports that a caller has abandoned an RPC request. If the link to the peer is stalled, its connection is reset.
-   * The frames in flight are then resent with the `late` flag, which lets the peer drop abandoned requests.
+   * Reports that a caller has abandoned an RPC request. If the link to the peer is stalled, it reconnects and resends
+   * its unacknowledged frames. Resent frames carry the `late` flag, so that the peer can drop abandoned requests.
    */
   | { type: 'resetIfStalled' }
   /** Ends the link, because the peer was removed or this node is closing. */
@@ -107,8 +107,8 @@ export class Initiator {
   readonly #options: InitiatorOptions
   #session: Session
   /**
-   * The link session proposed to the peer in the current handshake: the existing one, or a new one if the peer has
-   * restarted.
+   * The link session that this node proposes to the peer in the current handshake. A link session tracks frames across
+   * reconnects. The existing session is proposed unless the peer has restarted.
    */
   #offer: Session
   #peerIncarnation: number | null = null
@@ -261,8 +261,9 @@ export class Initiator {
   }
 
   /**
-   * Replies to the peer's handshake challenge with this node's proof of identity. The challenge itself is not
-   * authenticated yet, so it may influence which link session is offered, but must never cause state to be discarded.
+   * Replies to the peer's handshake challenge with this node's proof of identity. The challenge is not authenticated
+   * yet and could be forged. It may therefore affect which link session this node offers, but must never make this node
+   * discard state.
    */
   #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
@@ -385,8 +386,8 @@ export class Initiator {
   }
 
   /**
-   * Discards the link session as soon as the peer is known to have restarted. If that waited for the next handshake, it
-   * would also drop the frames queued in the meantime, which are meant for the peer's new process.
+   * Discards the link session as soon as the peer is known to have restarted. Discarding it only at the next handshake
+   * would also drop the frames queued until then, which are meant for the peer's new process.
    */
   #restarted(lastIncarnation: number, nowMs: number): void {
     if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return
