@@ -160,9 +160,9 @@ class Decisions {
 }
 
 /**
- * Returns the topic in the form in which it is matched against an ACL rule. A leading wildcard does not match topics
- * that begin with `$` [MQTT-4.7.2-1]. That is right for allow rules, but a rule that denies `#` is meant to deny
- * everything, so the `$` is masked for deny rules.
+ * Returns the topic to match against an ACL rule, with its leading `$` replaced if the rule is a wildcard deny.
+ * Normally a leading wildcard does not match topics that begin with `$` [MQTT-4.7.2-1]. That is right for allow rules,
+ * but a rule that denies `#` is meant to deny everything.
  */
 function maskDollar(entry: Entry, topicOrFilter: string): string {
   if (entry.allow || topicOrFilter.charCodeAt(0) !== 0x24) return topicOrFilter

@@ -113,8 +113,9 @@ export async function hashPasswordForMosquitto(password: string, iterations = PB
 }
 
 /**
- * Returns a random hash that is as expensive to check as the most expensive of `all`. It is checked for unknown users,
- * and in addition to any cheaper hash, so that response times do not reveal which users exist.
+ * Returns a decoy password hash, so that response times do not reveal which users exist. Checking it takes as long as
+ * checking the most expensive hash in `all`. A login checks the decoy if the user is unknown, or in addition to the
+ * user's hash if that one is cheaper.
  */
 export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
   let costliest: StoredPassword | null = null

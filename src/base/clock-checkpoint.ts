@@ -24,12 +24,14 @@ export const CHECKPOINT_MS = 10_000
 const OFFSETS_MAX = 32
 
 /**
- * Returns the value at which a restarted node resumes the cluster-wide clock. Without a reboot, the machine's uptime
- * gives the downtime exactly.
+ * Returns the value at which a restarted node resumes the cluster-wide clock: the saved value plus the downtime. If the
+ * machine has not rebooted, its uptime gives the downtime exactly.
  *
- * After a reboot, the downtime comes from the wall clock, but a wrong wall clock would expire every session. It is
- * therefore capped at the uptime, so time with the power off is not counted. At least one checkpoint interval is added,
- * because the previous process may have issued timestamps for that long after it last saved the clock.
+ * After a reboot, the downtime comes from the wall clock. A wrong wall clock could expire every session, so the
+ * downtime is capped at about the uptime. Time with the power off is therefore not counted.
+ *
+ * After a reboot, the downtime also counts as at least one checkpoint interval. The previous process may have issued
+ * timestamps for that long after it last saved the clock.
  */
 export function resumeClock(saved: ClockCheckpoint, machine: MachineTime): ClockState | null {
   const { rank, timeMs, offsets } = saved

@@ -32,8 +32,8 @@ export class TokenBucket {
   }
 
   /**
-   * Takes one token from the bucket, or returns false. Unlike {@link tryTake}, it refills the bucket only once it is
-   * empty, so after an idle period a caller can take the leftover tokens plus one full bucket.
+   * Takes one token from the bucket, or returns false. Unlike {@link tryTake}, this refills the bucket only when it is
+   * empty. After an idle period, a burst can therefore use the leftover tokens plus one full bucket.
    */
   tryTakeLazily(nowMs: number): boolean {
     if (this.#tokens < 1) return this.tryTake(nowMs)

@@ -28,9 +28,9 @@ export interface ConfigRequest {
   environment: Environment
   machine: Machine
   /**
-   * If set, only the configuration keys with these prefixes are resolved. CLI commands that only talk to a running node
-   * use it, so that they work without the environment variables and secret files of other keys. The checks for starting
-   * a node are skipped too.
+   * If set, only the configuration keys with these prefixes are resolved, and the checks for starting a node are
+   * skipped. This lets CLI commands that only call a running node work without the environment variables and secret
+   * files that other keys refer to.
    */
   only?: readonly string[] | undefined
 }
@@ -103,8 +103,8 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
 }
 
 /**
- * Returns a filter that drops cross-option errors about configuration sections that already have an invalid value,
- * since those errors may only be a consequence of it.
+ * Returns a filter for errors from checks that compare several options. It drops errors about a configuration section
+ * that already has an invalid value, because that value may be their only cause.
  */
 function independentOf(problems: readonly string[]): (message: string) => boolean {
   const sections = problems.map((problem) => /^\w*/.exec(problem)![0])
@@ -113,9 +113,9 @@ function independentOf(problems: readonly string[]): (message: string) => boolea
 }
 
 /**
- * Earlier releases did not expand paths, so with `node.data: ~/flock` they stored data under a directory literally
- * named `~`. A node that has its data in such a directory keeps using it: starting with an empty one would lose every
- * session. Returns the warning, if any.
+ * Keeps using a data directory that an earlier release created without expanding its path. With `node.data: ~/flock`,
+ * those releases stored data under a directory literally named `~`. Switching to the empty expanded path would lose
+ * every session. Returns a warning if the old directory is used.
  */
 function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
   if (typeof written !== 'string' || written === node.data) return []

@@ -9,8 +9,9 @@ import type { Message } from '../base/message.ts'
 export type Template<Input> = (input: Input) => string
 
 /**
- * The placeholders that a template may use. A key such as `clientId` is a plain placeholder. A key such as `topic[N]`
- * takes a number and one such as `header[NAME]` takes any text, which the function receives as its second argument.
+ * The placeholders that a template may use, each with the function that returns its value. A key such as `clientId` has
+ * no argument. A key such as `topic[N]` takes a number, and one such as `header[NAME]` takes any text. The function
+ * receives that number or text as `argument`.
  */
 export type Placeholders<Input> = Readonly<Record<string, (input: Input, argument: string) => string>>
 

@@ -1,7 +1,10 @@
 import { DIST_PROTO, type DistRpc } from '../rpc/generated/dist.ts'
 import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
 
-/** Longer than the time that a request to a range waits for a quorum, so that the caller learns why it failed. */
+/**
+ * The deadline for listing routes. It is longer than a range's wait for a quorum, so that the caller gets the range's
+ * error instead of a timeout.
+ */
 const LIST_DEADLINE_MS = 15_000
 
 const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const

@@ -37,9 +37,9 @@ export interface Dist {
    */
   awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
-   * True while this node is starting and its route table may be empty or stale. Even QoS 0 publishes wait during that
-   * time. It ends when the table is first confirmed up to date ({@link hasMatchLease}), or when the first wait for that
-   * confirmation times out.
+   * True during start-up, while this node's route table may be empty or stale. Even QoS 0 publishes then wait. Start-up
+   * ends when the table is first confirmed up to date ({@link hasMatchLease}), or when a wait for that confirmation
+   * first times out.
    */
   isStarting?(tenant: TenantId): boolean
   /**

@@ -45,9 +45,12 @@ interface Waiting {
 }
 
 /**
- * Holds back QoS 1 and 2 publishes until this node's copy of the subscriptions is known to be up to date. That requires
- * a match lease (a time-limited guarantee that a replica is current) on every range that stores the tenant's
- * subscriptions, those subscriptions being loaded, and no active {@link suspend}.
+ * Holds back QoS 1 and 2 publishes until this node's copy of the subscriptions is known to be up to date. Three
+ * conditions must hold:
+ * - Every range that stores the tenant's subscriptions has granted a match lease, a time-limited guarantee that the
+ * local replica is current.
+ * - Those subscriptions are loaded into memory.
+ * - No {@link suspend} call is active.
  *
  * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
  */
@@ -66,8 +69,9 @@ export class MatchBarrier {
    */
   #untilMs = Number.NEGATIVE_INFINITY
   /**
-   * For each tenant, the time until which leases confirm that the local copy of its subscriptions is up to date. Used
-   * while this node holds leases on only some of the subscription ranges.
+   * For each tenant, the time until which this node's copy of its subscriptions is guaranteed to be up to date. The
+   * guarantee comes from leases on the ranges that store subscriptions. This map is used only while some of those
+   * ranges have granted no lease.
    */
   readonly #tenants = new Map<TenantId, number>()
   readonly #waiting = new Fifo<Waiting>()

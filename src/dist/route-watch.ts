@@ -2,14 +2,14 @@ import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
 
-/** Maximum open watches on one node. */
+/** Maximum number of route watches (streams of subscription route changes) open on one node. */
 export const WATCHES_MAX = 64
 /** Maximum size of the changes that one watch holds for its reader. Above it, the watch fails. */
 export const WATCH_BYTES_MAX = 2 * 1024 * 1024
 /** Estimated memory of a buffered change in addition to its names. */
 const CHANGE_BYTES = 200
 
-/** Passes the route changes that this node applies to the open watches. */
+/** Notifies watchers of each subscription route change that this node applies. */
 export class RouteWatches {
   readonly #watches = new Set<BufferedWatch>()
 

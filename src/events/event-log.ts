@@ -29,8 +29,8 @@ interface Cause {
   written: number
   byTenant: Map<string, Window>
   /**
-   * The number of events left out of the log because log lines were already being counted for the maximum of {@link
-   * TENANTS_MAX} other tenants.
+   * The log rate limit tracks at most {@link TENANTS_MAX} tenants. This counts the events of further tenants, which are
+   * not logged.
    */
   suppressedOfOthers: number
 }
@@ -41,8 +41,8 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Caps the log lines for one event type and reason across all tenants. The cap per rate limit period is this factor
- * times `linesMax`. Once the cap is reached, each tenant gets only one line.
+ * In one rate limit period, all tenants together may log this many times `linesMax` lines for one event type and
+ * reason. After that, each tenant gets only one line.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */

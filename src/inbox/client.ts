@@ -45,7 +45,10 @@ export const INBOX_SERVICE: ServiceDefinition<InboxRpc> = {
 export class InboxClient {
   readonly #inbox: Stub<InboxRpc>
 
-  /** @param standIn runs the calls for a node that predates the service, by using that node's ranges directly */
+  /**
+   * @param standIn handles calls addressed to a node of an older release, which does not have the Inbox gRPC service.
+   * It accesses that node's session ranges directly.
+   */
   constructor(host: ServiceHost, standIn: InboxRpc) {
     this.#inbox = host.client(INBOX_SERVICE, () => standIn).any
   }

@@ -118,9 +118,10 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of appending one message to several session queues. The pending count is one too high until all
- * appends have started, so that it cannot reach zero early. The first error is reported immediately, without waiting
- * for slower ranges, so that later publishes cannot overtake the failed one.
+ * Collects the results of appending one message to several session queues. The first error is reported without waiting
+ * for the other results, so that later publishes cannot overtake the failed one.
+ *
+ * The count of pending appends includes one extra until all have started, so that it cannot reach zero early.
  */
 class PendingInsert {
   readonly #results: InsertResult[]

@@ -405,8 +405,8 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A persistent session opens all its shared subscriptions before delivery starts, to reserve the packet ids of
-    // resumed messages. A clean session resumes nothing, so this subscription does not wait for the others.
+    // A clean session has no unacknowledged messages to resume, and so no packet ids to reserve first. Unlike in a
+    // persistent session, this shared subscription can therefore start without waiting for the connection's other ones.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 

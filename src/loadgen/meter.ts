@@ -1,4 +1,7 @@
-/** Counts the messages of one run, measures its window, and reports progress every second. */
+/**
+ * Counts the messages of one benchmark run, computes the results of its measurement period, and reports progress every
+ * second.
+ */
 
 import { LatencyRecorder } from './latency.ts'
 import { cpuMicros } from './proc.ts'
@@ -15,7 +18,7 @@ type WindowMetrics = Pick<
   | 'generatorCpuPercent'
 >
 
-/** What a scenario is doing. The main result covers `measuring`. */
+/** The phase of a benchmark run. The run's main result covers the `measuring` phase. */
 export type Phase = 'connecting' | 'warm-up' | 'storing' | 'measuring' | 'holding' | 'finishing'
 
 export class Meter {
@@ -27,12 +30,15 @@ export class Meter {
   readonly latency = new LatencyRecorder()
   /** Latencies since the last sample. Null unless the scenario samples them. */
   recent: LatencyRecorder | null = null
-  /** In an open loop, how far the generator lagged behind its schedule. This is included in every latency. */
+  /**
+   * How far the load generator fell behind its schedule when sending at a fixed rate. This delay is included in every
+   * measured latency.
+   */
   readonly lateness = new LatencyRecorder()
   readonly #pids: readonly number[]
   #opened = { at: 0, received: 0, brokers: [] as (number | null)[], own: 0 }
 
-  /** @param pids the broker's process, or those of its nodes; 0 when unknown */
+  /** @param pids the process id of the broker under test, or one per node of a cluster; 0 if unknown */
   constructor(...pids: number[]) {
     this.#pids = pids
   }

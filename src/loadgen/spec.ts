@@ -27,7 +27,8 @@ export const scenarioNames = [
 export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceiling'] as const
 
 /**
- * Scenarios that need disk and CPU concurrently. The broker gets both cores, and the generator sleeps when it is idle.
+ * The benchmark scenarios in which the broker uses the disk and the CPU at the same time. The broker may then use the
+ * load generator's CPU core as well as its own, so the generator sleeps when it is idle.
  */
 export const sharingScenarios: readonly (typeof scenarioNames)[number][] = ['offline-acks', 'offline-fan-out', 'long']
 
@@ -44,29 +45,45 @@ export interface Spec {
   qos: Qos
   /** Bytes of application payload, at least 16: every message carries publisher, sequence and time. */
   payload: number
-  /** Pairs, subscribers (fan-out), publishers (fan-in, shared, retained, offline-acks, long) or clients (idle). */
+  /**
+   * A connection count whose meaning depends on the benchmark scenario:
+   * - `pairs`: pairs of a publisher and a subscriber
+   * - `fan-out`: subscribers
+   * - `fan-in`, `shared`, `retained`, `offline-acks` and `long`: publishers
+   * - `idle`: clients
+   */
   connections: number
   /** Maximum messages in flight per publisher, or concurrent connects in `connect` and `idle`. */
   inFlight: number
-  /** Total messages per second, on a fixed schedule (open loop). 0 means a closed loop. */
+  /**
+   * Total messages per second, sent on a fixed schedule (open loop). With 0, publishers send as fast as their in-flight
+   * limit allows (closed loop).
+   */
   rate: number
   /** Messages per burst, in an open loop. */
   burst: number
   /** Length of the measured window. */
   seconds: number
-  /** Time under load before the window opens. */
+  /** How long the benchmark generates load before it starts measuring. */
   warmup: number
   /** Write each message to the socket separately, so that the broker cannot batch them. */
   onePerSegment: boolean
-  /** Members of the shared group. */
+  /** The number of subscribers in the benchmark's shared subscription. */
   group: number
-  /** Distinct filters in `wildcard`. */
+  /** The number of distinct topic filters in the `wildcard` scenario. */
   filters: number
-  /** Messages per subscriber in `persistent-offline`, retained in `retained` and `restart`, publishes in `offline-fan-out`. */
+  /**
+   * A message count whose meaning depends on the benchmark scenario:
+   * - `persistent-offline`: messages per subscriber
+   * - `retained` and `restart`: retained messages
+   * - `offline-fan-out`: published messages
+   */
   messages: number
-  /** Offline persistent sessions in `offline-acks`, `offline-fan-out`, `long` and `restart`. */
+  /**
+   * The number of offline persistent sessions in the scenarios `offline-acks`, `offline-fan-out`, `long` and `restart`.
+   */
   sessions: number
-  /** Queued payload bytes at which the sessions of `long` reconnect. */
+  /** In the `long` scenario, the offline sessions reconnect once this many payload bytes are queued. */
   queueBytes: number
   /** CONNECT carries a will (`connect`, `idle`). */
   will: boolean
@@ -103,13 +120,13 @@ export interface Target {
   port: number
   /** Process whose CPU time is read from /proc; 0 when unknown (then CPU is not reported). */
   pid: number
-  /** HTTP port of a FlockMQ, for its /metrics; 0 without. */
+  /** The HTTP port on which a FlockMQ broker serves /metrics, or 0 if there is none. */
   apiPort: number
   /** Where the broker keeps its data; null when unknown. */
   directory: string | null
   /** True if `port` uses TLS. Default false. */
   tls?: boolean
-  /** The other nodes of its cluster. */
+  /** The other nodes, if the broker under test is a cluster. */
   others?: readonly Target[]
 }
 
@@ -121,11 +138,14 @@ export interface Latency {
   max: number
 }
 
-/** What the generator measured. */
+/** The results that the load generator measured in one benchmark run. */
 export interface Measured {
-  /** Messages received inside the window; connects in `connect`, `idle` and `start`. */
+  /**
+   * The number of messages received during the measurement period. The scenarios `connect`, `idle` and `start` count
+   * connections instead.
+   */
   received: number
-  /** Actual length of the window, in seconds. */
+  /** The actual duration of the benchmark's measurement period, in seconds. */
   seconds: number
   receivedPerSecond: number
   latency: Latency | null
@@ -199,7 +219,7 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
     connections: 64,
     inFlight: 16,
     payload: 1024,
-    // Half of what goes through at full speed with such payloads.
+    // Half of the maximum message rate that the broker reaches with this scenario's payloads.
     rate: 14_000,
     seconds: 600,
     warmup: 6,
@@ -212,7 +232,10 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
   flood: { seconds: 60 },
 }
 
-/** The defaults for one message per TCP segment: one message in flight, and 500 connections for `pairs`. */
+/**
+ * Returns the benchmark defaults for runs that send each message in its own TCP segment. They allow one message in
+ * flight, and give the `pairs` scenario 500 connections.
+ */
 function unbatched(scenario: ScenarioName): Partial<Spec> {
   return scenario === 'pairs' ? { connections: 500, inFlight: 1 } : { inFlight: 1 }
 }

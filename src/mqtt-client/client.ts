@@ -70,7 +70,10 @@ export class MqttClient {
   readonly #pings = new Fifo<PendingRequest | null>()
   /** Packet ids of received QoS 2 messages that await PUBREL. */
   readonly #received = new Set<number>()
-  /** In order of arrival, because acknowledgements must be sent in that order [MQTT-4.6.0-2]. */
+  /**
+   * The received messages that are not acknowledged yet. They are kept in order of arrival, because acknowledgements
+   * must be sent in that order [MQTT-4.6.0-2].
+   */
   readonly #unacknowledged = new Fifo<Unacknowledged>()
   #limits: PeerLimits
   #packetId = 0
@@ -193,8 +196,9 @@ export class MqttClient {
   }
 
   /**
-   * Stops reading from the socket, as backpressure for messages that Receive Maximum does not limit. Packets that were
-   * already read are still delivered. Responses to this client's requests wait too, and the keep-alive check is off.
+   * Stops reading from the socket, to apply backpressure where Receive Maximum does not, as for QoS 0. Packets that
+   * were already read are still delivered. While paused, the broker's responses are not read either, and the keep-alive
+   * check is off.
    */
   pause(): void {
     this.#paused = true

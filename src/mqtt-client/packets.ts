@@ -99,7 +99,7 @@ function toLibraryProperties(properties: Pick<MessageProperties, 'userProperties
   return {
     ...rest,
     ...(payloadFormatIndicator === undefined ? {} : { payloadFormatIndicator: payloadFormatIndicator === 1 }),
-    // One object per pair keeps their order.
+    // Pass each user property to mqtt-packet as a separate object, which preserves their order.
     ...(userProperties?.length ? { userProperties: userProperties.map(([name, value]) => ({ [name]: value })) } : {}),
   }
 }
@@ -122,7 +122,8 @@ export class Decoder {
   decode(frame: FrameReader): ServerPacket {
     const { first, buffer, body, end } = frame
     if (first === PACKET.PUBACK << 4 && end - body >= 2) {
-      // Mosquitto answers an oversized message with reason code 0x95, which mqtt-packet refuses in a PUBACK.
+      // Decode the PUBACK without mqtt-packet. The library rejects reason code 0x95 in a PUBACK, but Mosquitto sends it
+      // for an oversized message.
       const reasonCode = end - body > 2 ? buffer[body + 2]! : REASON.SUCCESS
       return { type: 'puback', packetId: buffer.readUInt16BE(body), reasonCode, properties: {} }
     }
@@ -135,8 +136,8 @@ export class Decoder {
     switch (packet?.cmd) {
       case 'connack': {
         const code = packet.reasonCode ?? packet.returnCode ?? REASON.MALFORMED_PACKET
-        // A 3.x broker rejects an MQTT 5 CONNECT with a 3.x return code. So use the value, not the protocol version, to
-        // tell a 3.x return code from an MQTT 5 reason code.
+        // An MQTT 3.x broker answers even an MQTT 5 CONNECT with a 3.x return code. So decide by the value: codes from
+        // 0x80 are MQTT 5 reason codes, and lower ones are 3.x return codes.
         const reasonCode = code >= 0x80 ? code : (reasonOfReturnCode(code) ?? REASON.UNSPECIFIED_ERROR)
         return { type: 'connack', sessionPresent: packet.sessionPresent, reasonCode, properties: propertiesOf(packet) }
       }

@@ -169,7 +169,10 @@ function queryOf(request: rpc.ListClientsRequest): { after: string; prefix: stri
   return { ...checkPage(request), prefix: checkString('prefix', request.prefix) }
 }
 
-/** @param until the cursor to return if all clients fit the page */
+/**
+ * Returns the first page of a list of clients, with the cursor for the next page.
+ * @param until the cursor to return if the whole list fits in one page
+ */
 function pageOfClients(all: readonly rpc.Client[], limit: number, until: string | null): rpc.ListLocalClientsResponse {
   const clients = firstPage(all, limit, ({ clientId, user }) => clientId + user)
   return { clients, until: clients.length < all.length ? clients.at(-1)!.clientId : until }

@@ -29,9 +29,11 @@ export interface SysParts {
 const PERIODS_KEPT = 3
 
 /**
- * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`. Only one
- * node publishes: the one with the lowest id among those that have `$SYS` enabled. To find out whether that is itself,
- * a node first queries the nodes with lower ids. If so, it collects the statistics of the remaining nodes too.
+ * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`.
+ *
+ * Of the nodes that have `$SYS` enabled, only the one with the lowest id publishes. Each node therefore first queries
+ * the nodes with lower ids. If none of them has `$SYS` enabled, it collects the remaining nodes' statistics and
+ * publishes.
  */
 export class SysPublisher {
   readonly #parts: SysParts

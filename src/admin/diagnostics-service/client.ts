@@ -19,7 +19,10 @@ export const DIAGNOSTICS_SERVICE: ServiceDefinition<DiagnosticsRpc> = {
 
 export type DiagnosticsClient = ServiceClient<DiagnosticsRpc>
 
-/** @param control the channel to nodes that predate the service */
+/**
+ * Creates a client of the diagnostics service.
+ * @param control the channel used to reach nodes of older releases, which do not have this gRPC service
+ */
 export function diagnosticsClient(host: ServiceHost, control: Pick<LegacyControl, 'request'>): DiagnosticsClient {
   return host.client(DIAGNOSTICS_SERVICE, legacyDiagnosticsAdapter(control))
 }

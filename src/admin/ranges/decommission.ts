@@ -51,18 +51,19 @@ const CHECK_MS = 1_000
  */
 const EMPTY_CHECKS = 5
 /**
- * Once the cluster metadata lists this many members, long-dead ones that gossip no longer lists are removed, so that
- * new nodes stay within the member limit.
+ * Once the cluster metadata lists this many members, those that have been dead so long that gossip has forgotten them
+ * are removed. This leaves space for new nodes under the member limit.
  */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
 /**
- * How long a member must be absent from gossip before it is removed. Gossip itself keeps dead nodes for a day. This
- * extra wait is needed because a leader that has just started knows few other nodes.
+ * How long a member must be missing from gossip before it is removed from the cluster. Being missing normally means
+ * that it has been dead for a day. But a leader that has just started also knows few other nodes, so it must wait
+ * before it concludes that.
  */
 const FORGOTTEN_MS = 3_600_000
 /**
- * At this member count, any member without replicas is removed once it has been dead for DEAD_MS. This handles, for
- * example, a container without a volume that joins as a new node on every restart.
+ * Once the cluster has this many members, dead members without replicas are removed after only DEAD_MS. The list can
+ * fill up quickly, for example if a container without a volume joins as a new node on every restart.
  */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
@@ -287,7 +288,10 @@ function forgottenStore(id: string): StoreView {
   }
 }
 
-/** Returns why the node must not be decommissioned now, or null. `yes` accepts the warnings, but never a refusal. */
+/**
+ * Returns why the node must not be decommissioned now, or null if it may be. `yes` (the `--yes` flag) overrides the
+ * plan's warnings, but not its reasons for refusal.
+ */
 export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): string | null {
   if (plan === null) return null
   // `restart` needs a default: the CLI may have received this plan from a node of an older release, which omits that

@@ -53,8 +53,8 @@ export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): Redi
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // In the plan for draining a node, give each target node a weight of at least 1, even if it already has more
-    // connections than the mean. Clients that connect during the drain also need a node to be redirected to.
+    // Give every target node a weight of at least 1, even if it has more connections than the mean. Clients that
+    // connect to the draining node later must also be redirected somewhere.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }
@@ -64,9 +64,9 @@ export const REBALANCE_CHECK_MS = 15_000
 const CHECK_MS_MAX = 3_600_000
 
 /**
- * Returns the delay before the next automatic check for unevenly spread connections. Rebalancing cannot move a client
- * that knows only one address, because it reconnects to the same node. So the delay doubles whenever the node's excess
- * connections have not halved.
+ * Returns the delay before the next automatic check for unevenly spread connections. The delay doubles if this node's
+ * excess connections have not halved since the previous check. This backs off when rebalancing has no effect, as with
+ * clients that know only one address and reconnect to the same node.
  * @param before the node's excess connections at the previous check
  */
 export function nextCheckMs(before: number, now: number, waitedMs: number): number {

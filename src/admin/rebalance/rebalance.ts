@@ -210,7 +210,10 @@ export class Rebalance {
     }
   }
 
-  /** Validates an order and starts it on this node. A count of 0 stops the current one. */
+  /**
+   * Validates a request to move client connections off this node, and starts moving them. A count of 0 stops the move
+   * in progress.
+   */
   moveLocal(order: RedirectRequest): MoveProgress {
     const { redirector, log } = this.#options
     const given = parseOrder(order)

@@ -13,20 +13,20 @@ import { partitionOf } from './partitioner.ts'
 const ACKS_ALL = -1
 /** Maximum size of a partition's batch. It is below the default of Kafka's `message.max.bytes`. */
 const BATCH_BYTES_MAX = 900_000
-/** No further batch is added to a request of this size. */
+/** Once a Kafka produce request has this many bytes, no further record batch is added to it. */
 const REQUEST_BYTES_MAX = 4 << 20
-/** An upper bound of the lengths and offsets that frame a record or one of its headers. */
+/** An upper bound on the encoding overhead in bytes (length and offset fields) of one Kafka record or record header. */
 const FRAMING_BYTES = 24
 const METADATA_AGE_MS_MAX = 60_000
 const CACHED_TOPICS_MAX = 4096
 const CREATION_POLL_MS = 100
 const SHOWN_NAME_LENGTH_MAX = 260
 
-/** Errors of a batch that a smaller batch may avoid. */
+/** Kafka errors that mean that a batch was too large. A smaller batch may succeed. */
 const SIZE_ERRORS = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE']
-/** Errors of a topic that only an administrator can resolve. */
+/** Kafka errors for a missing or forbidden topic. Only an administrator can resolve them. */
 const ACCESS_ERRORS = ['UNKNOWN_TOPIC_OR_PARTITION', 'TOPIC_AUTHORIZATION_FAILED']
-/** Errors with which a broker refuses writes to a partition that it has announced but is still creating. */
+/** Errors that a Kafka broker returns for writes to a partition that it is still creating. */
 const CREATION_ERRORS = ['NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION']
 
 /** The cause for each record that Kafka will never accept. */
@@ -38,9 +38,15 @@ type Detail = string | null | undefined
 interface Topic {
   metadata: TopicMetadata
   loadedMs: number
-  /** Until this time, {@link CREATION_ERRORS} are retried. It is 0 unless this producer waited for the topic's creation. */
+  /**
+   * Kafka may refuse writes to a topic that it has just created, so {@link CREATION_ERRORS} are retried until this
+   * time. It is 0 unless this producer waited for the topic to be created.
+   */
   creatingUntilMs: number
-  /** Halved whenever Kafka finds a batch too large, so it converges on the topic's limit. */
+  /**
+   * Maximum size of a batch for this Kafka topic. It is halved whenever Kafka rejects a batch as too large, until it
+   * fits the topic's limit.
+   */
   batchBytesMax: number
 }
 
@@ -107,7 +113,8 @@ export class KafkaProducer {
       const topic = this.#topics.get(name)
       return !topic || topic.metadata.error !== null || loadedMs - topic.loadedMs > METADATA_AGE_MS_MAX
     })
-    // Kafka reports a topic that it is creating as unknown. The wait for it happens once, not for every batch.
+    // Kafka reports a topic as unknown while it is creating it. Wait for the creation only if the topic is not cached
+    // yet, so that a missing topic does not delay every batch.
     const mayBeCreated = new Set(createTopics ? wanted.filter((name) => !this.#topics.has(name)) : [])
     let creatingUntilMs = 0
     while (wanted.length > 0) {
@@ -214,9 +221,11 @@ function settleBatch(
 }
 
 /**
- * Handles a Kafka error: rejects the records if it is permanent, and throws if it is temporary. A missing or forbidden
- * Kafka topic counts as temporary when the connector's definition names that topic. It counts as permanent when MQTT
- * clients can choose the topic, because one client could otherwise block the connector.
+ * Handles a Kafka error. A permanent error rejects the records, and a temporary one is thrown.
+ *
+ * A missing or forbidden Kafka topic is a temporary error if the connector's definition names the topic. If MQTT
+ * clients can choose the topic, the error is permanent. Otherwise one client could block the connector with endless
+ * retries.
  */
 function rejectOrThrow(records: OutboundRecord[], error: string, detail: Detail, rejections: Rejections): void {
   const isPermanent = SIZE_ERRORS.includes(error) || error === 'INVALID_TOPIC_EXCEPTION' || error === 'INVALID_RECORD'

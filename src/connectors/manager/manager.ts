@@ -15,29 +15,32 @@ export interface ManagerOptions {
   configured: ConfiguredConnectors
   queues: Pick<ConnectorQueues, 'setConnectors'>
   startRunner: StartRunner
-  /** The nodes that may run partitions now. */
+  /** Returns the nodes to which connector partitions can currently be assigned. */
   nodes(): readonly NodeId[]
   clock: Clock
   log: Logger
 }
 
-/** The interval at which the assignment is checked, while the cluster has connectors. */
+/**
+ * How often this node checks which connector partitions are assigned to it. No checks run while the cluster has no
+ * connectors.
+ */
 const CHECK_MS = 500
 /**
- * How long this node waits before it starts a connector partition that it takes over from another node. The wait lets
- * the previous owner notice the change and persist its acknowledgements. Otherwise that owner would be fenced, and
- * messages would be sent twice.
+ * How long this node waits before it starts a connector partition that it takes over from another node. In that time
+ * the previous owner can notice the change and persist which messages were acknowledged. Without the wait, those writes
+ * would be rejected and the messages would be sent twice.
  */
 const HANDOVER_MS = 1_000
 /**
- * The node that changes a connector's definition normally applies the change itself. After this time, the node
- * responsible for the connector applies it instead.
+ * After a connector's definition changes, its queues must be updated. The node that made the change normally does that.
+ * If it has not after this time, the node assigned to the connector's first partition does.
  */
 const APPLY_GRACE_MS = 2_000
 const RETRY_MS = 1_000
 /** The minimum interval between warnings about one failing task. The first is also delayed, because failures during start-up are normal. */
 const WARN_MS = 15_000
-/** How long a shutdown waits for the runners to persist their acknowledgements. */
+/** How long a shutdown waits for the running connector partitions to persist which messages were acknowledged. */
 const STOP_MS_MAX = 2_000
 
 interface Running {
@@ -46,7 +49,10 @@ interface Running {
   stopped: Promise<void> | null
 }
 
-/** Work on the cluster's state that is repeated for as long as it is wanted. */
+/**
+ * A background job that updates the cluster's connector state, such as storing a definition. It is repeated until it is
+ * no longer needed.
+ */
 interface Task {
   dueMs: number
   warnMs: number
@@ -66,7 +72,7 @@ interface WantedTask {
 export class ConnectorManager {
   readonly #options: ManagerOptions
   readonly #timer: DeadlineTimer
-  /** By `<connector id>/<partition>`. */
+  /** The connector partitions that are running on this node, keyed by `<connector id>/<partition>`. */
   readonly #running = new Map<string, Running>()
   /**
    * The earliest time at which this node may start each partition that it takes over from another node, by `<connector
@@ -84,7 +90,10 @@ export class ConnectorManager {
     this.#timer = new DeadlineTimer(options.clock, () => this.#reconcile())
   }
 
-  /** Starts following the stored connectors. Call it before clients can publish, because routing depends on them. */
+  /**
+   * Starts watching the stored connector definitions. Call it before clients can publish, because the definitions
+   * decide which messages are queued for connectors.
+   */
   follow(): void {
     const { catalog, queues } = this.#options
     this.#unfollow = catalog.follow(() => {
@@ -93,10 +102,13 @@ export class ConnectorManager {
     })
   }
 
-  /** Starts running partitions and tasks. */
+  /**
+   * Starts running this node's connector partitions, and the background jobs that store and apply connector changes.
+   */
   start(): void {
     this.#state = 'running'
-    // While this node was down, the other nodes ran its partitions.
+    // Other nodes ran this node's connector partitions while it was down. Treat every partition as a takeover, so that
+    // its previous owner has time to stop.
     for (const { id, definition } of this.#options.catalog.records.values()) {
       if (this.#options.nodes().length < 2) break
       for (let partition = 0; partition < definition.partitions; partition++)
@@ -119,7 +131,9 @@ export class ConnectorManager {
     await this.#within(STOP_MS_MAX, Promise.all([...this.#running.keys()].map((key) => this.#stopRunner(key))))
   }
 
-  /** Stops following the stored connectors. Call it after the clients have left. */
+  /**
+   * Stops watching for changes to the stored connector definitions. Call it after the MQTT clients have disconnected.
+   */
   unfollow(): void {
     this.#unfollow()
   }
@@ -165,7 +179,8 @@ export class ConnectorManager {
           const runner = startRunner(catalog.connectorOf(record), partition)
           this.#running.set(key, { runner, version: record.version, stopped: null })
         }
-        // The runner of the previous version continues until the queues match the new one.
+        // After a connector's definition changes, keep running the old version until the connector's queues have been
+        // updated for the new one.
         if (!record.applied || this.#running.get(key)?.version === record.version) kept.add(key)
       }
     }
@@ -174,8 +189,8 @@ export class ConnectorManager {
   }
 
   /**
-   * Stops a partition's runner. It stays in `#running` until it has stopped. Otherwise a new runner for the same
-   * partition could start on this node and fence it.
+   * Stops a running connector partition. Its entry stays in `#running` until the stop completes. Otherwise this node
+   * could start the partition again too early, and the new instance would fence the old one.
    */
   #stopRunner(key: string): Promise<void> {
     const running = this.#running.get(key)!
@@ -186,11 +201,15 @@ export class ConnectorManager {
     return running.stopped
   }
 
-  /** Returns the tasks that this node should run, by a name that the log shows. */
+  /**
+   * Returns the background jobs that this node should run to finish connector changes. Each key is the job's name in
+   * the log.
+   */
   #wantedTasks(pending: readonly string[], nodes: readonly NodeId[]): Map<string, WantedTask> {
     const { catalog, configured, self } = this.#options
     const wanted = new Map<string, WantedTask>()
-    // The node of the first partition is responsible for a connector, also while it is paused.
+    // The node assigned to a connector's first partition finishes that connector's incomplete changes. It does so even
+    // while the connector is paused.
     const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, nodes)[0] ?? self) === self
     for (const key of pending) wanted.set(`store ${key}`, { delayMs: 0, run: () => configured.store(key) })
     for (const record of catalog.records.values()) {

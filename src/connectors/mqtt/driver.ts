@@ -1,6 +1,9 @@
 /**
- * The MQTT bridge. Each partition has one connection with a stable client id. Only partition 0 subscribes, in a persistent
- * session, and reports the state: the other broker then sends each message once, and keeps it through a failover.
+ * The connector that bridges to a remote MQTT broker. A bridge is divided into partitions, and each has one connection
+ * with a stable client id.
+ *
+ * Only partition 0 subscribes, so the remote broker sends each message once. It uses a persistent session, so the
+ * remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
@@ -17,10 +20,10 @@ import { synchronizeSubscriptions } from './subscriptions.ts'
 type Context = OpenContext<MqttDefinition>
 type State = '0' | '1'
 
-/** What outlives the connections of one partition. */
+/** The state of one MQTT bridge partition that is kept across reconnects to the remote broker. */
 interface PartitionMemory {
   retry: RetryState
-  /** The state that was last published in this cluster, or null if that is unknown. */
+  /** The bridge's connection state as last published to its state topic in this cluster, or null if that is unknown. */
   localState: State | null
 }
 
@@ -51,8 +54,8 @@ async function open(context: Context): Promise<RemoteConnection> {
 function connectionOf(context: Context, client: MqttClient): RemoteConnection {
   const sender = new Sender(client, context.connector, context.clock, memoryOf(context).retry)
   let closed = false
-  // Report a disconnect by the other broker one event loop turn later, because the report makes the runner close this
-  // connection. The sender must see the disconnect first, to work out which message caused it.
+  // Report the lost connection one event loop turn later, because the report causes this connection to be closed. The
+  // code that sends messages must see the disconnect first, to work out which message caused it.
   void client.ended.then((error) => {
     setImmediate(() => {
       if (!closed && error !== null) context.lost(error)
@@ -109,7 +112,10 @@ function sessionOf(context: Context): SessionFields {
   }
 }
 
-/** The default id has at most 23 letters and digits, which every broker must accept [MQTT-3.1.3-5]. */
+/**
+ * Returns the client id with which a bridge partition connects. The default has at most 23 letters and digits, a form
+ * that every broker must accept [MQTT-3.1.3-5].
+ */
 function clientIdOf({ clusterId, connector, partition }: Context): string {
   const { clientId } = connector.definition
   if (clientId !== null) return partition === 0 ? clientId : `${clientId}-${partition}`
@@ -155,7 +161,7 @@ function publishLocalState(context: Context, state: State): void {
       expirySeconds: NO_EXPIRY,
     })
     .catch(() => {
-      // The runner reconnects after this failure, which publishes the state again.
+      // This failure makes the bridge reconnect, and its connection state is then published again.
       memory.localState = null
     })
 }

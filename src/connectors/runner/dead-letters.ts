@@ -27,7 +27,7 @@ export interface DeadLetterOptions {
   status: StatusRecorder
 }
 
-/** Publishes the messages that the other side has rejected permanently. */
+/** Publishes dead letters: reports of messages that a connector's destination has rejected permanently. */
 export class DeadLetters {
   readonly #options: DeadLetterOptions
   /** For each dead letter that waits for a retry, a function that ends the wait. */

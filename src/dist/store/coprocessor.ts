@@ -35,11 +35,12 @@ export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuer
 const ANSWER_BYTES_MAX = 256 * 1024
 
 /**
- * The state machine of a `dist` range, which stores subscription routes. Each route carries an incarnation, a version
- * number that alone decides between conflicting commands.
+ * The state machine of a `dist` range, which stores subscription routes. Each route and command carries a version
+ * number (incarnation), which alone resolves conflicts.
  *
- * An add replaces a route of the same or an older incarnation, and a remove deletes such a route without leaving a
- * tombstone. Commands are therefore idempotent, and those of a route's old and new owner may be applied in any order.
+ * An add or remove takes effect only if its incarnation is at least that of the stored route. A remove leaves no
+ * tombstone. Commands are therefore idempotent, and the commands of a route's old and new owner may be applied in any
+ * order.
  */
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',

@@ -13,9 +13,9 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Acknowledged queue entries are deleted in batches. A batch is proposed to Raft immediately once it has this many
- * entries and is at least as large as the number of unacknowledged entries. Any other batch waits for a timer, or until
- * it reaches a quarter of the client's in-flight limit.
+ * Minimum batch size for deleting acknowledged messages from the queue immediately. The batch must also be at least as
+ * large as the number of unacknowledged messages. A smaller batch waits for a timer, or until it reaches a quarter of
+ * the client's in-flight limit.
  */
 const TRIM_MIN = 64
 
@@ -80,8 +80,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
   /**
-   * Queue entries that the shared group assigned to this member before the response to its `member-open` command
-   * arrived. They wait, because that response carries older entries that must be delivered first.
+   * Messages that were assigned to this subscriber while its request to open the shared subscription (`member-open`)
+   * was still in flight. They wait for the response, which carries older messages that must be delivered first.
    */
   #early: FeedEntry[] = []
   /**
@@ -104,9 +104,9 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #left = false
   /**
-   * Packet id assignments for QoS 2 entries that wait to be proposed to Raft. An assignment is added when the outcome
-   * of its proposal is unknown. All later ones queue behind it, so that they commit in order. Their packet ids stay
-   * reserved until they commit.
+   * A QoS 2 message's packet id is committed through Raft before the message is sent. If the outcome of such a proposal
+   * is unknown, the assignment waits here for a retry. Later assignments queue behind it, so that they commit in order.
+   * All these packet ids stay reserved until they commit.
    */
   #retrying: Binding[] = []
 
@@ -170,8 +170,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // A connection waits until all its shared subscriptions are ready. End delivery from this one, so that it does
-        // not block the others.
+        // This shared subscription could not be opened. End it, because the connection's other shared subscriptions
+        // wait until every one is either open or ended.
         this.#end()
         if (!isTransientMember(this))
           this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
@@ -215,8 +215,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // Failing to record a clean-session member's PUBREC is no error, because its entries are deleted from the shared
-      // group's queue anyway when it leaves the group.
+      // For a clean-session client, failing to record the PUBREC is not an error. Its messages are deleted from the
+      // shared subscription's queue anyway when it leaves the group.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -308,8 +308,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // The timer that detects an unresponsive client has fired. The client counts as responsive if it has acknowledged
-      // a message meanwhile, or if a queue entry is still unsent or awaits deletion. In that case, restart the timer.
+      // Treat the client as unresponsive unless it has acknowledged a message since the timer started. Also give it
+      // more time if one of its messages is still unsent or is being deleted from the queue.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -330,8 +330,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Records that the client has acknowledged a message. If the shared group was skipping this member as unresponsive,
-   * the member rejoins. The entries that it already has are not sent again.
+   * Records that the client has acknowledged a message. If the client was excluded from the shared subscription as
+   * unresponsive, it now rejoins. Messages that it already has are not sent again.
    */
   #recordActivity(): void {
     this.#hasAcknowledged = true
@@ -350,8 +350,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Releases the QoS 0 messages that were held back so that they would not overtake the queue entries up to the
-   * sequence number `takenUpTo`.
+   * QoS 0 messages are held back so that they do not overtake earlier queued messages. Releases those that were waiting
+   * for queued messages up to the sequence number `takenUpTo`.
    */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return
@@ -444,9 +444,9 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Adds an acknowledged entry to the next batch of deletions from the shared group's queue. The member gets new
-   * entries in their place only after the batch commits. So the batch does not wait for the timer once it is large
-   * compared with the unacknowledged entries or the client's in-flight limit.
+   * Adds an acknowledged message to the next batch of deletions from the shared subscription's queue. The client gets
+   * further messages in place of these only after the deletion commits. To keep messages flowing, a large batch is
+   * proposed immediately instead of waiting for the timer.
    */
   #queueForTrim(sequence: number): void {
     this.#acknowledged.push(sequence)

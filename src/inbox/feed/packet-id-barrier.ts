@@ -43,9 +43,9 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Runs `work` once it can allocate packet ids without collisions. That is when each of the connection's feeds
-   * (readers of shared subscription queues) has resumed its unacknowledged messages, whose ids are taken. Callbacks run
-   * in the order in which they were added.
+   * Runs `work` once new packet ids can be allocated safely. Each of the connection's shared subscriptions must first
+   * resume its unacknowledged messages, because their ids are already in use. Callbacks run in the order in which they
+   * were added.
    */
   whenOpen(work: () => void): void {
     this.#waiting.push(work)

@@ -105,8 +105,8 @@ export class AttachedSessions {
 
   /**
    * Retries the uncommitted commands that detach closed connections from one persistent session. They must be applied
-   * before the client connects again. Otherwise the session store would treat the old connection as still open and
-   * taken over, and publish a will that the client had cancelled by disconnecting cleanly.
+   * before the client reconnects. Otherwise the reconnect would look like a takeover of an open connection. That would
+   * publish the old connection's will, even after a clean disconnect.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
     for (const owed of this.#pendingDetaches.get(name) ?? []) {

@@ -78,13 +78,14 @@ export class InboxLeaseHolder implements LeaseWatch {
    */
   readonly #entered = new Map<string, number | null>()
   /**
-   * The ranges whose lease to this node is overdue, so that the clients with sessions in them are suspended. Null after
-   * a split or merge, which forces every connection to be checked again.
+   * The session ranges on which this node's lease is overdue for renewal. Clients with sessions in them are suspended.
+   * Set to null after a split or merge, so that every connection is checked again.
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * The old descriptors of session ranges that were split or merged while this node's lease from them was overdue. The
-   * clients of each such range are suspended. They resume when the range that kept the old id grants a new lease.
+   * Session ranges that were split or merged while this node's lease on them was overdue, as they were before the
+   * change. Clients with sessions in these ranges stay suspended until the range that kept the old id grants a new
+   * lease.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -259,11 +260,12 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles ranges that were split or merged while this node's lease from them was overdue and their clients were
-   * suspended. Meanwhile the old range may have revoked this node's right to its sessions (fenced it). Only the
-   * left-hand range of a split or merge remembers that.
-   * After one split or merge, the clients wait for a lease from the left-hand range. After several, this node cannot
-   * prove that the clients still own their sessions, so it disconnects them.
+   * Handles ranges that were split or merged while this node's lease on their sessions was overdue. The clients of
+   * those sessions are suspended, and may resume only if the old range did not revoke this node's right to serve them.
+   *
+   * Only the left-hand range of a split or merge remembers such a revocation. So after one split or merge, the clients
+   * wait until the left-hand range grants a lease. After several, this node cannot rule out a revocation, and
+   * disconnects the clients.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()

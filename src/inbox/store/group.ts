@@ -1,15 +1,20 @@
 /**
- * Shared groups with persistent members. A group has one queue, and the state machine assigns its entries to members.
+ * Shared subscription groups with persistent members. A group has one queue, and the state machine assigns its entries
+ * to members. A member receives entries through a *feed*, which is open while its client is consuming.
  *
- * An entry is assigned to a member whose feed is open and has credit. It returns to the group when that feed closes,
- * unless its QoS 2 delivery has begun: it then waits for the same member [MQTT-4.8.2-4] and goes to no other
- * [MQTT-4.8.2-5]. In an ordered group, an entry is reserved for its publisher's member even while that member has no
- * credit: see `group-ordered.ts`. The queue's `window` is the last sequence considered for assignment. Entries above it
- * were never assigned and may be dropped when the queue is full.
+ * An entry is assigned to a member whose feed is open and that is below its in-flight limit. When the feed closes, the
+ * entry returns to the group. The exception is an entry whose QoS 2 delivery has begun: it waits for the same member
+ * [MQTT-4.8.2-4] and goes to no other [MQTT-4.8.2-5].
  *
- * A client with a clean session is a *transient* member: it is added when its feed opens, and removed when its feed
- * closes or its node is fenced. It never creates a queue, and keeps one alive only until it is empty. Nodes open such
- * feeds only when the feature gate `transient-members` is open, so replicas of earlier releases never apply these
+ * In an ordered group, each publisher is mapped to one member. Its entries are reserved for that member, even while the
+ * member is at its limit: see `group-ordered.ts`.
+ *
+ * The queue's `window` is the last sequence number considered for assignment. Entries above it were never assigned and
+ * may be dropped when the queue is full.
+ *
+ * A client with a clean session is a *transient* member. It is added when its feed opens, and removed when its feed
+ * closes or its node is fenced. It never creates a queue, and keeps one alive only until the queue is empty. Nodes open
+ * such feeds only when the feature gate `transient-members` is open, so replicas of earlier releases never apply these
  * commands.
  */
 import { BinaryWriter } from '../../base/binary.ts'
@@ -34,8 +39,8 @@ const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting:
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
 /**
- * Placeholder subscription options that do not alter a message's QoS or flags. A shared group stores them for members
- * with a clean session, because each such member's node applies its real options.
+ * Neutral subscription options, which leave a message's QoS and flags unchanged. They are stored for the clean-session
+ * members of a shared subscription. The real options are applied later, by the node that the client is connected to.
  */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 

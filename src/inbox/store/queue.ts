@@ -23,16 +23,16 @@ const DROPS_MAX = 1_024
 
 /**
  * After a connector's queue refuses a message, it refuses all messages for this many ms, even if it has space again.
- * This keeps the publisher's later messages, which may already be in flight, from overtaking the refused one. The
- * publisher's node sends no further messages after the refusal.
+ * Otherwise later messages from the same publisher could overtake the refused one. A short time is enough, because it
+ * only has to cover messages already in flight: the publisher's node sends no more after the refusal.
  */
 const REFUSING_MS = 250
 
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
-  // An insert names the queue's incarnation, so that it cannot reach a later queue with the same name. Connector queues
-  // skip this check, because their names are never reused.
+  // A queue can be deleted and created again under the same name. Comparing incarnation numbers keeps a message for the
+  // old queue out of the new one. Connector queues skip this check, because their names are never reused.
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   const { message, qos, retain, standing, subscriptionIds } = command
   if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
@@ -74,14 +74,14 @@ function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
  */
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
   const queue = inbox.queue.get()!
-  if (inbox.isConnector && queue.limits.dropNewest) return true // The limits were checked by `refuse`.
+  if (inbox.isConnector && queue.limits.dropNewest) return true // `refuse` has already checked that this queue has space.
   const { messagesMax, bytesMax } = queue.limits
   const bytesBefore = queue.bytes
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // Limit the work for one new message: stop after DROPS_MAX drops, provided that they freed enough bytes for it. If
-    // the queue's limit was just lowered a lot, the queue therefore shrinks gradually, over several messages.
+    // Limit the work for one new message: stop after DROPS_MAX drops, once they have freed as many bytes as the message
+    // takes. A queue far above its limit, because the limit was just lowered, therefore shrinks over several messages.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false
@@ -108,8 +108,8 @@ function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher:
   const opened = group === null ? null : { inbox, queue, group }
   if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
-  // `window` is the highest sequence number that may be sent to the client. Entries up to it may be in flight, so they
-  // are never dropped. Drop the oldest remaining entry above it.
+  // Entries up to the sequence number `window` may already be in flight to the client, so they are never dropped. Drop
+  // the oldest entry after them.
   const oldest = Math.max(queue.window, queue.droppedTo) + 1
   if (oldest <= queue.tail) return dropEntry(txn, inbox, queue, oldest)
   return (opened !== null && dropOldestFromBacklog(txn, opened)) || null

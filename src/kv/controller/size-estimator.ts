@@ -22,9 +22,9 @@ interface Scan {
 }
 
 /**
- * Minimum size of a column family at which its ranges are scanned to measure their sizes. In a smaller family, each
- * range is assumed to be as large as the whole family. Two such ranges can still be merged, because their estimates add
- * up to less than the default `mergeBytes`.
+ * The ranges of a column family are scanned to measure their sizes only if the family has at least this many bytes. In
+ * a smaller family, each range's size is estimated as the size of the whole family. That does not prevent merges: two
+ * such estimates add up to less than the default `mergeBytes`.
  */
 const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }
@@ -86,8 +86,9 @@ export class SizeEstimator {
   }
 
   /**
-   * Like {@link of}, but a range that has not been scanned yet gets the size of its column family. The balancers would
-   * otherwise merge a large range as if it were empty.
+   * Returns an upper bound on a range's size. For a range that has not been scanned yet, {@link of} returns 0, but this
+   * returns the size of the whole column family. That keeps the balancers from merging a large range as if it were
+   * empty.
    */
   upperBoundOf(descriptor: RangeDescriptor): RangeSize {
     const size = this.of(descriptor)

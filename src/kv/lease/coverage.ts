@@ -18,8 +18,8 @@ export interface Span {
  */
 export function leasesCover(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   let at = start
-  // Check coverage in passes: each one advances the key `at` to the end of a leased range that contains it. A pass
-  // looks at all ranges, so they need not be sorted.
+  // `at` is the first key not yet known to be covered by a lease. Each pass finds a leased range that contains `at`,
+  // and moves `at` to that range's end. A pass looks at all ranges, so they need not be sorted.
   for (let passes = 0; passes <= spans.length; passes++) {
     let reached: Uint8Array | undefined = at
     for (const span of spans) {

@@ -3,11 +3,11 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 import { PendingLeaseRequests } from './pending-requests.ts'
 
 /**
- * A replica's side of the match lease for one range. The lease is the time-limited right to look up the subscribers of
- * QoS 1 and 2 messages in the local route table.
+ * Tracks one replica's match lease. The lease is a time-limited guarantee that the replica's subscriptions are up to
+ * date, so that QoS 1 and 2 messages may be matched against them.
  *
- * When a message has arrived, the caller reads the clock and passes that time to {@link holds}. It must then look up
- * the subscribers in the same event loop iteration. In this order, a process stall between the steps is harmless.
+ * The caller must follow this order: receive the message, read the clock, pass that time to {@link holds}, and look up
+ * the subscribers in the same event loop iteration. A process stall between these steps is then harmless.
  */
 export class MatchHolder {
   readonly #requests: PendingLeaseRequests
@@ -47,9 +47,9 @@ export class MatchHolder {
   }
 
   /**
-   * Records the log index that this replica has applied, and returns a message that reports it to the leader. Returns
-   * null if this replica has no valid or pending lease on its route table, because the leader waits only for replicas
-   * with a lease.
+   * Records the log index that this replica has applied, and returns a message that reports it to the leader. The
+   * leader waits for these reports only from replicas that hold a lease. So this returns null if the replica has no
+   * valid or pending lease.
    */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)

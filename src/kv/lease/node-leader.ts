@@ -9,7 +9,7 @@ interface Tracked {
    * it (rejects its further requests) and detaches its sessions.
    */
   attached: boolean
-  /** The time by which every lease that an earlier leader of the range granted to the tracked node has expired. */
+  /** An earlier leader of the range may have granted leases to this node. All of them have expired by this time. */
   untilMs: number
   /**
    * True once the leader has decided to fence the node, that is, to bar it from serving the range's sessions. The
@@ -155,8 +155,8 @@ export class NodeLeader {
   }
 
   /**
-   * Returns the nodes that must be barred from serving the range's sessions, for each of which the leader proposes a
-   * Raft entry (a fence). Each node is returned again until its entry is applied.
+   * Returns the nodes that must be fenced, that is, barred from serving the range's sessions. The leader proposes one
+   * Raft entry for each. Every call returns a node again until its entry is applied.
    */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
@@ -219,8 +219,8 @@ export class NodeLeader {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return
     if (node?.attached) this.#replaced.push({ host, incarnation: node.incarnation })
-    // The node may still hold a lease from an earlier leader, so assume one that lasts a full lease period from this
-    // leader's election.
+    // The node may still hold a lease from an earlier leader. Assume that this lease expires one full lease period
+    // after the current leader's election.
     const untilMs = this.#electedMs + this.#options.leaseMs
     this.#nodes.set(host, { incarnation, attached: false, untilMs, fencing: false })
   }

@@ -49,9 +49,9 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * Returns the highest log index that a quorum has received in memory, for proposals that want an early
-   * acknowledgement. Returns 0 if there is nothing to report: the index has not advanced, or has not reached any such
-   * proposal. `stored` returns a replica's match index.
+   * Returns the highest log index that a quorum has received in memory, so that proposals up to it can be acknowledged
+   * early. Returns 0 if the index has not advanced, or if no proposal up to it wants an early acknowledgement.
+   * @param stored returns a replica's match index
    */
   takeQuorumIndex(quorum: Quorum, stored: (id: ReplicaId) => number): number {
     const index = quorum.agreed((id) => Math.max(this.#marks.get(id) ?? 0, stored(id)))

@@ -93,9 +93,9 @@ export interface ThawEntry extends EntryHead {
 /**
  * A batch of consecutive commands from one client command stream, numbered `first` to `first + count - 1`.
  *
- * The range accepts the batch only if the command numbered `previous` has been applied. That is the client's preceding
- * command if it is still pending, and otherwise its last acknowledged one. Commands numbered between `previous` and
- * `first` were abandoned, or went to another range after a split.
+ * To keep commands in order, the range accepts the batch only after it has applied the command numbered `previous`.
+ * Normally `previous` is the client's preceding pending command. If there is none, it is the last acknowledged command.
+ * Commands between `previous` and `first` were abandoned, or went to another range after a split.
  */
 export interface Run {
   /**
@@ -112,8 +112,9 @@ export interface Run {
    */
   answered: number
   /**
-   * The sequence numbers between `previous` and `first` that the client sent to another range after a split. Their
-   * commands are still pending, so they may yet arrive at this range after a merge.
+   * Sequence numbers that this batch skips, because a range split sent their commands to another range. They lie
+   * between `previous` and `first`. Those commands are still pending, so they may yet arrive here if the ranges merge
+   * again.
    */
   apart?: Intervals
 }

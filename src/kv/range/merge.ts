@@ -38,8 +38,8 @@ export interface MergeAttempt {
 }
 
 /**
- * Records that the log entry at `index` froze a range, which stops serving so that it can be merged. After that entry,
- * only a `thaw` entry, which undoes the freeze, takes effect.
+ * The state of a range that has stopped serving (is frozen) so that it can be merged. `index` is the log entry that
+ * froze it. Later entries have no effect, except a `thaw` entry, which undoes the freeze.
  */
 export interface Frozen {
   left: string

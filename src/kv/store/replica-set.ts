@@ -239,9 +239,9 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the local replica of a merge's right-hand range, once that replica has applied the entry that freezes it.
-   * Until then it returns 'waits', and the left-hand replica (`by`) is scheduled to run again whenever the right-hand
-   * one makes progress. Returns null if this store has no replica of the right-hand range.
+   * A range merge first freezes the right-hand range, and then the left-hand range (`by`) absorbs it. Returns the
+   * right-hand range's local replica if it has applied the freeze, or null if this store has no such replica. Otherwise
+   * returns 'waits', and `by` is woken whenever the right-hand replica makes progress.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -249,9 +249,9 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // The right-hand replica of the merge already has the freeze entry on disk, so mark that entry as committed. Wake
-    // the right-hand replica only once. It wakes the left-hand replica whenever it advances, so the two could otherwise
-    // wake each other forever.
+    // The range being absorbed already has the log entry that freezes it on disk, so tell its replica that the entry is
+    // committed. Wake that replica only once: it wakes the absorbing replica in turn, so the two could otherwise wake
+    // each other forever.
     localReplica.group.learnCommitted(index, term)
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
@@ -292,8 +292,8 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // An uninitialized replica may have deleted its data to install a newer snapshot than the one offered. Such a
-      // replica still needs a snapshot, so it responds "too old" instead of "not needed".
+      // An uninitialized replica may have deleted its data for a newer snapshot than this one. It cannot use this
+      // snapshot but still needs one, so it responds "too old" instead of "not needed".
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)

@@ -21,9 +21,11 @@ import { PacketOutbox } from './transport/outbox.ts'
  * entries, notifies observers and then responds to clients. The next batch is collected while one is in flight, so a
  * slower disk gets larger batches.
  *
- * A single voter writes an entry's results in the same batch as the entry, and omits the entry if it has no learners.
- * With several voters the entry is written first. Once it commits, its results are visible immediately and are written
- * with a later batch; after a crash they are replayed from the log.
+ * A range with a single voter writes a log entry and the results of applying it in the same batch. If the range has no
+ * learners either, only the results are written.
+ *
+ * A range with several voters writes the log entry first. Once the entry commits, its results are visible immediately
+ * and are written with a later batch. After a crash they are replayed from the log.
  */
 export class StoreLoop implements BatchListener {
   readonly context: StoreContext
@@ -94,8 +96,8 @@ export class StoreLoop implements BatchListener {
     if (this.#state.phase === 'closed') return
     for (const callback of callbacks) callback()
     this.#batches.follow()
-    // A write batch has just completed. Process the replicas' Raft output now, so that the requests in that batch need
-    // not wait for the next loop iteration. New commands keep accumulating and are proposed later.
+    // A disk write has just completed. Process the replicas' Raft output now, so that the requests that waited for this
+    // write need not also wait for the next loop iteration. New commands are proposed later.
     this.#advance(this.#options.clock.now(), false)
     this.#afterIteration()
   }
@@ -129,8 +131,8 @@ export class StoreLoop implements BatchListener {
    */
   #advance(nowMs: number, proposes: boolean): void {
     for (const replica of this.#runQueue.takeReplicas()) {
-      // A range with one replica waits only for the disk, so let its commands accumulate until the write batch in
-      // flight completes.
+      // A range with a single replica commits as soon as the disk write finishes. While a write is in flight, let the
+      // range's commands accumulate for the next one.
       if (proposes && this.#batches.writing && replica.group.singleReplica && !replica.batchFull)
         this.#runQueue.add(replica)
       else this.#advanceRange(replica, nowMs, proposes)

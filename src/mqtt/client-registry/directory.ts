@@ -21,15 +21,18 @@ export interface ClientDirectoryOptions {
   sweepSlice: number
 }
 
-/** The count and checksum of the client ids that one incarnation of another node has claimed at this node. */
+/**
+ * Summarizes the connected client ids that another node has registered here, as a count and a checksum. Each
+ * incarnation of that node has its own summary.
+ */
 interface Claimant {
   readonly node: string
   readonly incarnation: number
   count: number
   hash: number
   /**
-   * How many of the other node's connected client ids were not recorded here because `claimsMax` was reached. The two
-   * nodes compare checksums of these ids. While any id is missing, the checksums cannot match and are ignored.
+   * The number of the other node's client ids that were not recorded here, because `claimsMax` was reached. While it is
+   * above zero, the two nodes' checksums of those ids cannot match, so a mismatch is ignored.
    */
   unstored: number
   /**
@@ -43,8 +46,8 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this connection has already been accepted as the owner of its client id. It then counts as older than any
-   * CONNECT that arrives now. It may have been accepted by this node or by the node previously responsible for the id.
+   * True if this connection has already been granted its client id, either here or by the node that managed the id
+   * before. Such a connection counts as older than any CONNECT that arrives now.
    */
   settled: boolean
   /** True while this connection's CONNECT waits for other connections with the same client id to close. */

@@ -249,8 +249,8 @@ export class WriteBuffer {
     }
     const slab = this.buffer!
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
-    // If the socket will queue this write, pass it a copy: keeping a whole pooled buffer for each small packet would
-    // use a hundred times the packet's size.
+    // If the socket is likely to queue this write, pass it a copy. Otherwise each small queued packet would keep a
+    // whole pooled buffer in memory, a hundred times its own size.
     const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
     sink.write(copied ? Buffer.from(bytes) : bytes)
     this.unsentBytes = sink.writableBytes

@@ -11,7 +11,7 @@ const ARRIVE_MS_MAX = 5_000
 const POLL_MS = 20
 
 export interface FlushBarrierPorts {
-  /** Returns the sender of each peer node to which forwarded messages are still in flight. */
+  /** Returns the message senders, one per peer node, that still have forwarded messages in flight. */
   activeSenders(): PeerSender[]
   /**
    * Sends an RPC request to a node, on the same ordered link as the batches of forwarded messages. The response
@@ -24,9 +24,9 @@ export interface FlushBarrierPorts {
 }
 
 /**
- * Waits until everything sent to other nodes so far has arrived. Each node is sent an empty batch as a request, and
- * responds after it has handled the earlier batches. Callers that arrive while a round is in flight share the next
- * round.
+ * Waits until all messages forwarded to other nodes so far have arrived. It sends each node an empty batch, to which
+ * the node responds after handling all earlier batches. Only one round of these requests runs at a time. Callers that
+ * arrive during a round share the next one.
  */
 export class FlushBarrier {
   readonly #ports: FlushBarrierPorts

@@ -115,8 +115,8 @@ export async function attach(
     const denial = await checkRedirectAndWill(services, client, agreement, connect)
     if (denial !== null) return denial
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
-    // Wait for the session's storage range before anything else that needs other nodes, so that a partitioned node
-    // refuses the client after one timeout instead of several.
+    // First wait until the range that stores the session is available. A node that is cut off from the cluster then
+    // refuses the client after this one timeout, instead of one timeout per later step.
     if (needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
@@ -265,8 +265,8 @@ async function attachSession(
 }
 
 /**
- * Pauses reads until the will of the client's previous connection is published, which may happen on another node. The
- * client gets its CONNACK meanwhile. This keeps its "online" message from overtaking its "offline" will.
+ * Keeps a reconnected client's "online" message from overtaking the "offline" will of its previous connection. Pauses
+ * reads from the client until that will is published, possibly by another node. The CONNACK is not delayed.
  */
 function pauseForWill(services: AttachServices, client: AttachingClient, reads: ReadControl, key: InboxKey): void {
   if (client.session.state === 'closed') return

@@ -6,8 +6,8 @@ import type { TenantBackpressure } from './tenant-backpressure.ts'
 export type Published = (error: Error | null, matched: number) => void
 
 /**
- * The connection that a publish came from, as needed to apply backpressure to it. The `size` of a storage write
- * measures its cost: the number of commands plus the payload in KiB.
+ * The methods of a publisher's connection that are used to apply backpressure. `size` is the cost of a storage write:
+ * its number of commands plus its payload in KiB.
  */
 export interface Source {
   requestBegan(size: number): void
@@ -17,8 +17,9 @@ export interface Source {
 }
 
 /**
- * Tracks the storage writes and deliveries that one publish waits for. The first failure is reported immediately: the
- * client's later publishes must fail too, to keep their order, and any delay would let them be stored.
+ * Tracks the storage writes and deliveries that one publish waits for. If one fails, the client's later publishes must
+ * fail too, to keep their order. The first failure is therefore reported immediately, before those publishes can be
+ * stored.
  */
 export class PublishCompletion {
   matched = 0
@@ -69,9 +70,9 @@ export class PublishCompletion {
   }
 
   /**
-   * Accounts for a storage write that a publish causes, and applies backpressure, because all tenants share a range's
-   * proposal queue. Reading from the publisher's socket slows down if it does not wait for acknowledgements or its
-   * tenant has many pending writes.
+   * Counts a storage write caused by a publish, and applies backpressure to the publisher. This protects a range's
+   * proposal queue, which all tenants share. Socket reads slow down if the tenant has many pending writes, or if the
+   * publisher does not wait for acknowledgements.
    * @returns a function to call when the write has finished or failed
    */
   storing(backlog: TenantBackpressure, tenant: TenantId, commands: number, payloadBytes: number): () => void {

@@ -150,8 +150,8 @@ export class Outbound {
   onRoom: (() => void) | null = null
   #resuming = false
   /**
-   * Number of PUBRELs sent in response to a repeated or unknown PUBREC. The client may answer each with a PUBCOMP that
-   * arrives after the packet id was reused.
+   * Number of extra PUBRELs that were sent because a PUBREC was repeated or had an unknown packet id. Each may cause a
+   * late PUBCOMP, which can arrive after the packet id was reused.
    */
   #extraPubrels = 0
   /** The session was resumed and the client has not acknowledged anything on this connection yet. */
@@ -172,8 +172,8 @@ export class Outbound {
   }
 
   /**
-   * The packet id allocator that this connection offers to the stored queues of shared subscriptions. Such a queue
-   * persists a message's id before the message is sent, and frees the id once the message is removed.
+   * Lets shared subscriptions allocate and free packet ids of this connection. A shared subscription stores the id with
+   * the queued message before sending it, and frees the id once the message is deleted from the queue.
    */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
@@ -283,9 +283,9 @@ export class Outbound {
   }
 
   /**
-   * Checks that a PUBACK, PUBREC or PUBCOMP is the acknowledgement that its packet id awaits. Call it once for each,
-   * before it is handled. Returns the awaited packet type if `type` is a protocol error (MQTT 5.0 4.3.2, 4.3.3), and 0
-   * otherwise. An id that is not in flight is never an error.
+   * Checks that a PUBACK, PUBREC or PUBCOMP has the type that its packet id awaits (MQTT 5.0 4.3.2, 4.3.3). Returns 0
+   * if the packet is acceptable, which includes any id that is not in flight. For a protocol error, returns the
+   * expected packet type. Call it once per packet, before handling the packet.
    */
   expectedInstead(type: number, id: number): number {
     const state = this.#entries.get(id)?.state ?? this.#ids.state(id)

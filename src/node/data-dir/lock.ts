@@ -49,8 +49,8 @@ export interface DirectoryLock {
 export const LOCK_FILE = 'flockmq.pid'
 export const KERNEL_LOCK_FILE = 'flockmq.lock'
 /**
- * Files that the storage engines lock. These locks reveal an older release running in another container, which does not
- * lock the data directory itself.
+ * The lock files of the storage engines. Older releases do not lock the data directory itself, so only these locks show
+ * that such a release is using the directory from another container.
  */
 const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
 /**
@@ -63,8 +63,9 @@ const TAKEOVER_FILE = 'flockmq.pid.takeover'
 const YOUNG_MS = 5_000
 
 /**
- * Takes the data directory for this process: first the kernel lock, then the pid file. The pid file tells commands where the
- * node is, and excludes the processes that take no kernel lock. It is created with O_EXCL, and replaced if it is stale.
+ * Locks the data directory for this process: first takes the kernel file lock, then creates the pid file. The pid file
+ * tells CLI commands how to reach the node, and keeps out processes that do not use the kernel lock. It is created with
+ * O_EXCL, and replaced if it is stale.
  */
 export function acquireLock(directory: string): DirectoryLock {
   let fd = takeKernelLock(directory)

@@ -200,15 +200,15 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. A split must
- * not fall among the keys of the range's quota counters and expiry index, because the left range would lose some of
- * them.
+ * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. A range also
+ * stores its quota counters and expiry index under keys of its own. It must not be split among those keys, because the
+ * left half would lose some of them.
  */
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return key
-  // A range must not be split inside its expiry index. If `key` is an entry of that index, it ends with a topic's
-  // storage key, so split at that topic instead.
+  // A range must not be split inside its expiry index. Each key of that index ends with the storage key of a topic, so
+  // use that topic's key as the split point instead.
   const slotKey = key[at + 1] === INDEX_TIME ? key.subarray(at + 10) : NO_BYTES
   return slotKey.length > 0 ? slotKey : null
 }

@@ -79,8 +79,8 @@ export class UsageIndex {
   readonly #boundary: Bounds
   #head: Head
   /**
-   * True if the range has retained messages but no index of them for its current key boundaries. The first step of the
-   * rebuild clears any old index.
+   * True if the range's index of retained messages must be rebuilt: the range has messages, but no index matches its
+   * current key boundaries. The rebuild first clears any old index.
    */
   #isOutdated: boolean
   /**
@@ -106,8 +106,8 @@ export class UsageIndex {
   }
 
   /**
-   * Whether the tenant's retained message counters already include the topic at `key`, so that quotas apply to it.
-   * While the counters are being rebuilt, they may not.
+   * Whether the topic at `key` is already included in its tenant's retained message counters. Quotas apply only to such
+   * topics. While the counters are being rebuilt, this is false for topics that the rebuild has not reached.
    */
   knows(key: Uint8Array): boolean {
     if (this.start === null || this.#isOutdated) return false

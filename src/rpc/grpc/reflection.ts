@@ -32,8 +32,8 @@ export const REFLECTION: ServiceDefinition = {
 }
 
 /**
- * Implements the standard gRPC reflection service, for tools that have no .proto files. It needs no authentication, and
- * each call holds one of the connections that other nodes also need, so at most `callsMax` calls may be open.
+ * Implements the standard gRPC reflection service, for tools that have no .proto files. Callers are not authenticated,
+ * so at most `callsMax` calls may be open. Otherwise they could use up the connections that other nodes need.
  */
 export function reflectionMethods(served: () => ServedServices, callsMax = 64): UntypedServiceImplementation {
   let calls = 0

@@ -24,7 +24,7 @@ import {
   UnreachableError,
 } from './transport.ts'
 
-/** The overlay name of a service that every node serves. */
+/** The service discovery name for services that run on every node. */
 export const EVERY_NODE = 'node'
 
 const BROADCAST_DEADLINE_MS = 1_500
@@ -201,7 +201,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     }
   }
 
-  /** Prepares a call that runs in this process: on the local server, or on the adapter for an older node. */
+  /**
+   * Prepares an RPC call that is handled in this process. A call to this node goes to the local server. A call to a
+   * node of an older release goes to a compatibility adapter.
+   */
   #invocation(node: Member, call: Call): Invocation {
     const { method } = call
     const { localHandler, clock } = this.#parts

@@ -51,14 +51,13 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node does not report small quota usage to the other nodes. The threshold is `quota / nodes /
- * REPORT_THRESHOLD_DIVISOR`. Usage below the threshold fits in the minimum share that {@link fairShare} gives every
- * node.
+ * A node does not report quota usage below `quota / nodes / REPORT_THRESHOLD_DIVISOR` to the other nodes. So little
+ * usage fits in the minimum share that {@link fairShare} gives every node anyway.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
- * The factor by which a tenant's quota is overbooked when it is divided among the nodes. Without it the tenant could
- * not reach its quota, because the nodes never all use their full shares.
+ * The nodes' shares of a tenant's quota add up to this multiple of the quota. Some nodes always leave part of their
+ * share unused, so without the surplus the tenant could never reach its quota.
  */
 const OVERBOOKED = 1.02
 /** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */
@@ -283,8 +282,8 @@ export class QuotaAllocator {
   }
 
   /**
-   * Drops the stale quota usage reports of nodes that only store data. Nothing else removes them when such a node
-   * fails, and the new leaders of its ranges report the same usage again.
+   * Drops the stale quota usage reports of nodes that store data but serve no clients. If such a node fails, the new
+   * leaders of its ranges report the same usage, which would otherwise be counted twice.
    */
   #dropStaleReports(nowMs: number): void {
     for (const [node, { atMs }] of this.#reports) {

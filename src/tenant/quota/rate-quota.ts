@@ -5,8 +5,8 @@ const BURST_SECONDS = 0.25
 /** Maximum number of requests that wait for a rate quota. Further ones are refused immediately. */
 const WAITERS_MAX = 10_000
 /**
- * Maximum number of requests that keep waiting for leftover tokens after their deadline. Each holds a connection open,
- * so further ones are refused.
+ * Maximum number of rate-limited requests that keep waiting, at low priority, after their deadline. Further ones are
+ * refused, because each holds a connection open.
  */
 const STANDBY_MAX = 1_000
 
@@ -87,10 +87,10 @@ export class RateQuota {
   }
 
   /**
-   * Takes tokens from the bucket, waiting for them in FIFO order until `untilMs` if it is empty.
-   * @param standbyMs extra waiting time, during which the request gets only the tokens that newer requests leave over.
-   * A client that has waited long may have disconnected unnoticed, and in a plain FIFO queue such clients would get all
-   * the tokens.
+   * Takes tokens from the bucket. If it is empty, the request waits in FIFO order until `untilMs`.
+   * @param standbyMs how long the request keeps waiting after `untilMs`, with lower priority than newer requests. The
+   * priority drops because a client that has waited so long may have disconnected unnoticed. In a plain FIFO queue,
+   * such clients would get all the tokens.
    */
   acquire(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())
@@ -146,9 +146,9 @@ export class RateQuota {
   }
 
   /**
-   * Estimates how much of the tenant's rate limit this node needs. A node that was throttled all the time requests four
-   * times its usage, and at least the limit divided equally among the nodes. One that was throttled only at times
-   * requests slightly more than it used.
+   * Estimates how much of the tenant's cluster-wide rate limit this node needs. If the tenant was throttled here all
+   * the time, the estimate is four times its usage, and at least an equal share of the limit. If it was throttled only
+   * at times, the estimate is slightly more than its usage.
    */
   estimateDemand(elapsedMs: number, evenShare: number): void {
     const used = ((this.used - this.#usedAtReallocation) * 1000) / elapsedMs

@@ -12,12 +12,13 @@ export interface Position {
    */
   readonly sourceId: number
   /**
-   * The sender has every write of the owning node up to this version, except writes that a later one has overwritten.
+   * The version up to which the sender has replicated the node's gossiped entries. Writes that were overwritten later
+   * may be missing.
    */
   readonly version: number
   /**
-   * Used while the sender downloads all of a node's entries from scratch: its incomplete copy already reflects that
-   * node's deletions up to this version. 0 at all other times.
+   * Nonzero only while the sender is downloading another node's gossiped entries again from scratch. The partial copy
+   * then already reflects all deletions up to this version.
    */
   readonly resetTo: number
 }
@@ -49,8 +50,8 @@ export interface Delta {
    */
   from: number
   /**
-   * The batch contains all of the node's gossiped changes up to this version. It is lower than `last` if not all
-   * changes fitted into the message.
+   * The last version of the node's gossiped changes that this batch covers. It is lower than `last` if the remaining
+   * changes did not fit into the message.
    */
   to: number
   /** The latest version of the node's gossiped entries that the sender has. */

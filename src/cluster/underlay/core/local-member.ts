@@ -3,8 +3,8 @@ import type { Context } from './context.ts'
 import { type Address, INCARNATION_MAX, type MemberRecord, type Metadata } from './member.ts'
 
 /**
- * A ping to a process that may have our node id. Only a reply proves a duplicate, because the original packet may
- * predate our restart.
+ * A ping that checks whether another running process has this node's id. Receiving a packet with that id is no proof,
+ * because this node may have sent it before it restarted. Only a reply to the ping is.
  */
 interface Challenge {
   seq: number
@@ -67,8 +67,8 @@ export class LocalMember {
   }
 
   /**
-   * True if this ack answers a ping that was sent in the last 5 s to an address claiming this node's id. That proves
-   * that a second process with the same id is running.
+   * True if this ack proves that a second process is running with this node's id. The ack must answer the ping that was
+   * sent to the suspected duplicate, within 5 s.
    */
   proves(seq: number, now: number): boolean {
     return this.#challenge !== null && this.#challenge.seq === seq && now - this.#challenge.atMs < 5_000

@@ -156,8 +156,8 @@ export class Swim {
         this.#pushPullThrottled(input.address, now)
         break
       case 'lag':
-        // Ignore measured event loop lag that overlaps a stall already detected from a late tick, so that it is not
-        // counted twice.
+        // A stall of this process shows up both as a late tick and as event loop lag. Ignore the lag if the stall was
+        // already counted from the late tick.
         if (this.#lastStallAtMs < now - input.lagMs)
           this.#context.health.add(lagPenalty(input.lagMs, this.#context.options))
         break
@@ -178,8 +178,9 @@ export class Swim {
   }
 
   /**
-   * Detects that this process was stalled, which shows as a step that runs late. Replies may still be unread in the
-   * socket buffer, so all probe and suspicion deadlines are extended by the delay plus up to one probe timeout.
+   * Detects that this process was stalled, from a SWIM step that runs late. Replies from peers may then still be unread
+   * in the socket buffer. To avoid false suspicions, all probe and suspicion deadlines are extended by the delay plus
+   * up to one probe timeout.
    */
   #compensateStall(now: number): void {
     const { options, counters, health } = this.#context
@@ -304,8 +305,8 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
-      // A push/pull entry cannot distinguish a clean stop from a failure, so also repeat the stopped member's own
-      // `dead` announcement.
+      // A member's state in a push/pull (full state exchange) does not show whether it stopped cleanly or failed. For a
+      // clean stop, also send the `dead` message with which the member announced it.
       if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages
@@ -346,9 +347,9 @@ export class Swim {
   }
 
   /**
-   * Handles a packet that has a known member's id but comes from a different process, by sending our record of that
-   * member to the sender. If the sender is the restarted member, it replies with its newer record. If the sender is a
-   * second node with the same id, it learns the first node's address.
+   * Handles a packet that has a known member's id but comes from a different process. Sends our record of that member
+   * to the process. A member that has restarted then replies with its newer record. A second node with the same id
+   * learns the first node's address from it.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -470,9 +471,9 @@ export class Swim {
   }
 
   /**
-   * Handles a push/pull entry that calls a member suspect or dead while this node considers it live. Instead of
-   * adopting the report, this node notifies and probes the member. This keeps the two sides of a healed partition from
-   * suspecting each other's healthy members.
+   * Handles a peer's claim, received in a full state exchange (push/pull), that a live member is suspect or dead. This
+   * node does not adopt the claim, but notifies and probes the member. Otherwise, after a network partition heals, each
+   * side would suspect the other's healthy members.
    */
   #verifyAccusation(id: NodeId, accusation: Accusation, now: number): void {
     const member = this.#table.get(id)

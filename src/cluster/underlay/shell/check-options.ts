@@ -6,8 +6,8 @@ import { SECRETS_MAX } from './keyring.ts'
 import type { SavedState } from './state-file.ts'
 
 /**
- * The default gossip port. A seed address without a port normally gets this node's own gossip port, and gets this one
- * if that is configured as 0 (any free port).
+ * The default gossip port. A seed address without a port normally uses this node's own gossip port. It uses this
+ * default instead if the node's port is configured as 0 (any free port).
  */
 const DEFAULT_PORT = 7_946
 const NAME = /^[!-~]{1,64}$/

@@ -300,8 +300,8 @@ export class RocksEngine implements Engine {
   }
 
   /**
-   * Runs a read under a seqlock: it waits while a multi-step batch is being written, and retries if one overlapped the
-   * read.
+   * Runs a read so that it never sees a partly written batch. The storage thread writes some batches in several steps.
+   * The read waits while such a batch is being written, and is repeated if one started during the read (a seqlock).
    */
   #readConsistent<Result>(read: () => Result): Result {
     if (this.#released) throw new BrokerError('CLOSED', 'Cannot read from the database: it has already been closed')

@@ -14,12 +14,13 @@ interface InitializedReplica {
 }
 
 /**
- * Returns this node's obsolete replicas: those whose ranges have been merged into the range `by`. A replica is not
- * obsolete while its left neighbour on this node may still need it to apply the merge. Neighbours listed in `replaced`
- * do not count.
+ * Returns this node's replicas that are obsolete because their ranges were merged into the range `by`. A replica is
+ * left out if its left neighbour on this node may still need its data to apply the merge. The needs of neighbours
+ * listed in `replaced` are ignored.
  *
- * A merge is detected from the descriptors alone. A range keeps its start key for life, and the boundary version at any
- * key only increases. So a range no longer exists if another range with a higher version covers its start key.
+ * A merge is detected from the range descriptors alone. A range never changes its start key, and each split or merge
+ * increases the version of the ranges involved. So a range no longer exists if another range with a higher version
+ * covers its start key.
  */
 export function absorbedBy<Local extends InitializedReplica>(
   replicas: Iterable<Local>,
@@ -37,8 +38,8 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * Whether this store must keep its replica of a range that was merged into its left neighbour. It must while the
- * neighbour's local replica may not have applied the merge yet. `start` is the merged range's first key. Neighbours in
+ * Whether this store must keep its replica of a range that was merged into its left neighbour. The neighbour's local
+ * replica needs that data until it has applied the merge. `start` is the merged range's first key. Neighbours listed in
  * `gone` are ignored.
  */
 export function isNeeded(
@@ -56,9 +57,9 @@ export function isNeeded(
 }
 
 /**
- * Whether the range descriptor `by` is too old to initialize a replica from. That is so if the range has split since,
- * and this store already has an uninitialized replica of the new range. A replica initialized from `by` would replay
- * the split and create the new range's replica again, erasing any Raft vote that it has cast.
+ * Whether the range descriptor `by` predates a split whose new range already has an uninitialized replica on this
+ * store. Such a descriptor must not be used to initialize a replica. Replaying the split would recreate the new range's
+ * replica and erase any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

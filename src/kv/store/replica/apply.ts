@@ -113,8 +113,8 @@ export class Applier {
   }
 
   /**
-   * Whether the Raft configuration may be about to change. True if a configuration change is uncommitted, or if
-   * committed entries, which could include one, are held back until a range merge can be applied.
+   * Whether the Raft configuration may be about to change. True while a configuration change is uncommitted. Also true
+   * while committed entries wait for a range merge to be applied, because one of them could be such a change.
    */
   get mayChangeConfig(): boolean {
     return this.#changes.size > 0 || this.#backlog.length > 0
@@ -128,7 +128,10 @@ export class Applier {
     return this.#uncompleted.length === 0
   }
 
-  /** Returns the range descriptor after each log entry that is applied but not yet reported to the observers. */
+  /**
+   * Returns one range descriptor for each applied log entry whose observers have not been notified yet. Each is the
+   * descriptor that resulted from that entry.
+   */
   pendingDescriptors(): RangeDescriptor[] {
     return this.#uncompleted.map(({ outcome }) => outcome.descriptor)
   }
@@ -153,8 +156,9 @@ export class Applier {
   }
 
   /**
-   * Applies log entries before they commit, if this replica is the only voter. Persisting an entry then commits it, so
-   * its results can go in the same write batch. That saves a write and leaves nothing to replay after a crash.
+   * If this replica is the only voter, applies log entries before they commit. That is safe because writing an entry to
+   * disk commits it, and its results go in the same write batch. This saves a write and leaves nothing to replay after
+   * a crash.
    */
   applyAhead(entries: readonly LogEntry[], writeBatch: WriteBatch): void {
     const group = this.#group
@@ -251,9 +255,11 @@ export class Applier {
   }
 
   /**
-   * Returns the local replica of the range that a `merge-commit` log entry absorbs. Returns 'waits' while that replica
-   * is still applying its log, and null if the entry merges nothing. If that replica is missing, this range halts,
-   * because it cannot merge without the data.
+   * In a range merge, this range absorbs its right neighbour. Given the `merge-commit` log entry, returns the
+   * neighbour's local replica, or 'waits' while that replica is still applying its log. Returns null if the entry
+   * merges nothing.
+   *
+   * If the neighbour has no local replica, this range halts, because it cannot merge without the data.
    */
   #rightOf({ data, index }: LogEntry): FrozenRange | 'waits' | null {
     const merge = decodeEntry(data, (payload) => this.#owner.coprocessor.decode(payload))
@@ -383,9 +389,11 @@ export class Applier {
 }
 
 /**
- * Sends early acknowledgements for the log entries up to `index`, which a quorum has in memory but maybe not on disk. A
- * command batch gets none if it could still be rejected when it is applied; it gets only the normal response. A batch
- * can be rejected if the client's previous batch is missing, or if an earlier entry changes the range.
+ * Sends early acknowledgements for the log entries up to `index`. A quorum has these entries in memory, but maybe not
+ * on disk.
+ *
+ * A command batch that could still be rejected when it is applied is not acknowledged early. That is the case if the
+ * client's previous batch is missing, or if an earlier entry changes the range.
  */
 export function sendEarlyAcks(
   { range, group }: { range: ErasedRange; group: RaftGroup },

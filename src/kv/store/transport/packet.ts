@@ -6,8 +6,8 @@ import type { SnapshotMessage } from '../../snapshot/index.ts'
 export type Packet =
   | { type: 'raft'; range: string; message: Message }
   /**
-   * Requests a range's descriptor from another store. It is sent when the sender gets a message for a replica that it
-   * does not have, or when its replica receives no messages.
+   * Requests a range's descriptor from another store. A store sends this when it gets a message for a replica that it
+   * does not have. It also sends this when one of its replicas stops receiving messages.
    */
   | { type: 'descriptor-request'; range: string; replica: ReplicaId }
   /** Carries a range's descriptor, so that the recipient can create its replica. */
@@ -31,8 +31,8 @@ export type Packet =
   /** The leader reports that every replica has the log up to `index`, so followers can compact their logs that far. */
   | { type: 'replicated-index'; range: string; index: number }
   /**
-   * Carries one message of a snapshot transfer. Reordering aborts the transfer. `toSender` is set on messages addressed
-   * to the store that sends the snapshot.
+   * Carries one message of a snapshot transfer. The transfer aborts if messages arrive out of order. `toSender` is true
+   * for replies from the store that receives the snapshot.
    */
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 
