@@ -140,8 +140,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Authorizes the will of an offline client. How the client authenticated is no longer known. If certificate users are
-   * enabled, a user without a password in the users file is treated as one of them.
+   * Authorizes the will of an offline client, whose authentication method is no longer known. A user without a password
+   * in the users file is assumed to have used a certificate, if certificate logins are enabled.
    */
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     const hasPassword = (this.#current.rules.users.get(userKey(tenant, user))?.password ?? null) !== null

@@ -18,8 +18,8 @@ export interface ClockSample {
 }
 
 /**
- * The offset for displaying timestamps of the cluster-wide clock as wall clock times, for one boot of the machine:
- * `offsetMs` is added to timestamps up to `untilMs`.
+ * Converts timestamps of the cluster-wide clock to wall clock times for display: add `offsetMs` to a timestamp up to
+ * `untilMs`. Each earlier boot of the machine has its own offset.
  */
 export interface WallOffset {
   untilMs: number
@@ -91,8 +91,8 @@ export class ClusterClock implements Clock {
   /** Converts a timestamp of the clock that all nodes share (cluster time) to this node's wall clock, for display. */
   readonly toWallMs = (timeMs: number): number => {
     for (const { untilMs, offsetMs } of this.#offsets) if (timeMs <= untilMs) return timeMs + offsetMs
-    // Keep the cached offset between the cluster-wide clock and the wall clock until it changes noticeably, so that the
-    // same event is always displayed with the same time.
+    // Ignore small changes in the offset between the cluster-wide clock and the wall clock. Otherwise the displayed
+    // time of an event would vary from call to call.
     const offsetMs = this.system.now() - this.now()
     if (Math.abs(offsetMs) <= TOLERANCE_MS) this.#wallOffsetMs = 0
     else if (Math.abs(offsetMs - this.#wallOffsetMs) > TOLERANCE_MS) this.#wallOffsetMs = offsetMs
@@ -143,8 +143,8 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Called with the wall clock of a node whose older release has no cluster-wide clock. That node uses its wall clock
-   * for all timing. The cluster-wide clock must not be behind it, so it is advanced if necessary.
+   * Advances the cluster-wide clock to at least `wallMs`, the wall clock time of a node that runs an older release.
+   * Such a node uses its wall clock for all timing, so the cluster-wide clock must not lag behind it.
    */
   observeWall(wallMs: number): void {
     this.countSuspend()
@@ -166,9 +166,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Confirms this node's reading of cluster time (the clock that all nodes share). Called when this node leads the
-   * metadata range, and so has compared clocks with a quorum. If the reading is still only a wall clock or an estimate,
-   * it now becomes authoritative. Nodes that return later must adopt it.
+   * Makes this node's time the authoritative time of the cluster, if so far it came only from the wall clock or an
+   * estimate. Nodes that reconnect later must adopt it. Called when this node leads the metadata range, because it has
+   * then compared clocks with a quorum.
    */
   establish(): void {
     this.countSuspend()
@@ -192,8 +192,9 @@ export class ClusterClock implements Clock {
     // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
     // current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // Make the hybrid logical clock forget timestamps that are now in the future. A node at rank 0 had no cluster-wide
-    // time yet, so it took timestamps from its wall clock. That clock may have been ahead, even if it is correct now.
+    // The hybrid logical clock may have issued timestamps that are ahead of the new time, so reset it if necessary.
+    // That happens if the time moves back. It also happens if this node was following its own wall clock (rank 0),
+    // which may have been ahead at some point.
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

@@ -4,7 +4,7 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { OptionValues } from '../base/option.ts'
 import type { TLS_OPTIONS } from './options.ts'
 
-/** The options of `tls.connect` for a connection to the other side. */
+/** The options of `tls.connect` for a connector's connection to its remote system. */
 export interface ClientTls {
   ca?: Buffer
   cert?: Buffer

@@ -77,8 +77,9 @@ export class DistServer implements proto.DistRpc {
   }
 
   /**
-   * The watch opens before the snapshot is read from the range leaders, so no change falls between the two. A change
-   * can be in both, which is harmless because replaying changes in order ends in the same state.
+   * Streams a snapshot of a tenant's routes, and then their changes. It starts collecting changes before it reads the
+   * snapshot, so that none is missed. A change may then appear twice, which is harmless because replaying changes in
+   * order gives the same result.
    */
   async *watchRoutes(request: proto.WatchRoutesRequest, call: CallContext): AsyncIterable<proto.WatchRoutesResponse> {
     const { dist, forwardTo } = this.#parts

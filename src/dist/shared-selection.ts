@@ -20,17 +20,19 @@ export interface PickOptions {
 }
 
 /**
- * The weight of a shared group's persistent queue when a receiver is picked at random. A node's weight is its number of
- * group members.
+ * A shared subscription picks a receiver at random, and weights each node by its number of group members. The queue of
+ * the group's persistent sessions has this fixed weight.
  */
 const INBOX_WEIGHT = 1
 
 /**
- * Selects the member of a shared subscription that receives a message, or null if no member has flow control credit.
- * Unordered groups pick at random, weighted by member count. The candidates are the group's persistent queue and the
- * local node, or all nodes with credit if the local node has none.
- * Ordered groups use rendezvous hashing of the publisher and ignore credit, because switching members would reorder
- * messages. A member that joins or leaves moves only the publishers that it gains or loses.
+ * Selects the receiver of a shared subscription's message. Returns null if no member has flow control credit.
+ *
+ * An unordered group picks at random, weighted by member count. The candidates are the group's persistent queue and the
+ * local node. If the local node has no member or no credit, the other nodes with credit take its place.
+ *
+ * An ordered group picks by rendezvous hashing of the publisher. It ignores credit, because switching members would
+ * reorder messages. A member that joins or leaves moves only the publishers that it gains or loses.
  */
 export function pickMember(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
   if (!options.ordered) return pickByCredit(members, options)

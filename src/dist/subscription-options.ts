@@ -1,7 +1,10 @@
 import type { QoS } from '../base/message.ts'
 import type { SubscriptionOptions } from './contract.ts'
 
-/** Options of a subscription in 32 bits: `identifier 28 | retain as published 1 | no local 1 | QoS 2`. */
+/**
+ * Packs a subscription's options into 32 bits. From high to low: identifier (28 bits), Retain As Published (1), No
+ * Local (1), QoS (2).
+ */
 export function packOptions(options: SubscriptionOptions): number {
   const flags = options.qos | (options.noLocal ? 4 : 0) | (options.retainAsPublished ? 8 : 0)
   return ((options.subscriptionId << 4) | flags) >>> 0

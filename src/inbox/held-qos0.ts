@@ -32,7 +32,8 @@ export class HeldQos0 {
   }
 
   /**
-   * Appends to `batch` the QoS 0 messages that were waiting for queue entries up to the sequence number `pushedUpTo`.
+   * Releases the QoS 0 messages that were held back behind stored queue entries, by appending them to `batch`.
+   * `pushedUpTo` is the sequence number of the last queue entry sent to the client.
    */
   release(pushedUpTo: number, batch: FeedEntry[]): void {
     for (let first = this.#held.peek(); first !== undefined; first = this.#held.peek()) {

@@ -15,8 +15,8 @@ import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
- * Maximum notifications from the persistent session store that are buffered before {@link InboxObserver.start} is
- * called. If a notification to publish a will is dropped, the will's timer repeats it later.
+ * Maximum number of session store notifications to buffer until {@link InboxObserver.start} is called. Dropping one
+ * loses no will message, because the will's timer repeats its notification.
  */
 const EARLY_MAX = 10_000
 
@@ -73,8 +73,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * True if this node has the only replica of each `inbox` range that is open here. Every acknowledged write to those
-   * ranges has then already been applied on this node.
+   * True if none of the session store's ranges on this node has a replica on another node. In that case, every
+   * acknowledged write to them is already applied here.
    */
   get isOnlyReplica(): boolean {
     return this.#replicated.size === 0
@@ -106,8 +106,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a replica that was opened on this node. The range may have changed while the replica was closed, so its
-   * sessions and messages are counted again and its queue readers resubscribe to updates.
+   * Called when a replica of the session store opens on this node. Its data may have changed while it was closed. This
+   * recounts its sessions and messages, and resubscribes the readers of its session queues to updates.
    */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
@@ -334,9 +334,9 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Whether the connection `owner` was taken over, given a notification that a connection has attached to its session. A
- * lagging replica or a slow link may deliver a notification from before `owner` attached, which is not a takeover.
- * Notifications from earlier releases have no attachment number, and count as newer than `owner`.
+ * Given a notification that a connection has attached to a session, returns whether it takes the session over from
+ * `owner`. A delayed notification from before `owner` attached is not a takeover. Older releases do not number their
+ * attachments, so their notifications count as newer than `owner`.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false

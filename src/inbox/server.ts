@@ -34,9 +34,8 @@ export interface InboxServerParts {
   inbox: Pick<Inbox, 'head' | 'list' | 'peek' | 'expire' | 'remove' | 'subscriptions' | 'queued'>
   editor: SubscriptionEditor
   /**
-   * A client for this service on the nodes with the `mqtt` role, or null if this node has that role. Only those nodes
-   * know a tenant's cluster-wide usage and can enforce its quotas. Other nodes therefore forward Subscribe calls to
-   * them.
+   * Forwards Subscribe calls to a node with the `mqtt` role. Only such nodes know a tenant's cluster-wide usage and can
+   * enforce its quotas. Null if this node has that role itself.
    */
   quotaEnforcers: Pick<ServiceClient<proto.InboxRpc>, 'alive' | 'remote'> | null
   /** Converts a message to protobuf. */
@@ -173,7 +172,10 @@ function checkFilter(filter: string): void {
   if (!isValidTopicFilter(filter)) throw invalidField('filter', 'a topic filter, such as "a/+/b" or "$share/group/a/#"')
 }
 
-/** Returns the leading items whose texts fit in a page, and at least the first. */
+/**
+ * Returns as many items from the start of the list as fit in one response page, measured by `textOf`. The first item is
+ * always included.
+ */
 function fitting<Item>(items: readonly Item[], textOf: (item: Item) => string): Item[] {
   let bytes = 0
   return items.filter((item, i) => (bytes += Buffer.byteLength(textOf(item))) <= PAGE_BYTES || i === 0)

@@ -6,7 +6,10 @@ export interface Plan {
   publishers: string[][]
   /** Filters of each subscriber. */
   subscribers: string[][]
-  /** `one`: a message reaches one known subscriber; `all`: every subscriber; `any`: one of a shared group. */
+  /**
+   * Who receives each benchmark message: `one` known subscriber, `all` subscribers, or `any` one member of a shared
+   * subscription.
+   */
   reach: 'one' | 'all' | 'any'
 }
 
@@ -42,7 +45,10 @@ export function planTraffic(spec: Spec, run: string): Plan {
   }
 }
 
-/** Filters in four shapes, one of them with a leading +, so that a matcher visits two branches for every topic. */
+/**
+ * Plans the wildcard benchmark. Its topic filters have four shapes. One starts with `+`, so that the broker must search
+ * two branches for every topic.
+ */
 function wildcardPlan(spec: Spec, run: string): Plan {
   const publishers: string[][] = range(spec.connections).map(() => [])
   const subscribers: string[][] = range(spec.connections).map(() => [])

@@ -23,7 +23,8 @@ export async function waitForAdmission(
   clock: Clock,
 ): Promise<void> {
   const startedMs = clock.monotonic()
-  // Wait for the cluster to accept this starting node only if the cluster has ever had other members.
+  // A starting node waits until its cluster has registered it. Skip the wait if the cluster has never had another
+  // member.
   while (!ranges.registered && underlay.cluster?.lonely === false) {
     const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= msMax) return

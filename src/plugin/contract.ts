@@ -97,9 +97,9 @@ export type PublishDecision = boolean | null
 export interface Permissions {
   readonly all: boolean
   /**
-   * True if the access rules are evaluated locally. A denial is then reliable, since it cannot come from an unreachable
-   * authorizer, so the broker removes subscriptions that are no longer allowed. It checks them when {@link
-   * AuthPlugin.generation} changes, and when the client reconnects or re-authenticates.
+   * Set this to true if the access rules are evaluated locally, so that an outage can never cause a denial. The broker
+   * then removes subscriptions that are no longer allowed. It checks them when {@link AuthPlugin.generation} changes,
+   * and when the client reconnects or re-authenticates.
    */
   readonly atHand?: boolean
   /**
@@ -116,9 +116,10 @@ export interface Permissions {
    */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
-   * Returns whether the client may receive a retained message on `topic`. With locally evaluated rules ({@link
-   * atHand}), the broker also calls this for every message to a persistent session. The reason is that such a session
-   * can still hold subscriptions that are now denied, and they must deliver nothing.
+   * Returns whether the client may receive a retained message on `topic`.
+   *
+   * If the rules are evaluated locally ({@link atHand}), the broker also calls this for every message to a persistent
+   * session. Such a session may still hold subscriptions that are now denied, and those must deliver nothing.
    */
   receive(topic: string): boolean
 }

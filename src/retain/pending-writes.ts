@@ -18,8 +18,8 @@ interface Calls {
   /** Sequence numbers of the unfinished retained message writes, in ascending order. */
   readonly open: Set<number>
   /**
-   * Readers that wait for earlier retained message writes, in ascending order of `before`. Each is notified once all
-   * writes with a sequence number below its `before` have finished.
+   * The reads that wait for earlier retained message writes, sorted by `before`. A read is notified once all writes
+   * numbered below its `before` have finished.
    */
   readonly waiting: Fifo<{ before: number; notify: () => void }>
 }

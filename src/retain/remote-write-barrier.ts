@@ -36,8 +36,8 @@ export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /**
-   * This event loop turn's requests that ask other nodes to finish storing retained messages, by tenant. All of a
-   * tenant's new subscriptions in one turn share one request per node.
+   * Pending requests that wait for other nodes to finish storing a tenant's retained messages, by tenant. New
+   * subscriptions in the same event loop turn share these requests.
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
@@ -69,8 +69,8 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // Skip an unreachable node. A new subscription waits only for retained messages that another node has just routed
-    // to this one but not stored yet. An unreachable node cannot have routed any.
+    // Do not wait for an unreachable node. The wait is only for retained messages that the other node has just
+    // forwarded to this one, and an unreachable node cannot have forwarded any.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

@@ -17,12 +17,15 @@ export const CONNECTOR_STATES = [
 ] as const
 export type ConnectorState = (typeof CONNECTOR_STATES)[number]
 
-/** A connected partition whose oldest message is older than this is shown as stalled. */
+/**
+ * A connector partition is shown as stalled if it is connected but its oldest queued message is older than this many
+ * ms.
+ */
 export const STALLED_MS = 60_000
 
 interface Progress {
   state: ConnectorState
-  /** Null if the backlog could not be read. */
+  /** The messages queued for the connector. Null if the queue's size could not be read. */
   backlog: Backlog | null
   lastError: { message: string; time: string } | null
   sent: number
@@ -33,7 +36,7 @@ interface Progress {
 
 export interface PartitionInfo extends Progress {
   partition: number
-  /** The name of the node that the partition is assigned to. */
+  /** The name of the node that is assigned to run this partition of the connector. */
   node: string | null
   since: string | null
 }
@@ -52,12 +55,15 @@ export interface ConnectorDetail extends ConnectorInfo {
 }
 
 export interface NodeReports {
-  /** The partitions that each responding node runs. */
+  /** For each node that responded, the connector partitions that it runs. */
   running: ReadonlyMap<NodeId, readonly ConnectorPartition[]>
   nameOf(node: NodeId): string
 }
 
-/** @param backlogs the backlog of each partition, or null if they could not be read */
+/**
+ * Builds the status of a connector for the API.
+ * @param backlogs the queued messages of each connector partition, or null if the queue sizes could not be read
+ */
 export function connectorInfo(
   view: ConnectorView,
   backlogs: readonly Backlog[] | null,
@@ -96,7 +102,10 @@ export function totalBacklog(backlogs: readonly Backlog[]): Backlog {
   }
 }
 
-/** Only the assigned node's report counts: during a handover, the former owner may still report the partition. */
+/**
+ * Describes one partition of a connector, using only the report of the node that it is assigned to. During a handover,
+ * the previous node may still report the partition too.
+ */
 function partitionInfo(
   view: ConnectorView,
   partition: number,
@@ -129,7 +138,7 @@ function partitionInfo(
 }
 
 function runningState(status: ConnectorPartition | undefined, backlog: Backlog | null): ConnectorState {
-  // The assigned node has not started its runner yet, or is replacing it.
+  // The node assigned to this connector partition has not started running it yet, or is restarting it.
   if (status === undefined || status.state === 'stopped') return 'starting'
   if (status.state === 'connected' && (backlog?.oldestAgeMs ?? 0) > STALLED_MS) return 'stalled'
   return CONNECTOR_STATES.find((state) => state === status.state) ?? 'unknown'

@@ -56,7 +56,10 @@ export class ConnectorCatalog {
     return this.#records
   }
 
-  /** This node's copy of the tombstones, by connector id. */
+  /**
+   * This node's copy of the tombstones: the records of deleted connectors whose queues are not removed yet. Keyed by
+   * connector id.
+   */
   get tombstones(): ReadonlyMap<string, ConnectorRecord> {
     return this.#tombstones
   }
@@ -91,7 +94,7 @@ export class ConnectorCatalog {
     return (await this.#readVersioned(key)).record
   }
 
-  /** Returns the record of a new connector, for {@link change}. */
+  /** Builds the record of a new connector without storing it. Use it in the `edit` callback of {@link change}. */
   created(name: string, definition: ConnectorDefinition): ConnectorRecord {
     if (this.#records.size >= CONNECTORS_MAX) {
       throw new BrokerError(
@@ -118,9 +121,9 @@ export class ConnectorCatalog {
   }
 
   /**
-   * Updates a stored connector. `edit` receives the current record and returns the new one. It returns null to delete
-   * the connector, which leaves a tombstone, or its argument to change nothing. After a concurrent change, `edit` is
-   * called again.
+   * Updates a stored connector. `edit` receives the current record and returns the new one. If it returns null, the
+   * connector is deleted and a tombstone is left. If it returns the same record, nothing changes. After a concurrent
+   * change, `edit` is called again.
    */
   async change<Result extends ConnectorRecord | null>(
     key: string,
@@ -166,7 +169,7 @@ export class ConnectorCatalog {
     throw busy(keyOf(first))
   }
 
-  /** Removes the queues of a deleted connector, and then its tombstone. */
+  /** Finishes deleting a connector: removes its message queues, and then the record that marks it as deleted. */
   async purge(record: ConnectorRecord): Promise<void> {
     await this.#options.queues.remove(this.connectorOf(record))
     await this.#write([{ section: TOMBSTONES_SECTION, name: record.id, value: null, expected: null }])
@@ -189,7 +192,8 @@ export class ConnectorCatalog {
   }
 
   async #requireGate(): Promise<void> {
-    // In a new cluster, the gate opens just after the node has started.
+    // Connectors are enabled by a feature gate. In a new cluster that happens just after the node has started, so wait
+    // briefly.
     await this.#until(() => this.isEnabled)
     if (this.isEnabled) return
     throw new BrokerError(
@@ -207,7 +211,10 @@ export class ConnectorCatalog {
     throw new BrokerError('CONFLICT', `Connector "${key}" was stored by a newer version; use a node that runs it`)
   }
 
-  /** Returns false after a version conflict. */
+  /**
+   * Writes changes to the cluster metadata, and waits briefly for them to reach this node's copy. Returns false if a
+   * concurrent change caused a version conflict.
+   */
   async #write(changes: readonly SettingChange[]): Promise<boolean> {
     const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes })
     if (response.type === 'done') {

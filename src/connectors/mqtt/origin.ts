@@ -17,7 +17,10 @@ export function originMark(connectorId: string, remoteTopic: string): string {
   return `${connectorId}.${(hashText(remoteTopic) >>> 0).toString(36)}`
 }
 
-/** Returns the marks of the bridges that a message has crossed. */
+/**
+ * Each bridge that forwards a message adds a user property, which is used to detect loops. Returns the values of those
+ * properties.
+ */
 export function originMarks(userProperties: UserProperties = []): string[] {
   return userProperties.filter(([name]) => name === ORIGIN_PROPERTY).map(([, value]) => value)
 }

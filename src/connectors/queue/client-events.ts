@@ -10,22 +10,27 @@ import type { Connector } from '../contract.ts'
 import { encodeEvent } from '../envelope.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 
-/** Maximum events of one connector that wait in this node's memory, by count and size. Further ones are dropped. */
+/**
+ * Limits on the number and size of client events that this node buffers for one connector. Further events are dropped.
+ */
 const WAITING_MAX = 10_000
 const WAITING_BYTES_MAX = 8 * 1024 * 1024
-/** Maximum concurrent inserts of events into one partition. */
+/** Maximum number of client events that are written to one connector queue concurrently. */
 const BATCH_MAX = 256
 const RETRY_MS = 500
 
 type Parts = Pick<QueueParts, 'inbox' | 'events' | 'hlc' | 'clock' | 'random'>
 
-/** The events of one connector that are not stored yet. */
+/** Buffers this node's client events for one connector, and writes them to the connector's queues. */
 export class ClientEventFeed {
   readonly #parts: Parts
   readonly #connector: Connector
-  /** Identifies this feed to the queues, which drop an event that a retry sends twice. */
+  /**
+   * The publisher id under which the client events are written. A queue uses it to detect and drop an event that a
+   * retry writes twice.
+   */
   readonly #publisher: InboxId
-  /** The waiting events of each partition that has any, oldest first. */
+  /** The client events that wait to be written, by connector partition, oldest first. */
   readonly #waiting = new Map<number, { number: number; message: Message }[]>()
   readonly #writers = new Set<Promise<void>>()
   #count = 0
@@ -49,7 +54,10 @@ export class ClientEventFeed {
     this.#unlisten = this.#parts.events.add({ name, types, report: (event) => this.#add(event) })
   }
 
-  /** Stops listening, and resolves when the waiting events are stored. After a failed write, the rest are dropped. */
+  /**
+   * Stops collecting client events, and resolves once the buffered ones are stored. If a write fails, the remaining
+   * events for that queue are dropped.
+   */
   async stop(): Promise<void> {
     this.#unlisten()
     this.#isStopped = true
@@ -84,7 +92,10 @@ export class ClientEventFeed {
     this.#writers.add(writer)
   }
 
-  /** Writes a partition's events batch by batch. After a failure it continues with the first event that is not stored. */
+  /**
+   * Writes the buffered client events to the queue of one connector partition, in batches. After a failure, it retries
+   * from the first event that was not stored.
+   */
   async #write(partition: number): Promise<void> {
     const key = partitionKey(this.#connector, partition)
     const waiting = this.#waiting.get(partition)!
@@ -107,8 +118,8 @@ export class ClientEventFeed {
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
     if (inbox.connectors.isFull(key)) return Promise.resolve(false)
-    // The `standing` flag normally marks a retained message. A connector's queue never gets retained messages, so there
-    // the flag marks a client event instead.
+    // In a session's queue, the `standing` flag marks a retained message. Connector queues hold no retained messages,
+    // so they reuse the flag to mark a client event.
     const target: InsertTarget = {
       inbox: key.inbox,
       incarnation: 0,

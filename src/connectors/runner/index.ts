@@ -18,7 +18,7 @@ import { retryDelayMs } from './backoff.ts'
 import { Sender } from './sender.ts'
 import { StatusRecorder } from './status.ts'
 
-/** The longest delay that the other side can ask for. */
+/** Upper limit in ms on a retry delay that the remote system requests, as with `Retry-After`. */
 const RETRY_AFTER_MS_MAX = 300_000
 
 export interface RunnerOptions {
@@ -32,7 +32,10 @@ export interface RunnerOptions {
   httpEnvironment?: HttpEnvironment | undefined
 }
 
-/** One period of ownership of the queue. Callbacks from an earlier one are ignored. */
+/**
+ * One period during which this runner has exclusive use of its message queue. Callbacks from an earlier period are
+ * ignored.
+ */
 interface Ownership {
   opened: { queue: PartitionQueue; sender: Sender } | null
 }
@@ -49,9 +52,9 @@ export function startRunner(options: RunnerOptions, connector: Connector, partit
 }
 
 /**
- * Runs one partition of a connector. It first opens the partition's queue, and then connects to the remote system. If
- * either fails, it is reopened with backoff. The runner stays connected only while it owns the queue, which fences off
- * former owners.
+ * Runs one partition of a connector: one message queue and one connection to the remote system. The runner opens the
+ * queue first and then connects, and retries either step with backoff. It disconnects if it loses ownership of the
+ * queue, so that a former owner stops sending.
  */
 class Runner implements PartitionRunner {
   readonly #options: RunnerOptions
@@ -61,12 +64,15 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The connection attempt whose inbound messages may be published locally. It stays set after `#attempt` is cleared,
-   * so that a closing connection can still publish its state. It is cleared when this runner loses ownership of the
-   * partition's queue.
+   * The connection to the remote system whose incoming messages this runner may publish locally. Unlike `#attempt`, it
+   * stays set while the connection closes, so that the connection can still publish its state. It is cleared when the
+   * runner loses ownership of its message queue.
    */
   #receiver: Attempt | null = null
-  /** Failures since the other side last answered a batch or kept a connection open for the maximum retry delay. */
+  /**
+   * The failure count that determines the retry backoff. It is reset when the remote system responds to a batch, or
+   * when a connection has lasted as long as the maximum retry delay.
+   */
   #failures = 0
   /** Cancels the retry timer or the connect timeout, of which at most one runs. */
   #cancelTimer: (() => void) | null = null
@@ -161,7 +167,8 @@ class Runner implements PartitionRunner {
       this.#cancelTimer()
       attempt.connection = connection
       attempt.connectedAtMs = clock.monotonic()
-      // While a failed batch is pending, only its delivery shows that the other side works again.
+      // If a failed batch of messages still waits to be resent, do not report `connected` yet. Only its delivery proves
+      // that the remote system works again.
       if (!sender.isBusy) this.#status.enter('connected')
       sender.attach(connection)
     } catch (error) {

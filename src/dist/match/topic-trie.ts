@@ -50,14 +50,15 @@ const HASH = 0x23
 const PLUS = 0x2b
 
 /**
- * A trie of topics that is searched by filter, the inverse of the route trie. It finds the cached topics that a route
- * change affects.
+ * A trie of the cached topics, which is searched with a topic filter. When a subscription changes, it finds the cached
+ * topics that the change affects.
  *
- * Each topic is a path of levels that ends in a terminal node. At a `+`, the search has two options and takes the one
- * with fewer nodes: visit the current node's children, or visit all nodes that equal a later literal level of the
- * filter at that literal's depth (called peers). So `a/+/b` costs the smaller of "children of a" and "nodes named b at
- * depth 2", and a filter with a literal that occurs in no topic costs nothing. Clients control both topics and
- * filters, so a search that visits many nodes and finds few topics is aborted.
+ * Each topic is a path of levels that ends in a terminal node. At a `+`, the search can visit all children of the
+ * current node. It can also jump to the nodes that equal a later literal level of the filter (called peers). It picks
+ * the smaller set: for `a/+/b`, either the children of `a` or the nodes named `b` at depth 2.
+ *
+ * A filter with a literal that occurs in no topic costs nothing. Clients control both topics and filters, so a search
+ * that visits many nodes and finds few topics is aborted.
  */
 export class TopicTrie {
   readonly #levels: Interner
@@ -73,9 +74,9 @@ export class TopicTrie {
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * For each level of the filter being searched, the rarest literal at or after that level. The rarest literal is the
-   * one with the fewest trie nodes. Each level takes two elements: the id of the list of those nodes (0 if only
-   * wildcards follow), and the literal's depth.
+   * Tells the search where it can jump from each level of the filter: to the remaining literal level that has the
+   * fewest trie nodes. Each filter level has two elements here. The first is the id of that literal's node list, or 0
+   * if only wildcards remain. The second is the literal's depth.
    */
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
@@ -220,8 +221,8 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search at a `+` wildcard, by whichever way visits fewer nodes. It either visits all children of
-   * `node`, or starts at the nodes that equal the filter's rarest later literal and checks their ancestors.
+   * Continues the trie search at a `+` wildcard. Normally it visits all children of `node`. If fewer trie nodes equal a
+   * later literal level of the filter, it jumps to those nodes and checks their ancestors instead.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
@@ -237,9 +238,9 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search below `node`, which is at `depth`, by jumping ahead to a later literal level of the
-   * filter. `peers` lists the trie nodes at `peerDepth` that equal that literal. A peer is pushed onto the search stack
-   * if the path from `node` down to the peer matches the filter.
+   * Speeds up the search at a `+` wildcard by jumping to a later literal level of the filter. `peers` lists the trie
+   * nodes at `peerDepth` that equal this literal. Each of them is searched further if its path from `node` (at `depth`)
+   * matches the filter.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

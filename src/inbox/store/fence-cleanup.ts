@@ -9,7 +9,10 @@ import type { InboxTxn } from './transaction.ts'
 /** Maximum stored sessions that one cleanup command scans to find those of a node whose lease has expired. */
 const SWEEP_SLICE = 256
 
-/** Marks as offline the next batch of sessions that are still attached to a node whose lease has expired. */
+/**
+ * Cleans up after a node whose lease has expired, by marking its sessions as offline. Each call handles a limited
+ * number of sessions.
+ */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
@@ -17,8 +20,8 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan for the sessions of a node whose lease has expired sees only stored data, not the pending writes of this
-  // command batch. If the batch has already changed that node's record, leave the scan to a later batch.
+  // The scan below reads only stored data, so it would miss writes made earlier in this command batch. If the batch has
+  // changed the expired node's record, postpone the scan to a later batch.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary

@@ -23,13 +23,13 @@ import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } fro
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Assigns each queued message of an ordered shared subscription to the member that its publisher hashes to, or adds it
- * to that member's backlog. Called after a message is queued or the membership changes.
+ * Distributes the queued messages of an ordered shared subscription. A hash of the publisher selects the member. If
+ * that member cannot take the message yet, the message waits in the member's backlog. Called after a message is queued
+ * or the membership changes.
  */
 export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  // Stop distributing once every member of the shared subscription has a message in flight: their acknowledgements
-  // trigger the distribution of the rest. Continue while a member is idle, because it would send no such
-  // acknowledgement.
+  // Keep distributing messages until every member of the shared subscription has one in flight. The rest can wait,
+  // because each acknowledgement triggers another distribution.
   while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
 }
 
@@ -75,8 +75,8 @@ function placeOne(
 }
 
 /**
- * Assigns to each connected member of an ordered shared subscription the queue entries that are reserved for it (its
- * backlog), as far as its in-flight limit allows.
+ * In an ordered shared subscription, each member has a backlog of messages that wait for it. This hands those messages
+ * to each connected member, up to the member's in-flight limit.
  */
 export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   for (const member of online) {
@@ -112,8 +112,8 @@ export function rebalanceBacklogs(
 }
 
 /**
- * Returns the entries in a disconnected member's backlog to the shared group, so that they can be assigned to other
- * members.
+ * Called when a member of an ordered shared subscription disconnects. Releases the messages that wait for it, so that
+ * other members can receive them.
  */
 export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   if (member.waiting === 0) return
@@ -137,9 +137,9 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * Makes space in the full queue of an ordered shared subscription, under the drop policy `newest`. It drops the last
- * entry of the longest member backlog. If the incoming entry would make its own member's backlog at least that long, it
- * drops nothing and returns false. The caller then drops the incoming entry.
+ * Makes space in the full queue of an ordered shared subscription, under the drop policy `newest`. The member with the
+ * most waiting messages loses its newest one. Returns false without dropping anything if the incoming message's member
+ * would then have the most, or as many. The caller then drops the incoming message.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)
@@ -156,7 +156,8 @@ export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publi
 }
 
 /**
- * Returns the member of an ordered shared subscription with the most messages waiting for it, even if that number is 0.
+ * Returns the member of an ordered shared subscription that has the most waiting messages. It returns a member even if
+ * no messages wait.
  */
 function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))

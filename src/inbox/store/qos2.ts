@@ -1,6 +1,7 @@
 /**
- * Inbound QoS 2 state of a session. Until PUBREL, each packet id maps to a per-client sequence number (the publish
- * number), by which receivers drop duplicates.
+ * Stores the state of the QoS 2 publishes that a session's client has sent. Each publish gets a per-client sequence
+ * number (the publish number), which is stored with its packet id until PUBREL. The queues that receive the message use
+ * this number to drop duplicates.
  */
 import type { Command, Response } from './command.ts'
 import type { PublishNumbers } from './records.ts'
@@ -8,8 +9,8 @@ import type { InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /**
- * The number of later publishes for which a rejected QoS 2 publish is remembered, so that a resend of it is recognized.
- * A small number suffices, because a client resends unacknowledged messages before new ones.
+ * A rejected QoS 2 publish is remembered, so that a resend of it is recognized. It is forgotten after this many further
+ * publishes. A small number suffices, because a client resends old messages before it sends new ones.
  */
 const REFUSED_MAX = 256
 
@@ -44,8 +45,8 @@ export function release(txn: InboxTxn, command: Extract<Command, { type: 'releas
 }
 
 /**
- * Records that the broker rejected an inbound QoS 2 publish. The record is needed to tell two cases apart: the client
- * reuses the packet id for a new message, or it missed the rejection and resends the same one.
+ * Records that the broker rejected a client's QoS 2 publish. If the same packet id arrives again, the record shows
+ * whether it is a resend of the rejected message or a new message.
  */
 export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
   const inbox = txn.inbox(command.key)
@@ -59,8 +60,8 @@ export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse'
 }
 
 /**
- * Returns the lowest sequence number of a QoS 2 publish that the client may still resend. All lower numbers belong to
- * completed QoS 2 publishes or to wills that were already published.
+ * Returns the lowest sequence number that is still in use by a client's unfinished QoS 2 publish or unpublished will.
+ * Messages with lower numbers are never sent again.
  */
 function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next

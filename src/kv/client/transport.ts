@@ -19,9 +19,9 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
   /** Returns false if no quorum of the range's voters appears to be reachable. If omitted, a quorum is assumed. */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
-   * Called when commands for the range have timed out, to discard any that are still in transit. Otherwise they could
-   * be applied after newer commands from the same caller, which may by then be on another node. A transport that never
-   * delays commands can omit this.
+   * Discards the commands for this range that have timed out but are still in transit. Otherwise they could be applied
+   * after the caller's newer commands, which may by then be sent from another node. A transport that never delays
+   * commands can omit this method.
    */
   abandon?(range: RangeDescriptor): void
   /**

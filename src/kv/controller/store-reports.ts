@@ -204,7 +204,8 @@ function needsPublishing(published: PublishedReport, now: RangeLeaderReport, now
   return (
     differs(before.sizeBytes, now.sizeBytes, 2 ** 20, 0.25) ||
     differs(before.writeLoad, now.writeLoad, 10, 0.05) ||
-    // Without this, an idle range would keep its last small load in the gossip, which could prevent its merge.
+    // Always gossip a drop of the write load to zero. Otherwise an idle range would keep advertising its last load,
+    // which could prevent it from being merged.
     (Math.round(before.writeLoad) > 0 && Math.round(now.writeLoad) === 0) ||
     differs(before.queryLoad, now.queryLoad, 50, 0.25) ||
     (before.middleKey === null) !== (now.middleKey === null) ||

@@ -17,8 +17,8 @@ export interface MatchLeasesOptions {
 }
 
 /**
- * A key span in which the local copy of the subscriptions may be used to route QoS 1 and 2 publishes, until the
- * monotonic time `untilMs`.
+ * A span of subscription keys covered by a lease. Until the monotonic time `untilMs`, this node may route QoS 1 and 2
+ * publishes using its local copy of those subscriptions.
  */
 export interface LeasedSpan {
   range: string
@@ -30,15 +30,15 @@ export interface LeasedSpan {
 }
 
 /**
- * If the machine was suspended for more than this many ms, all leases on the local copy of the subscriptions are
- * invalidated.
+ * A machine suspend longer than this many ms invalidates this node's leases to route publishes, because they may have
+ * expired meanwhile.
  */
 const SUSPEND_MS_MAX = 20
 /** Minimum interval between timer ticks, so that lease renewals that are due together share one network frame. */
 const TICK_MS_MIN = 20
 /**
- * Minimum interval in ms between on-demand requests for missing leases, which this node needs to route publishes from
- * its local copy of the subscriptions.
+ * A node needs leases to route publishes, and requests missing ones on demand. This is the minimum interval in ms
+ * between such requests.
  */
 const WANT_MS = 20
 const WARN_MS = 10_000

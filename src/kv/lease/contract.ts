@@ -15,8 +15,8 @@ export interface LeaseRequest {
    */
   applied: number
   /**
-   * In a request for a node lease (the right to serve a range's sessions): the version of the range's key boundaries
-   * that the requester knows. Otherwise 0.
+   * The version of the range's key boundaries, as known to the requester. It is set only when a node requests the lease
+   * to serve the range's sessions, and is 0 for other leases.
    */
   version: number
 }

@@ -12,8 +12,7 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 export class MatchLeader {
   readonly #grants: LeaseGrants
   /**
-   * For each replica that holds a lease to route publishes, the highest log index that it has reported as applied,
-   * across its restarts.
+   * The highest applied log index that each lease holder has reported. It does not decrease when the holder restarts.
    */
   readonly #applied = new Map<string, number>()
 
@@ -59,9 +58,9 @@ export class MatchLeader {
   }
 
   /**
-   * Records the highest log index that a replica with a lease has reported as applied. The record is kept even if the
-   * replica restarts and reports a lower index. This is safe because the restarted replica needs a new lease. That
-   * lease is valid only once the replica has applied everything committed before the grant.
+   * Records the log index that a lease holder reports as applied. The recorded index never decreases, even if the
+   * holder restarts and reports a lower one. That is safe: after a restart the holder needs a new lease, which is valid
+   * only once it has applied all entries committed before the grant.
    */
   applied({ holder, applied }: AppliedReport): void {
     if (this.#grants.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
@@ -69,8 +68,8 @@ export class MatchLeader {
   }
 
   /**
-   * Returns the highest log index up to which subscription changes may be acknowledged, because every replica that
-   * holds a lease to route publishes has applied them: -1 for none, Infinity for all.
+   * Returns the log index up to which subscription changes may be acknowledged: -1 for none, Infinity for all. A change
+   * must first be applied by every replica that holds a lease to route publishes.
    */
   releasable(nowMs: number): number {
     if (this.#grants.mayHaveEarlierLeases(nowMs)) return -1

@@ -83,8 +83,9 @@ export function answerVote(replica: RaftState, request: VoteRequest): void {
 }
 
 /**
- * Whether a pre-candidate yields to a simultaneous rival. The longer log wins, then the lower id. Otherwise the two
- * survivors of three replicas would grant each other's pre-vote, each vote for itself, and split the vote.
+ * Breaks the tie when two replicas start a pre-vote at the same time. Returns true if this one should give up. The
+ * longer log wins, then the lower id. Without this rule, both could pass the pre-vote and then split the real vote, for
+ * example when only two of three replicas are up.
  */
 export function yieldsToRival(replica: RaftState, rival: VoteRequest): boolean {
   const { id, term, log } = replica
@@ -121,9 +122,9 @@ export function learnCommit(
 }
 
 /**
- * Tells the leader the log position of a snapshot that this replica started but did not finish installing. That
- * position is committed, and the replica now rejects older snapshots. The leader may need this replica's
- * acknowledgement to commit that far. Without this report, the two would then wait for each other forever.
+ * Tells the leader that the log is committed up to a snapshot that this replica did not finish installing. This
+ * prevents a deadlock. The replica rejects older snapshots, and the leader may be unable to commit that far without
+ * this replica's acknowledgement.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

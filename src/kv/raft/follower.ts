@@ -72,8 +72,8 @@ function accept(replica: RaftState, to: number, index: number): void {
 }
 
 /**
- * Rejects a heartbeat if this follower's log is empty because it was cleared for a snapshot. The leader still assumes
- * that the follower has the old entries, and the rejection corrects that.
+ * Rejects a heartbeat if this follower deleted its log to install a snapshot. The rejection tells the leader that the
+ * follower no longer has the entries that it once acknowledged.
  */
 function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatMessage): void {
   const { id: from, term, log } = replica

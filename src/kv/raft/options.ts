@@ -53,10 +53,12 @@ export interface RaftOptions {
    */
   config: ConfState
   /**
-   * Set if this replica deleted its data to install a snapshot and the install did not finish: that snapshot's log
-   * position. The replica then starts with an empty log, {@link NO_CONFIG} and its last hard state with commit 0. It
-   * votes as if its log ended at this position, because with an empty log it could help elect a candidate from an
-   * obsolete configuration. It also accepts no older snapshot.
+   * The log position of a snapshot that this replica did not finish installing, after it had already deleted its old
+   * data.
+   *
+   * Such a replica starts with an empty log, {@link NO_CONFIG} and its last hard state with commit 0. It accepts no
+   * older snapshot. It votes as if its log ended at this position. Voting with an empty log could help elect a
+   * candidate from an obsolete configuration.
    */
   emptiedFor?: { index: number; term: number } | null
   limits?: Partial<RaftLimits>

@@ -22,8 +22,8 @@ export interface StreamLimits {
    */
   streamsMax: number
   /**
-   * Idle time in ms after which a range may drop its deduplication record of a client command stream. It far exceeds
-   * any client deadline, so no retry can still arrive. Default one hour.
+   * A range remembers each client's applied commands in order to detect retries. It may forget a client that has been
+   * idle for this many ms, which is far longer than any client retries. Default one hour.
    */
   idleMsMax: number
 }
@@ -54,16 +54,16 @@ interface Stream {
 export type RunAdmission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
 
 /**
- * The client session table of a range (Raft thesis, section 6.3): records which commands of which client stream have
- * been applied, so that a retry is not applied twice. It is part of the replicated state.
+ * Records which client commands a range has applied, so that a retry is not applied twice. This is the client session
+ * table of the Raft thesis, section 6.3. It is part of the replicated state.
  *
- * A stream's mark is its highest applied sequence number. A command above the mark is new if its predecessor has been
- * applied. A command at or below the mark is a duplicate and gets the cached response. Any other command would leave a
- * gap and is rejected.
+ * Each client numbers its commands; that sequence is its stream. The highest applied number is the stream's mark. A
+ * command at or below the mark is a duplicate and gets the cached response. A command above the mark is applied if its
+ * predecessor was, and is otherwise rejected.
  *
- * A split copies the table to both ranges, and each of the client's pending commands then goes to one of them. Each
- * range records the numbers that went to the other as `open` intervals below its mark. A merge can therefore take the
- * union of both tables, however the boundaries have changed in between.
+ * A range split copies the table to both halves, but each pending command goes to only one of them. Each half records
+ * the numbers that went to the other as `open` intervals. A later merge can therefore combine the two tables, however
+ * the boundaries have changed in between.
  */
 export class ClientSessions {
   readonly #service: string
@@ -108,8 +108,8 @@ export class ClientSessions {
   }
 
   /**
-   * Checks a client's batch of commands for duplicates and for gaps in the sequence numbers. If the batch is accepted,
-   * records its new commands as applied.
+   * Reject before changing any state. A rejection writes nothing to disk, so an in-memory change would be lost in a
+   * restart, and this replica would then differ from the others.
    */
   admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
@@ -247,16 +247,16 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Returns a client's record of applied sequence numbers (`mark`), updated with the batch of commands `run`. The first
- * `repeated` commands of the batch are duplicates.
+ * Adds a batch of commands (`run`) to a client's record of applied sequence numbers (`mark`), and returns the new
+ * record. The first `repeated` commands of the batch are duplicates.
  */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // A client may skip sequence numbers. It has abandoned the commands with those numbers, so they are recorded as
-  // applied. The exception is a number that the client reports as pending on another range.
+  // A client may skip the sequence numbers of commands that it has abandoned. Record skipped numbers as applied, unless
+  // the client reports that their commands are pending on another range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)

@@ -91,9 +91,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
   /**
-   * The range descriptors (key boundaries and replicas) against which requests are checked. After a range split they
-   * are updated only once the split is written to the storage engine, because the new range cannot serve requests
-   * before then.
+   * The range's key boundaries and replicas as requests see them. A split shows here only after it is written to the
+   * storage engine, because the new range cannot serve requests before then.
    */
   #published: Published
   /**
@@ -140,9 +139,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Whether the next log entry may be applied before it is committed. Only a range with a single voter does that.
-   * Meanwhile queries read only the storage engine, so they would miss committed writes that are still only in memory.
-   * The result is therefore false while such writes exist.
+   * Whether the next log entry may be applied before it is committed, an optimization for ranges with a single voter.
+   * To hide such uncommitted writes, queries then read only the storage engine. So this is false while any committed
+   * write has not reached the engine, because queries would miss it.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
@@ -263,8 +262,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // A range that is frozen for a merge with its neighbour rejects the log entry and does not advance its own
-      // timestamp. All its replicas thus have identical state at the merge, even if some have applied more entries
+      // This range is frozen until it is merged into its neighbour. Reject the log entry and leave the range's
+      // timestamp unchanged. All replicas then have the same state at the merge, however many entries each has applied
       // since the freeze.
       return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }

@@ -106,19 +106,13 @@ export function decodeApplied(bytes: Uint8Array): AppliedState {
 }
 
 export interface Mark {
-  /**
-   * The highest sequence number that the range has applied from one sender's numbered sequence of commands (its
-   * stream).
-   */
+  /** The highest command sequence number that the range has applied from this client. */
   number: number
-  /**
-   * The timestamp of the log entry that last applied a command from this sender's numbered sequence of commands (its
-   * stream).
-   */
+  /** The timestamp of the last log entry that applied a command from this client. */
   nowMs: number
   /**
-   * Each sender numbers its commands consecutively. These are the sequence numbers below `number` that this range has
-   * not applied, because those commands went to another range after a split.
+   * Gaps in the client's applied commands: the sequence numbers below `number` that this range has not applied. They
+   * arise when a range split sends some of the client's commands to another range.
    */
   open?: Intervals
 }

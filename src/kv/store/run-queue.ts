@@ -11,7 +11,10 @@ export class RunQueue {
   #replicas = new Set<ReplicaHandle>()
   #scheduled = false
 
-  /** `defer` runs a callback in a later event loop iteration, and `iterate` is one iteration of the store loop. */
+  /**
+   * @param defer runs a callback in a later event loop iteration
+   * @param iterate runs one iteration of the loop that drives the store's replicas
+   */
   constructor(defer: (callback: () => void) => void, iterate: () => void) {
     this.#defer = defer
     this.#iterate = iterate

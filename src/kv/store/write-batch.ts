@@ -10,8 +10,8 @@ export interface WriteBatch {
   meta: Write[]
   data: Write[]
   /**
-   * Says which column family each run of this batch's `data` writes goes to. `from` and `until` are indexes into
-   * `data`.
+   * Maps sections of the `data` array to column families: the writes from index `from` until index `until` go to
+   * `family`.
    */
   families: { family: Family; from: number; until: number }[]
   /** Writes that create or destroy whole replicas. They are placed after all other writes of the batch. */
@@ -28,8 +28,8 @@ export interface WriteBatch {
   /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
   /**
-   * The callbacks for applied log entries whose writes have become readable. Each notifies the range's observer and
-   * then responds to the caller. All notifications run before the first response.
+   * The callbacks to run once this batch's writes are readable, for the log entries that it applies. First all
+   * `observe` callbacks notify the services of the changes. Then all `answer` callbacks respond to the clients.
    */
   completions: Completion[]
 }

@@ -40,7 +40,7 @@ export interface LoadTest {
 }
 
 export interface Outcome {
-  /** The id that follows the prefix in every topic and client id of the run. */
+  /** The id of this benchmark run. It is part of every topic and client id that the run uses, after the prefix. */
   run: string
   measured: Measured
   timeline: Sample[]

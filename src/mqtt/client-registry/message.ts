@@ -31,8 +31,8 @@ export type ClientMessage =
   /** A later CONNECT with the same client id has taken over, so this connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /**
-   * An earlier connection with this client id has a later timestamp, because the nodes' clocks differ. The receiver
-   * must claim the client id again, with a timestamp later than `by`.
+   * Rejects a new connection's claim to a client id, because clock skew gave an older connection a later timestamp,
+   * `by`. The receiving node must claim the client id again with a timestamp after `by`.
    */
   | { type: 'behind'; key: string; time: number; by: number }
   /**

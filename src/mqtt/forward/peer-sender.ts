@@ -355,9 +355,9 @@ export class NodeTopic implements NodeRoute, BatchTopic {
 export type Lost = (tenant: TenantId, topic: string, qos: QoS, count: number) => void
 
 /**
- * Handles each message of a batch that will not be delivered. A QoS 1 or 2 message for an ordered shared group is
- * offered to `redeliver` for redelivery to another member. All others, and those that `redeliver` declines, are reported to
- * `lost`.
+ * Discards a batch of forwarded messages that cannot be delivered. QoS 1 and 2 messages of ordered shared subscriptions
+ * are passed to `redeliver`, which may send them to another member. Every message that is not redelivered is reported
+ * to `lost`.
  */
 export function discardBatch(batch: Buffer, lost: Lost, redeliver: (message: UnackedSharedMessage) => boolean): void {
   const reader = new BatchReader()

@@ -23,12 +23,12 @@ export interface ReceiptPorts {
 }
 
 /**
- * Obtains confirmation that another node has handed forwarded messages to its subscribers. A PUBACK waits for this.
- * Otherwise a message published after the PUBACK could overtake the earlier one on another path through the cluster.
+ * Confirms that another node has passed forwarded messages to its subscribers. The PUBACK waits for this receipt.
+ * Otherwise the client's next message could take another path through the cluster and arrive first.
  *
- * Once per node and event loop turn, an empty batch follows the messages on the same ordered link, and the response to
- * it is the receipt. After a node misses the deadline, publishers stop waiting for it until it responds in time again,
- * so a stalled node delays them only once.
+ * To get a receipt, this node sends an empty batch after the messages on the same ordered link, and waits for the
+ * response. It does so once per node and event loop turn. If a node misses the deadline, publishers stop waiting for it
+ * until it responds in time again. A stalled node thus delays them only once.
  */
 export class Receipts implements DeliveryReceipts {
   readonly #ports: ReceiptPorts

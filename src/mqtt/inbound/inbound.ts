@@ -54,8 +54,8 @@ const REMOTE_RUN_BYTES_MAX = 16 * 1024
 const NODE_BACKLOG_FACTOR = 4
 
 /**
- * How long in ms a client's publishes fail immediately, after this node timed out waiting for the lease that proves its
- * routing table current.
+ * Routing a publish needs a lease that proves this node's routing table is current. If the wait for that lease times
+ * out, the client's further publishes fail immediately for this many ms.
  */
 const NO_LEASE_MS = 1_000
 
@@ -209,8 +209,8 @@ export class Inbound implements PublishHandler, PublishOrder {
       const allowed = this.#authorizer.check(slot.entry.topic, view.qos as QoS, view.retain)
       if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     }
-    // A starting node may not have loaded the subscriptions yet. This is checked only for a topic that has not been
-    // routed before, which keeps it off the hot path.
+    // Hold a QoS 0 publish if this node is still loading the subscriptions at startup. To keep the hot path fast, check
+    // this only the first time that a topic is routed.
     if (slot.entry.derived === null && view.qos === 0 && this.#services.dist.isStarting?.(this.#client.tenant)) {
       return this.#awaitFirstRoutes(slot)
     }
@@ -308,9 +308,9 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // For a persistent session, a QoS 2 publish has a deduplication number that is stored with its packet id. A
-    // retransmission may already have such a number. It must not be refused here, because the number would then never
-    // be released.
+    // A resent QoS 2 publish of a persistent session skips the lease wait below, which could refuse it. Its first
+    // attempt may have stored a deduplication number with the packet id, and a refusal here would never release that
+    // number.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -445,8 +445,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Routes a publish that could not be routed when it was read: it waited for authorization or for a current routing
-   * table, or it follows a refused publish.
+   * Routes a publish that was delayed. It may have waited for authorization, for an up-to-date routing table, or behind
+   * a refused publish.
    * @param hasLease true if a lease has just confirmed that this node's routing table is current
    */
   #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
@@ -676,8 +676,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Whether a failed publish must also fail the client's later publishes on the same topic, to keep their order. The
-   * only exception is an MQTT 5 client that exceeds a quota, which may continue with messages that fit.
+   * Whether a failed publish must also fail the client's later publishes on the same topic, to keep their order. False
+   * only if an MQTT 5 client exceeded a quota, because it may continue with messages that fit the quota.
    */
   #blocksLaterPublishes(error: Error): boolean {
     return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')

@@ -37,10 +37,7 @@ export class ConnectionSweep {
   #seen = 0
   #heldBytes = 0
 
-  /**
-   * @param round identifies this pass over the connections in the tenants' memory accounting; it must differ for each
-   * pass
-   */
+  /** @param round a unique number for this pass over the connections, used when adding up each tenant's memory use */
   constructor(connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>, services: SweepServices, round: number) {
     this.#services = services
     this.#rest = connections.slots()

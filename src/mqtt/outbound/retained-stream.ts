@@ -18,8 +18,8 @@ const PAGE_BYTES = 128 * 1024
 /** Maximum retained messages in a persistent session's queue at a time. */
 const QUEUED_MAX = 128
 /**
- * Maximum number of topics for which a live message is remembered while retained messages are being sent, so that no
- * older retained message follows it.
+ * While a client receives retained messages, the broker tracks its live messages by topic, so that an older retained
+ * message never follows a newer live one. This is the maximum number of tracked topics.
  */
 const LIVE_TOPICS_MAX = 10_000
 /**
@@ -155,9 +155,9 @@ export class RetainedStream {
   }
 
   /**
-   * Removes stale retained messages from the entries read from a persistent session's queue, so that they are not sent.
-   * A retained message is stale if a newer live message has overtaken it. It is also stale if an earlier connection
-   * queued it and did not finish, because this connection reads all matching retained messages again.
+   * Filters the entries read from a persistent session's queue, dropping two kinds of retained message:
+   * - Those that a newer live message has overtaken.
+   * - Those left by an earlier connection that did not finish sending them. This connection fetches them all again.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#client.owner!
@@ -173,16 +173,16 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check again whether all retained messages have been sent. They pass through the session's queue, whose leader may
-    // be another node. The last message may then arrive here only after its write to the queue was confirmed.
+    // Check again whether all retained messages have been sent. The last one may have arrived just now, after its write
+    // to the session's queue was confirmed. That order is possible when another node leads the queue.
     this.#idle()
     return left
   }
 
   /**
-   * Called when a retained message is read from the persistent session's queue, through which such messages are
-   * delivered. Returns true if this connection queued the message. The queue is ordered, so any earlier message that
-   * has not arrived was dropped by a full queue and is no longer awaited.
+   * Called when a retained message is read from the session's queue for delivery. Returns true if this connection put
+   * it there. Also stops waiting for retained messages that were queued before it: the queue is ordered, so they must
+   * have been dropped because it was full.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)

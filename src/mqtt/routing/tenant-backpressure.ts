@@ -6,8 +6,9 @@ import type { TenantId } from '../../base/ids.ts'
  */
 const SHARED_MAX = 1_024
 /**
- * Backpressure threshold for a tenant that is the only writer on this node, measured as pending storage commands plus
- * their payload in KiB. It is only a quarter of a range's proposal queue, because other nodes write to the range too.
+ * Backpressure threshold for a tenant while no other tenant writes on this node. Each pending storage command counts 1,
+ * plus 1 per KiB of payload. The value is only a quarter of a range's proposal queue, because other nodes write to the
+ * range too.
  */
 const ALONE_MAX = 32_768
 /**
@@ -25,8 +26,8 @@ export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
-   * How much the most recent tenant has written since any other tenant wrote, as commands plus payload KiB. A large
-   * value means that it is the only writer.
+   * How much the same tenant has written without a write from any other tenant. Each command counts 1, plus 1 per KiB
+   * of payload. A large value means that this tenant is the only writer.
    */
   #run = ALONE_AFTER
 

@@ -18,10 +18,11 @@ const RETRY_MS = 1_000
 export type MembershipServices = Services<'clock' | 'inbox' | 'nextConnectionId' | 'routes'>
 
 /**
- * One shared subscription of a clean session, as a consumer of the group's queue.
+ * Lets a clean session consume from the stored queue of a shared subscription.
  *
- * A group has a queue from the moment a persistent session joins it, and all its messages then go through that queue. This class
- * joins the queue whenever it exists, so messages never wait for an offline member while this client is connected.
+ * The group gets that queue when a persistent session joins it. From then on, all of the group's messages go through
+ * the queue. Clean sessions must therefore read it too, or messages would wait for an offline member while they are
+ * connected.
  */
 export class QueueMembership {
   #options: SubscriptionOptions
@@ -63,8 +64,8 @@ export class QueueMembership {
   }
 
   /**
-   * Starts consuming from the queue of the shared subscription. `incarnation` tells this queue from earlier ones of the
-   * same group.
+   * Starts consuming from the shared subscription's queue. The queue may be deleted and created again, and
+   * `incarnation` identifies the current one.
    */
   #join(incarnation: number): void {
     const { session } = this.#client

@@ -103,7 +103,10 @@ async function waitUntilReady(node: RunningNode, failure: () => Error | null): P
   if (failure() !== null) throw failure()
 }
 
-/** Makes `stopNode` safe to call repeatedly, and bounds the wait for it. `closed` resolves with its error, if any. */
+/**
+ * Wraps `stopNode` in a `stop` function that has a timeout and can be called repeatedly. `closed` resolves after the
+ * stop, with its error or null.
+ */
 function stopperOf({ node }: Config, log: Logger, stopNode: () => Promise<void>): Pick<Broker, 'stop' | 'closed'> {
   let stopping: Promise<void> | null = null
   let onClosed: (error: Error | null) => void = () => {}

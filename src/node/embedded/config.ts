@@ -5,7 +5,7 @@ import { memoryBytes } from '../memory-limits.ts'
 import type { BrokerConfig } from './types.ts'
 
 export interface EmbeddedConfig extends LoadedConfig {
-  /** The plugins that were given as objects or functions, by the name that stands for each in `config.plugins`. */
+  /** The plugins that were passed as objects or functions, keyed by their placeholder names in `config.plugins`. */
   plugins: ReadonlyMap<string, unknown>
   /** True if the program named no data directory. */
   isTemporary: boolean
@@ -57,8 +57,9 @@ function defaultsFor(given: BrokerConfig, isTemporary: boolean): BrokerConfig {
 }
 
 /**
- * Moves the plugin objects of the `plugins` section into `objects`, and leaves a name such as `plugins.events[0]` in
- * the place of each. The section can then be validated like that of a file.
+ * Replaces each plugin object in the `plugins` configuration section with a placeholder name, such as
+ * `plugins.events[0]`. The objects are stored in `objects` under those names. The section can then be validated as if
+ * it came from a configuration file.
  */
 function withPluginNames(section: unknown, objects: Map<string, unknown>): unknown {
   if (!isObject(section)) return section

@@ -26,7 +26,10 @@ export interface Claim {
   target: string
   /** The random value that the target chose for the connection. */
   challenge: string
-  /** The method's path if the caller signs, and the caller's nonce if the target signs. */
+  /**
+   * Binds the signature to one use. The calling node signs the method's path here. The called node signs the caller's
+   * nonce.
+   */
   subject: string
 }
 

@@ -69,9 +69,9 @@ export class LocalState implements Source {
   }
 
   /**
-   * Handles a peer that claims to have a version of this node's gossiped state that this node never wrote. Peers that
-   * accepted that version would ignore lower ones, so this node raises its version above it and forces a full
-   * resynchronization. Returns false if the claim is old, or so high that no peer accepts it.
+   * Handles a peer that reports a higher version of this node's gossiped state than this node ever wrote. Such a peer
+   * would ignore this node's next updates. So this node raises its version above the reported one and forces a full
+   * resynchronization. Returns false if the reported version is not higher, or is too high for any peer to accept.
    */
   refute(claimed: number): boolean {
     const { entries } = this
@@ -89,8 +89,8 @@ export class LocalState implements Source {
   }
 
   /**
-   * Purges the tombstones up to a version. The purge counts as a write and increments the version, so that two replicas
-   * with the same version always hold the same entries.
+   * Purges the tombstones of deleted gossip keys up to version `upTo`. This increments the version like any write, so
+   * that two copies with the same version always hold the same entries.
    */
   #purgeTombstones(upTo: number): void {
     const { entries } = this

@@ -104,9 +104,8 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // The first differing hash bucket may be too large for the reply. In that case, send as many of its entries as
-      // fit. Do not list this partial bucket in `buckets`, because the peer sends back its own entries for every bucket
-      // listed there.
+      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Leave
+      // it out of `buckets`, because listing a bucket asks the peer to send back its own entries for it.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size

@@ -40,10 +40,11 @@ export function entryBytes(entry: Entry): number {
 }
 
 /**
- * The entries of one node, including tombstones, ordered by version.
+ * The key-value entries that one node gossips, including tombstones, ordered by version.
  *
- * A copy at version v holds exactly the entries whose last write is at most v, so a delta is every entry written after
- * v. Raising {@link purgedVersion} also takes a version, so that copies at the same version are identical.
+ * A copy at version v holds exactly the entries last written at or before v. Updating that copy therefore takes only
+ * the entries written after v. Purging tombstones also increments the version, so that copies at the same version are
+ * identical.
  *
  * Source: van Renesse et al., "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols" (Scuttlebutt),
  * 2008.

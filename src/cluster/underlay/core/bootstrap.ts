@@ -74,8 +74,9 @@ export const HELLO_MS = 500
 /** Time in ms after which a discovered node is forgotten if no further discovery message (hello) arrives from it. */
 export const DISCOVERY_TTL_MS = 5_000
 /**
- * A node founds a cluster only if its peers have replied to a discovery message that it sent within this many ms. A
- * reply to an older message may be outdated: it may have waited in a socket buffer while the process was paused.
+ * To found a cluster, a node needs recent replies from its peers. A reply counts only if it answers a discovery message
+ * sent within this many ms. Older replies may be outdated, for example if they waited in a socket buffer while the
+ * process was paused.
  */
 export const ECHO_MS = 3_000
 /** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
@@ -151,8 +152,8 @@ export class ClusterBootstrap {
   }
 
   /**
-   * The cluster identity to persist. Unlike `cluster`, it keeps the old value while the node wipes its own cluster to
-   * join another.
+   * The cluster identity to store on disk. While this node leaves its own cluster to join another, `cluster` is null,
+   * but this still returns the old identity.
    */
   get kept(): ClusterIdentity | null {
     return this.#cluster
@@ -297,9 +298,9 @@ export class ClusterBootstrap {
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
-      // Ignore a discovery message that arrived out of order. Otherwise keep the highest `echo`, which is the last
-      // sequence number that the sender received from this node. A newer message may lack it, if it was sent to another
-      // address of this node.
+      // Ignore a discovery message that arrived out of order. `echo` is the last sequence number that the sender
+      // received from this node. Keep the highest one seen, because a message sent to another address of this node may
+      // lack it.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }
@@ -334,8 +335,8 @@ export class ClusterBootstrap {
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
     }
-    // The other cluster has a single node and no user data, and must give way to this one. Report no conflict: when
-    // that node receives our reply, it wipes its cluster and joins ours.
+    // The other cluster is a single node without user data. When that node receives our reply, it will wipe its cluster
+    // and join ours, so do not report a conflict.
     if (hello.fresh && (!this.#fresh() || !older)) return
     const reportedMs = this.#refusedMs.get(other.id)
     if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return

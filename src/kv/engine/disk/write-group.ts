@@ -31,8 +31,8 @@ export class WriteGroup {
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
   /**
-   * The id of the last deduplicated value (one stored once for many keys) that these write batches store, or 0 if they
-   * store none.
+   * A value that many keys share is stored only once, under an id. This is the last such id that these write batches
+   * store, or 0 if they store none.
    */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []

@@ -3,8 +3,8 @@
 /** The column family of the engine's internal keys. RocksDB requires one with this name. */
 export const INTERNAL_FAMILY = 'default'
 /**
- * The internal key that stores a write batch with a large deleteRange until it is fully executed, so that a restart can
- * complete it.
+ * The internal key under which a write batch with a large deleteRange is saved while it executes. After a crash, the
+ * engine uses it to finish the batch.
  */
 export const PENDING_KEY = Buffer.from('pending')
 

@@ -136,8 +136,8 @@ export function hasLostWrites(engine: Engine): boolean {
 }
 
 /**
- * Whether this store has destroyed a replica of one of the service's initial ranges. If so, creating those ranges again
- * would reuse a replica id, and that replica could vote twice in one term.
+ * Whether this store once had a replica of one of the service's initial ranges and has destroyed it. In that case the
+ * initial ranges must not be created again: the replica id would be reused, and could vote twice in one term.
  */
 export function hadInitialRanges(engine: Engine, service: ServiceName, count: number): boolean {
   return Array.from({ length: count }, (_, i) => firstName(service, i)).some(

@@ -17,8 +17,9 @@ import { encodeConfig, encodeLogEntry, encodeState, entryKey, stateKey } from '.
 import { RangeLog } from '../replica/range-log.ts'
 
 /**
- * Recovery adds this number to the Raft term, the next replica id and the configuration version. The lost replicas may
- * have advanced further than this one knows, and nothing they sent may ever look newer than the recovered state.
+ * When a range is recovered from one surviving replica, its Raft term, next replica id and configuration version are
+ * raised by this number. The lost replicas may have been ahead of the survivor. The jump ensures that their messages
+ * never look newer than the recovered state.
  */
 const SKIPPED = 1_000
 

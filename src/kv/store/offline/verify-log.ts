@@ -19,7 +19,9 @@ interface LogRecords {
   /** The last log entry scanned so far, or null before the first one. */
   last: { index: number; term: number } | null
   first: number | null
-  /** If the range's local replica was destroyed, the replica id in its tombstone. Such a range needs no log. */
+  /**
+   * The id of the range's local replica if it was destroyed, and otherwise null. A destroyed replica needs no Raft log.
+   */
   gone: number | null
 }
 

@@ -27,8 +27,8 @@ export interface RaftGroupOptions {
   /** The lowest replica id that has never been used. */
   nextReplica: number
   /**
-   * The log position of the snapshot whose installation cleared this replica's data and has not finished; see {@link
-   * RaftOptions.emptiedFor}.
+   * The log position of a snapshot that this replica started to install but did not finish. The replica's old data is
+   * already deleted. See {@link RaftOptions.emptiedFor}.
    */
   emptiedFor?: { index: number; term: number } | null
   /** Index of the last entry applied. */
@@ -72,8 +72,8 @@ export class RaftGroup {
   readonly #stores = new Map<number, string>()
   readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
   /**
-   * Raft output whose log entries have not been added to a write batch yet. Only a single-replica group defers them,
-   * from {@link take} until {@link write}.
+   * In a single-replica group, Raft log writes are deferred. This holds the Raft output with the deferred entries, from
+   * {@link take} until {@link write}.
    */
   #unwritten: Ready | null = null
   #config: ConfState
@@ -249,9 +249,9 @@ export class RaftGroup {
   }
 
   /**
-   * In a single-replica group, {@link take} defers the Raft log writes. This method appends them to `writes`. The
-   * entries themselves are omitted if all of them are already applied (index at most `applied`). That is safe: their
-   * results reach the disk in this write batch or an earlier one, and no other replica needs them.
+   * Appends to `writes` the Raft log writes that {@link take} deferred, which it does only in a single-replica group.
+   * If all the entries are already applied (index at most `applied`), they are not written to the log. That is safe,
+   * because no other replica needs them, and their results are in this write batch or an earlier one.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return
@@ -314,7 +314,10 @@ export class RaftGroup {
     return (this.#announcedIndex = index)
   }
 
-  /** Returns the highest index, at most `persistedIndex`, up to which no follower needs the log. */
+  /**
+   * Returns the highest index up to which the Raft log can be deleted without removing entries that a follower needs.
+   * The result is at most `persistedIndex`.
+   */
   neededFrom(persistedIndex: number): number {
     let index = persistedIndex
     // While a snapshot is being sent to a follower, keep the log entries after the snapshot's index. Otherwise the
@@ -350,8 +353,9 @@ export class RaftGroup {
   }
 
   /**
-   * Marks the Raft log as committed up to `index` without a message from the leader. It is used on the right-hand range
-   * of a merge: the merge commits only after all replicas of that range have those entries.
+   * Marks the Raft log as committed up to `index` without waiting for the leader. Used for a range that is being merged
+   * into its left neighbour. It is safe because the merge commits only after all replicas of this range have those
+   * entries.
    */
   learnCommitted(index: number, term: number): void {
     this.#raft.step({ type: 'committed', index, term })
