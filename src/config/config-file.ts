@@ -6,7 +6,7 @@ import type { Path } from './keys.ts'
 /** A parsed configuration file. References such as `${NAME}` in its values are not expanded yet. */
 export interface ConfigFile {
   content: unknown
-  /** True if `${NAME}` in a value is plain text. */
+  /** True if `${NAME}` references in the values must be left as they are instead of being expanded. */
   isLiteral?: true
   /** Returns where a key is written in the configuration file, such as `my.yml:12`. */
   where(path: Path): string
@@ -21,7 +21,7 @@ const MOSQUITTO_LINE =
 const OPEN = '\uFDD0'
 const CLOSE = '\uFDD1'
 
-/** Presents the configuration object of an embedded broker as a file. */
+/** Wraps the configuration object passed to `startBroker`, so that it can be loaded like a configuration file. */
 export function configObject(content: object): ConfigFile {
   return { content, isLiteral: true, where: () => 'startBroker', isRewrittenNumber: () => false }
 }
@@ -43,7 +43,7 @@ export function readConfigFile(file: string): ConfigFile | string[] {
   return parseConfigText(text, file)
 }
 
-/** Parses YAML or JSON that may hold `${NAME}` references. `file` names its source in the problems. */
+/** Parses YAML or JSON that may contain `${NAME}` references. `file` is the file name shown in error messages. */
 export function parseConfigText(text: string, file: string): ConfigFile | string[] {
   const { document, problems, lineAt } = parseYaml(hideBraces(text), { merge: true })
   if (problems.length > 0) return problems.map(({ line, message }) => `${file}:${line}: not valid YAML: ${message}`)

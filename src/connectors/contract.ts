@@ -1,6 +1,10 @@
 /**
- * The interfaces between the four parts of a connector: the driver of its type, the queue of each partition, the runner
- * that joins the two, and the manager that starts runners on the right nodes.
+ * A connector exchanges messages with a remote system. Its topics are divided into partitions. This file defines the
+ * interfaces between its four parts:
+ * - A driver speaks the protocol of the remote system.
+ * - A queue stores the outgoing messages of one partition.
+ * - A runner moves messages between one queue and the driver.
+ * - The manager starts the runners on the right nodes.
  */
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -12,7 +16,10 @@ import type { HttpDefinition } from './http/definition.ts'
 import type { KafkaDefinition } from './kafka/definition.ts'
 import type { MqttDefinition } from './mqtt/definition.ts'
 
-/** A validated definition with every default filled in. It holds secrets: show it only through `redactDefinition`. */
+/**
+ * A connector's validated settings, with every default filled in. They include secrets, so pass them through
+ * `redactDefinition` before showing them.
+ */
 export type ConnectorDefinition = MqttDefinition | KafkaDefinition | HttpDefinition
 export type ConnectorTypeName = ConnectorDefinition['type']
 
@@ -30,13 +37,16 @@ export interface Connector<Definition extends ConnectorDefinition = ConnectorDef
   definition: Definition
 }
 
-// Drivers
+// Drivers: the protocol code for each type of remote system
 
-/** A message from a partition's queue. Its buffers stay valid until it is acknowledged. */
+/** A message that a connector has to send to the remote system. Its buffers stay valid until it is acknowledged. */
 export interface OutboundMessage {
   /** Unique in the cluster, and the same on every redelivery by any node. Usable as an idempotency key. */
   id: string
-  /** A client event has its type as the topic and its JSON as the payload. */
+  /**
+   * Whether this is an MQTT message or a client event. For an event, the topic is the event type and the payload is the
+   * event as JSON.
+   */
   kind: 'message' | 'event'
   message: Message
 }
@@ -52,7 +62,7 @@ export interface OutboundMessage {
  */
 export type SendResult = null | { rejected: string } | 'deferred'
 
-/** A message from the other side, with its local topic. */
+/** A message that a connector received from the remote system. Its topic is already mapped to the local topic. */
 export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
 
 /**
@@ -70,24 +80,26 @@ export class RetryAfterError extends BrokerError {
 
 export interface DriverContext<Definition extends ConnectorDefinition = ConnectorDefinition> {
   connector: Connector<Definition>
-  /** Identifies this cluster in origin marks and in default client ids. */
+  /** The id of this cluster. MQTT bridges use it in their default client ids. */
   clusterId: string
   clock: Clock
   logger: Logger
   /** The node's proxy and User-Agent settings. */
   httpEnvironment?: HttpEnvironment | undefined
-  /** Aborts `open` or `test`, at the timeout or when the runner stops. */
+  /** Aborts the driver's `open` or `test` call when it times out or the connector is stopped on this node. */
   signal: AbortSignal
 }
 
 export interface OpenContext<Definition extends ConnectorDefinition = ConnectorDefinition>
   extends DriverContext<Definition> {
-  /** From 0 to `definition.partitions - 1`. */
+  /** The index of the connector partition that this connection serves, from 0 to `definition.partitions - 1`. */
   partition: number
   /**
-   * Publishes a message in the connector's tenant, in the order of the calls. Resolves once FlockMQ has acknowledged it
-   * or set it aside permanently; only then may the driver acknowledge it to the other side. After a rejection, the
-   * runner closes the connection. The driver bounds the number of pending calls.
+   * Publishes a message from the remote system in the connector's tenant. Messages are published in call order.
+   * Resolves once FlockMQ has accepted the message or given up on it permanently. Only then may the driver acknowledge
+   * the message to the remote system.
+   *
+   * If the promise rejects, the connection is closed. The driver must limit the number of pending calls.
    */
   receive(message: InboundMessage): Promise<void>
   /** Reports that the connection has failed outside of a `send`. The runner then closes it and reconnects. */
@@ -111,14 +123,17 @@ export interface RemoteConnection {
   close(): void
 }
 
-/** The I/O of one connector type. It neither retries nor reconnects, and its errors contain no secret. */
+/**
+ * Connects to one type of remote system: MQTT, Kafka or HTTP. A driver leaves retries and reconnects to its caller. Its
+ * errors must not contain secrets.
+ */
 export interface ConnectorDriver<Definition extends ConnectorDefinition = ConnectorDefinition> {
   open(context: OpenContext<Definition>): Promise<RemoteConnection>
   /** Checks reachability and credentials without side effects. Throws with the cause. */
   test(context: DriverContext<Definition>): Promise<void>
 }
 
-// Queues
+// Queues: storage for the messages that a connector has yet to send
 
 export interface Backlog {
   messages: number
@@ -126,11 +141,13 @@ export interface Backlog {
   bytes: number
   /** Age of the oldest queued message, or null if the queue is empty. */
   oldestAgeMs: number | null
-  /** Messages that a full queue has dropped. */
+  /** The number of messages that were dropped because the queue was full. */
   dropped: number
 }
 
-/** The queue of one partition, opened by its only owner. */
+/**
+ * The stored queue of outgoing messages for one partition of a connector. Only one owner at a time can have it open.
+ */
 export interface PartitionQueue {
   /**
    * Returns the next messages after those already read, waiting until there is at least one. One call at a time.
@@ -141,7 +158,7 @@ export interface PartitionQueue {
   acknowledge(count: number): void
   /** Counts a message as dropped because it expired before it could be sent. It must still be acknowledged. */
   reportExpired(message: Message): void
-  /** Persists the acknowledgements, if possible, and releases the queue. Never rejects. */
+  /** Tries to persist which messages were acknowledged, then gives up ownership of the queue. Never rejects. */
   close(): Promise<void>
 }
 
@@ -150,17 +167,23 @@ export interface ConnectorQueues {
   ensure(connector: Connector): Promise<void>
   /** Deletes the queues, with their messages and routes. Idempotent. */
   remove(connector: Connector): Promise<void>
-  /** Takes a partition's queue over, and fences its previous owner. `lost` is called at most once, if this owner is fenced. */
+  /**
+   * Opens the queue of a connector partition for exclusive use, which revokes any previous owner's access. `lost` is
+   * called at most once, if this caller's access is revoked in turn.
+   */
   open(connector: Connector, partition: number, lost: (error: Error) => void): Promise<PartitionQueue>
   /** Reads a partition's backlog. Works on any node, also while no node has the queue open. */
   backlog(connector: Connector, partition: number): Promise<Backlog>
-  /** Publishes an inbound message or a dead letter. It is never routed to this connector's own queues. */
+  /**
+   * Publishes a message in this cluster on behalf of a connector: one received from the remote system, or a dead
+   * letter. The message is never routed back to the same connector.
+   */
   publish(connector: Connector, message: InboundMessage): Promise<void>
   /** Receives the cluster's connectors on every node, whenever they change. */
   setConnectors(connectors: readonly Connector[]): void
 }
 
-// Runners
+// Runners: the loops that move messages between a connector's queues and the remote system
 
 export interface PartitionStatus {
   tenant: TenantId
@@ -170,17 +193,20 @@ export interface PartitionStatus {
   /** When the state last changed, in milliseconds since 1970. */
   sinceMs: number
   lastError: { message: string; timeMs: number } | null
-  /** The counters start at 0 with each runner. */
+  /** This counter and the three below restart at 0 whenever the connector partition is started on a node. */
   sent: number
   received: number
   deadLetters: number
   retries: number
 }
 
-/** Runs one partition until it is stopped. It retries every failure, including the loss of the queue, with backoff. */
+/**
+ * Moves the messages of one connector partition to and from the remote system until it is stopped. It retries every
+ * failure with backoff, including the loss of its ownership of the queue.
+ */
 export interface PartitionRunner {
   status(): PartitionStatus
-  /** Closes the remote connection and the queue. Never rejects. */
+  /** Closes the connection to the remote system and the queue of outgoing messages. Never rejects. */
   stop(): Promise<void>
 }
 
@@ -190,7 +216,7 @@ export interface PartitionRunner {
  */
 export type StartRunner = (connector: Connector, partition: number) => PartitionRunner
 
-// The manager
+// The manager: assigns connectors to nodes and serves the admin operations
 
 /** A connector as users see it. */
 export interface ConnectorView extends Omit<Connector, 'definition'> {
@@ -223,7 +249,7 @@ export interface ConnectorControl {
    * @param input the definition to test; default: the stored one
    */
   test(tenant: TenantId, name: string, input?: unknown): Promise<void>
-  /** Reads the backlog of each partition. */
+  /** Returns the backlog of unsent messages in each of a connector's queues (one per partition). */
   backlogs(tenant: TenantId, name: string): Promise<Backlog[]>
   /** This node's cached copy of the cluster's connectors. Needs no quorum. */
   known(): ConnectorView[]

@@ -2,10 +2,12 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { ConnectorDriver, DriverContext } from './contract.ts'
 import { maskSecrets } from './definition.ts'
 
-/** Keeps a test shorter than the timeout of the API request that asks for it. */
+/** Maximum duration of a connection test. The test must end before the API request that started it times out. */
 const PROBE_MS_MAX = 10_000
 
-/** Checks that the other side is reachable and accepts the credentials. Throws UNAVAILABLE with the cause. */
+/**
+ * Checks that a connector's remote system is reachable and accepts the credentials. Throws UNAVAILABLE with the cause.
+ */
 export async function probe(driver: ConnectorDriver, context: Omit<DriverContext, 'signal'>): Promise<void> {
   const { definition } = context.connector
   const timeoutMs = Math.min(definition.timeoutMs, PROBE_MS_MAX)

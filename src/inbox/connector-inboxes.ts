@@ -23,13 +23,18 @@ const PROBE_MS = 100
  */
 const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filtersMax: 0 } as const
 
-/** Turns the operations on connectors' queues into range commands, and tracks which of the queues are full. */
+/**
+ * The client for the stored queues of connectors. It sends each operation as a command to the range that stores the
+ * queue, and remembers which queues are full.
+ */
 export class ConnectorInboxClient implements ConnectorInboxes {
   readonly #ranges: InboxRanges
   readonly #ownership: SessionOwnership
   readonly #clock: Clock
   readonly #node: string
-  /** For each queue that is known to be full, the function that cancels its next probe. */
+  /**
+   * The queues that are known to be full. Each value cancels the timer that next checks whether the queue has space.
+   */
   readonly #full = new Map<string, () => void>()
   #isClosed = false
 

@@ -1,12 +1,16 @@
 /**
- * Delivers QoS 0 messages to persistent sessions and to the members of group queues, without a Raft log entry.
+ * Delivers QoS 0 messages to persistent sessions and to persistent members of shared subscriptions, without a Raft log
+ * entry.
  *
- * A message waits for a lookup that starts after the message arrived. The lookup returns the session's node and the last
- * entry of its queue, and the session's feed holds the message until it has pushed that entry. So a message finds a session
- * that has just connected, and it cannot overtake a message that was acknowledged earlier. An inbox has one lookup in flight
- * at a time, which serves all messages that arrived before it.
+ * Each message waits for a lookup of its session. The lookup returns the session's node and the last entry in the
+ * session's queue. That node delivers the message only after that entry, so the message cannot overtake one that was
+ * acknowledged earlier.
  *
- * Hot path: if this node holds the only replica of its ranges, a message goes straight to the open feed (bench: `persistent`).
+ * The lookup must start after the message arrived, so that it finds a session that has just connected. A session has
+ * one lookup in flight at a time, shared by all messages that were waiting when it started.
+ *
+ * Hot path: if this node holds the only replica of its ranges, a message goes straight to the connected client's queue
+ * reader (bench: `persistent`).
  */
 import { Fifo } from '../base/fifo.ts'
 import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
@@ -53,8 +57,8 @@ const MESSAGE_BYTES = 250
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
- * Counts the QoS 0 messages accepted between two calls of {@link Qos0Router.whenSent} that are still unsent, and holds
- * the callbacks that wait for them.
+ * A group of QoS 0 messages: those accepted between two calls of {@link Qos0Router.whenSent}. `waiting` counts the ones
+ * that are still unsent, and `callbacks` wait for all of them to be sent.
  */
 interface Generation {
   waiting: number
@@ -90,8 +94,8 @@ interface WaitingInbox extends Lookup {
   name: string
   items: Fifo<WaitingMessage | WaitingInsert>
   /**
-   * Number of waiting QoS 0 messages that arrived before the current lookup of the session's node started. Only these
-   * may use its result.
+   * QoS 0 messages wait while this node looks up where their session is connected. This is the number that were already
+   * waiting when the current lookup started. Later messages need a new lookup.
    */
   covered: number
   /**
@@ -137,7 +141,10 @@ export class Qos0Router implements InsertLog {
     return this.#enqueue({ tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }) ? null : 'dropped'
   }
 
-  /** Proposes a QoS 1 or 2 insert, after the QoS 0 messages that wait for the same inbox. */
+  /**
+   * Proposes the write of a QoS 1 or 2 message to a session's queue. To keep the order, the write is delayed while
+   * earlier QoS 0 messages for that session are waiting.
+   */
   mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
     const { ranges } = this.#options
     const inbox = this.#inboxes.size === 0 ? undefined : this.#inboxes.get(nameOf(key))
@@ -174,9 +181,10 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
-    // The target session may have moved to another node. Normally this QoS 0 message is not forwarded after it, because
-    // the reconnected client may already have later messages. Two kinds are forwarded again: messages for shared
-    // groups, and messages from nodes of earlier releases, which cache session locations that may be stale.
+    // The target session may have moved to another node. A QoS 0 message is normally not forwarded a second time,
+    // because the reconnected client may already have received later messages. There are two exceptions:
+    // - Messages for shared subscriptions.
+    // - Messages from nodes of earlier releases, which may have used an outdated cached location of the session.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)

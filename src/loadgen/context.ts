@@ -10,9 +10,14 @@ export interface Context {
   meter: Meter
   /** A short id that makes this run's topics and client ids unique. */
   run: string
-  /** Per node, the link options that replace those derived from `target` and `spec`. */
+  /**
+   * Overrides of the MQTT connection options, one element per broker node. The defaults come from `target` and `spec`.
+   */
   linkOverrides?: readonly Partial<LinkOptions>[]
-  /** The scenario lists here what it leaves on the broker, before it creates it. `cleanUp` removes it. */
+  /**
+   * The sessions and retained messages that `cleanUp` must delete from the broker after the benchmark. Each one is
+   * added here before it is created.
+   */
   leftovers: { sessions: { clientId: string; node: number }[]; retained: (readonly string[])[] }
   /** Aborted when the run has ended, to stop a scenario that is still publishing. */
   signal?: AbortSignal
@@ -38,7 +43,10 @@ export function linkOptions(context: Context, name: string, role: Role = 'publis
   return optionsAt(context, nodeOf(context, role, i), name)
 }
 
-/** Returns the link options of each node. Their client id is the prefix that all clients of the run share. */
+/**
+ * Returns the MQTT connection options for each broker node under test. Their `clientId` holds only the prefix that all
+ * clients of this benchmark run share.
+ */
 export function nodeOptions(context: Context): LinkOptions[] {
   return [context.target, ...(context.target.others ?? [])].map((_, node) => optionsAt(context, node, ''))
 }

@@ -15,7 +15,7 @@ import type { Busy } from './metrics/top-clients.ts'
 import type { AdminSubscription } from './session/subscriptions.ts'
 import type { Subscribed } from './subscriptions/subscriptions.ts'
 
-/** The fields of all requests. Each request has only some of them. */
+/** All fields that occur in the JSON requests of older releases. Each request type uses only some of them. */
 interface Fields {
   tenant: string
   client: string
@@ -29,7 +29,7 @@ interface Fields {
   messages: readonly MessageInput[]
 }
 
-/** The response to each request. */
+/** Maps the name of each legacy JSON request to the type of its response. */
 interface Responses {
   session: { session: OpenSession | null }
   sessions: OpenPage
@@ -43,7 +43,7 @@ interface Responses {
   publish: { outcomes: BatchPublishResult[] }
 }
 
-/** Calls an older node. */
+/** Returns an adapter that sends Mqtt service calls as JSON requests, for nodes that run an older release. */
 export function legacyMqttAdapter(control: Pick<LegacyControl, 'request'>): LegacyAdapter<MqttRpc> {
   return (node) => {
     const send = <Name extends keyof Responses>(ask: Name, fields: object, call: CallContext) =>
@@ -87,7 +87,10 @@ export function legacyMqttAdapter(control: Pick<LegacyControl, 'request'>): Lega
   }
 }
 
-/** Serves the requests of older nodes from this node's instance, which validates them. */
+/**
+ * Serves the JSON requests of nodes that run an older release, by calling the local Mqtt service. That service
+ * validates the requests.
+ */
 export function serveLegacyMqtt(control: Pick<LegacyControl, 'handle'>, local: Stub<MqttRpc>): void {
   const on = <Name extends keyof Responses>(ask: Name, handler: (fields: Fields) => Promise<Responses[Name]>) =>
     control.handle(ask, (request) => handler(request as ControlRequest & Fields))

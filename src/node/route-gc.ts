@@ -61,8 +61,8 @@ export class NodeRouteGc {
   }
 
   /**
-   * Recreates all routes of this node under a new incarnation. QoS 1 and 2 matching is suspended meanwhile, so that
-   * local subscribers miss no acknowledged publish.
+   * Recreates all subscription routes of this node under a new incarnation number. Subscriber lookups for QoS 1 and 2
+   * publishes are suspended until that is done, so that local subscribers miss no acknowledged publish.
    */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts

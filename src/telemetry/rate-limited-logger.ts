@@ -17,9 +17,11 @@ interface Window {
 }
 
 /**
- * Rate limits warnings that can occur for a hundred thousand clients at once. Warnings with the same text, tenant, listener
- * and reason are one kind, and the first ten of a kind in ten seconds are written. The number of the others is logged as
- * `leftOut`: when the window ends, or with the next warning of that kind if the clock has no timers.
+ * Rate limits warnings, which can occur for a hundred thousand clients at once. Warnings count as duplicates if their
+ * text, tenant, listener and reason are equal. Only the first ten duplicates in a ten-second window are logged.
+ *
+ * The number of suppressed warnings is logged as `leftOut` when the window ends. If the clock has no timers, that
+ * number is logged with the next duplicate instead.
  */
 export function rateLimitedLogger(
   log: Logger,

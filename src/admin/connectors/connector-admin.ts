@@ -16,7 +16,7 @@ export interface ConnectorAdminParts {
   log: Logger
 }
 
-/** Names a connector, and the API token that acts on it. */
+/** An admin request about one connector. `by` names the caller's API token. */
 export interface ConnectorRequest {
   tenant: TenantId
   name: string
@@ -26,13 +26,13 @@ export interface ConnectorRequest {
 export interface ConnectorDeleted {
   tenant: TenantId
   name: string
-  /** The messages that were in the backlog, or null if it could not be read. */
+  /** The number of queued messages that were deleted with the connector, or null if the count could not be read. */
   discarded: number | null
 }
 
 export interface ConnectorTest {
   ok: boolean
-  /** The node that made the connection. */
+  /** The node that ran the connection test. */
   node: string
   error: string | null
 }

@@ -15,12 +15,13 @@ export interface ConnectorMetricsParts {
 }
 
 /**
- * Exports the metrics of the connectors. Each node reports the partitions that it runs. One node per connector also
- * polls its backlog from the inbox ranges, so the backlog is reported even if the connector is paused or its runner hangs.
+ * Exports the metrics of the connectors. Each node reports on the connector partitions that it runs. In addition, one
+ * node per connector polls storage for the number of queued messages. That backlog is thus reported even if the
+ * connector is paused or stuck.
  */
 export class ConnectorMetrics implements MetricSource {
   readonly #parts: ConnectorMetricsParts
-  /** The result of the last poll, by connector id. Null if the backlog could not be read. */
+  /** The most recently polled backlog of each connector, by connector id. Null if it could not be read. */
   #backlogs = new Map<string, Backlog[] | null>()
   #cancelPoll: () => void = () => {}
   #stopped = false
@@ -52,7 +53,10 @@ export class ConnectorMetrics implements MetricSource {
     this.#backlogs = new Map(connectors.map(({ id }, index) => [id, backlogs[index] ?? null]))
   }
 
-  /** Returns this node's share of the connectors. Nodes with the same member list choose disjoint shares. */
+  /**
+   * Returns the connectors whose backlog this node reports. They are divided among the live nodes by a hash of the
+   * connector id, so nodes with the same member list never pick the same connector.
+   */
   #reported(): ConnectorView[] {
     const { control, nodes } = this.#parts
     const connectors = control.known()
@@ -91,7 +95,10 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
   )
 }
 
-/** @param backlogs undefined before the first poll, and null if the last poll failed */
+/**
+ * Reports the metrics of one connector.
+ * @param backlogs the backlog of each of its queues; undefined before the first poll, and null if the last poll failed
+ */
 function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: Backlog[] | null | undefined): void {
   const labels = { tenant: connector.tenant, connector: connector.name }
   const { messagesMax, bytesMax } = connector.definition.backlog as { messagesMax: number; bytesMax: number }

@@ -27,7 +27,7 @@ import {
 import type { NodeServerParts } from './server.ts'
 import type { NodeStatus } from './status.ts'
 
-/** Calls the node-local methods on an older node. */
+/** Returns an adapter that sends Node service calls as JSON requests, for nodes that run an older release. */
 export function legacyNodeAdapter(control: Pick<LegacyControl, 'request'>): LegacyAdapter<NodeRpc> {
   return (node) => {
     const send = async <Response>(request: ControlRequest, { deadlineMs }: CallContext) =>
@@ -57,7 +57,10 @@ export function legacyNodeAdapter(control: Pick<LegacyControl, 'request'>): Lega
   }
 }
 
-/** Serves the requests of older nodes. The drain and rebalance services validate their orders themselves. */
+/**
+ * Serves the admin requests of nodes that run an older release. Drain and rebalance requests are not validated here,
+ * because their services validate them.
+ */
 export function serveLegacyNodes(control: Pick<LegacyControl, 'handle'>, parts: NodeServerParts): void {
   control.handle('status', () => parts.status())
   control.handle('figures', () => parts.statistics())

@@ -1,7 +1,10 @@
 import { NODE_PROTO, type NodeRpc } from '../../rpc/generated/node.ts'
 import type { ServiceDefinition } from '../../rpc/index.ts'
 
-/** The deadline of a method that calls other nodes. It leaves time to report those that do not respond. */
+/**
+ * The deadline of an admin call that queries other nodes. It is long enough for the response to report which nodes did
+ * not respond.
+ */
 const FAN_OUT_MS = 10_000
 /** The deadline of a range operation on the range's leader. */
 const OPERATION_MS = 60_000

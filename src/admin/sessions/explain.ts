@@ -46,7 +46,9 @@ export type Receiver =
    */
   | ({ kind: 'group'; filter: string; group: string; ordered: boolean; members: GroupPart[] } & Queue)
   | { kind: 'plugin'; filter: string; broker: string; receiver: string }
-  /** An outbound rule of a connector, with the partition that queues the topic's messages. */
+  /**
+   * A connector that forwards the topic to a remote system. `partition` says which of its queues stores the messages.
+   */
   | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
 
 /**
@@ -87,7 +89,8 @@ export class Explain {
 
   constructor(options: ExplainOptions) {
     this.#options = options
-    // A node that predates the Dist service forwards the whole request if it has no route table.
+    // Serves nodes of an older release, without the Dist service. Such a node forwards `explain` requests here if it
+    // has no copy of the subscriptions.
     options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 

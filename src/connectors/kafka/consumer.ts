@@ -29,7 +29,10 @@ import { acceptFramedSnappy } from './snappy.ts'
  */
 const SESSION_TIMEOUT_MS = 10_000
 const HEARTBEAT_INTERVAL_MS = 1000
-/** Kafka elects the coordinator of its first group on demand, which takes a moment. */
+/**
+ * How often to retry finding the consumer group's coordinator. A new Kafka cluster elects one only on first use, which
+ * takes a moment.
+ */
 const COORDINATOR_RETRIES = 10
 const COORDINATOR_RETRY_MS = 200
 const LEAVE_TIMEOUT_MS = 1000
@@ -43,7 +46,7 @@ const DELIVERIES_MAX = 1000
 const READ_COMMITTED = 1
 const NO_EPOCH = -1
 const START_TIMESTAMPS = { earliest: -2n, latest: -1n }
-/** Errors of a commit that mean that the group has moved on to another generation. */
+/** The Kafka errors with which an offset commit fails when the consumer group has rebalanced or is rebalancing. */
 const REBALANCE_ERRORS = ['REBALANCE_IN_PROGRESS', 'ILLEGAL_GENERATION', 'UNKNOWN_MEMBER_ID']
 
 export interface ConsumerSettings {
@@ -65,7 +68,7 @@ interface Position {
   offset: bigint
 }
 
-/** This member's place in one generation of the group. */
+/** This consumer's id and assigned partitions in a Kafka consumer group, valid until the next rebalance. */
 interface Membership {
   generationId: number
   memberId: string
@@ -88,13 +91,13 @@ export class KafkaConsumer {
   readonly #settings: ConsumerSettings
   readonly #fetcher: KafkaClient
   readonly #group: KafkaClient<Consumer>
-  /** Null during a rebalance and after `close`. */
+  /** The current membership in the Kafka consumer group. Null during a rebalance and after `close`. */
   #membership: Membership | null = null
-  /** Resolves when the reading for all earlier generations has ended. */
+  /** Resolves when the fetch loops started before the latest consumer group rebalance have ended. */
   #reading: Promise<void> = Promise.resolve()
   #isClosed = false
 
-  /** Starts to join the group. */
+  /** Starts joining the Kafka consumer group in the background. */
   constructor(client: KafkaClient, settings: ConsumerSettings) {
     acceptFramedSnappy()
     this.#settings = settings
@@ -138,7 +141,10 @@ export class KafkaConsumer {
     this.#settings.lost(error)
   }
 
-  /** Joins the group, and joins it again when a topic has gained partitions, which Kafka does not assign by itself. */
+  /**
+   * Joins the Kafka consumer group. Rejoins whenever a topic gains partitions, because Kafka assigns new partitions
+   * only on a rebalance.
+   */
   async #stayInGroup(): Promise<void> {
     const { groupId } = this.#settings
     const counts = (topics: readonly TopicMetadata[]): string =>
@@ -201,7 +207,7 @@ export class KafkaConsumer {
     }
   }
 
-  /** Returns the positions that have moved. */
+  /** Fetches records from one Kafka broker and delivers them. Returns the partitions whose offset has advanced. */
   async #fetchAndDeliver(membership: Membership, leader: BrokerAddress, positions: Position[]): Promise<Position[]> {
     const topics = positions.map(({ topic, partition, offset: fetchOffset }) => {
       const epochs = { currentLeaderEpoch: NO_EPOCH, lastFetchedEpoch: NO_EPOCH }
@@ -210,7 +216,7 @@ export class KafkaConsumer {
         partitions: [{ partition, fetchOffset, partitionMaxBytes: PARTITION_BYTES_MAX, ...epochs }],
       }
     })
-    // Session 0 with epoch -1 is a fetch without a session.
+    // Kafka's incremental fetch sessions are not used. Session id 0 with epoch -1 requests a plain fetch.
     const { errorCode, responses } = await this.#fetcher.request<typeof fetchV17>(
       'Fetch',
       leader,
@@ -301,7 +307,7 @@ function collectRecords(
     while (aborted.length > 0 && aborted[0]!.firstOffset <= lastOffset) aborting.add(aborted.shift()!.producerId)
     if (batch.attributes & IS_CONTROL) aborting.delete(batch.producerId)
     else if (!(batch.attributes & IS_TRANSACTIONAL && aborting.has(batch.producerId))) {
-      // Kafka returns whole batches, so the first one may begin before the offset.
+      // Skip records before the requested offset. Kafka returns whole batches, so the first batch may contain some.
       const firstDelta = Number(offset - batch.firstOffset)
       for (const { offsetDelta, key, value, headers } of batch.records) {
         if (offsetDelta >= firstDelta) records.push({ topic, partition, key, value, headers })

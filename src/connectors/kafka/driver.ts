@@ -1,4 +1,4 @@
-/** The driver of the Kafka connector. It is the only entry to the modules that import the Kafka library. */
+/** The driver of the Kafka connector. Other code reaches the Kafka library only through this module. */
 import { BrokerError } from '../../base/errors.ts'
 import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
 import { hasPlaceholders } from '../template.ts'
@@ -56,7 +56,7 @@ async function connect({ connector, clock, signal }: DriverContext<KafkaDefiniti
   return KafkaClient.connect({ definition, clientId: `flockmq-${connector.name}`, tls, clock }, signal)
 }
 
-/** Closes the client if the step fails or is aborted. */
+/** Runs the async function `step`. Closes the Kafka client if `step` throws or `signal` is aborted. */
 async function closeOnFailure<Result>(client: KafkaClient, signal: AbortSignal, step: () => Promise<Result>) {
   const close = (): void => client.close()
   signal.addEventListener('abort', close)
@@ -71,7 +71,7 @@ async function closeOnFailure<Result>(client: KafkaClient, signal: AbortSignal, 
   }
 }
 
-/** Checks the inbound topics and starts to read them. Returns null if there are none. */
+/** Checks the Kafka topics that the connector reads, and starts consuming them. Returns null if it reads no topics. */
 async function startConsumer(
   client: KafkaClient,
   context: OpenContext<KafkaDefinition>,

@@ -11,8 +11,9 @@ interface Declaration {
 }
 
 /**
- * Stores the connectors of this node's configuration in the cluster. Each is written once per start, so nodes whose
- * files differ do not overwrite each other forever: the node that started last wins. Nothing is ever deleted.
+ * Copies the connectors in this node's configuration file to the cluster's storage. It never deletes a connector. Each
+ * is written once per node start, so nodes with different files do not keep overwriting each other. The node that
+ * started last wins.
  */
 export class ConfiguredConnectors {
   readonly #catalog: ConnectorCatalog
@@ -35,10 +36,14 @@ export class ConfiguredConnectors {
     }
   }
 
-  /** The keys of the connectors whose stored record does not reflect this node's configuration yet. */
+  /**
+   * Returns the keys of the connectors whose record in the cluster must still be updated from this node's
+   * configuration.
+   */
   pending(): string[] {
     const { records } = this.#catalog
-    // A stored connector disappears if this node's new cluster dissolves into an older one.
+    // A connector that was stored may have to be stored again. Its record is lost if this node founded a cluster and
+    // then abandoned it to join an older one.
     const unstored = [...this.#declarations.keys()].filter((key) => {
       const outcome = this.#outcomes.get(key)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))
@@ -49,7 +54,11 @@ export class ConfiguredConnectors {
     return [...unstored, ...removed.map(([key]) => key)]
   }
 
-  /** Updates one of the {@link pending} records. Throws if it should be tried again. */
+  /**
+   * Updates a connector's record in the cluster to reflect this node's configuration. Throws if the caller should
+   * retry.
+   * @param key one of the keys that {@link pending} returns
+   */
   async store(key: string): Promise<void> {
     const declaration = this.#declarations.get(key)
     if (declaration === undefined) return this.#withdraw(key)

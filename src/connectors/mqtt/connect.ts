@@ -7,10 +7,15 @@ import type { DriverContext } from '../contract.ts'
 import { loadTls } from '../tls.ts'
 import type { MqttDefinition } from './definition.ts'
 
-/** The fields of CONNECT that differ between partitions and connection tests. */
+/**
+ * The CONNECT fields that the caller supplies. They differ for each of a bridge's connections and for connection tests.
+ */
 export type SessionFields = Pick<Connect, 'clientId' | 'cleanStart' | 'will' | 'properties'>
 
-/** Called for each attempt before CONNECT is sent, because a resumed session delivers messages right after CONNACK. */
+/**
+ * Creates the handler for incoming PUBLISH packets. It is called before each CONNECT is sent, because a resumed session
+ * delivers messages right after CONNACK.
+ */
 export type CreateReceiver = (client: () => MqttClient) => OnPublish
 
 /** Connects to the first address that accepts. The error names the cause for each address. */

@@ -16,7 +16,10 @@ export const RECEIVE_MAXIMUM = 1024
 const PENDING_MAX = 2 * RECEIVE_MAXIMUM
 const PENDING_BYTES_MAX = 16 * 1024 * 1024
 
-/** Publishes the messages of one connection in this cluster, and acknowledges each one after the cluster has. */
+/**
+ * The inbound half of an MQTT bridge connection. It publishes each message from the remote broker in this cluster, and
+ * acknowledges the message once the cluster has accepted it.
+ */
 export class Receiver {
   readonly #context: OpenContext<MqttDefinition>
   readonly #client: () => Pick<MqttClient, 'pause' | 'resume' | 'abort'>
@@ -51,7 +54,7 @@ export class Receiver {
     )
   }
 
-  /** Returns null for a message to discard. */
+  /** Converts a PUBLISH from the remote broker to a local message. Returns null if it must be discarded. */
   #toLocal(packet: Publish): InboundMessage | null {
     const { id, definition } = this.#context.connector
     // Ignore messages on the bridge's own state topic. The remote broker queues the bridge's will there for the
@@ -84,7 +87,7 @@ export class Receiver {
     }
   }
 
-  /** Logs each cause once per connection. */
+  /** Discards a message from the remote broker. Each distinct `cause` is logged only once per connection. */
   #discard({ topic }: Publish, cause: string): null {
     const { connector, logger } = this.#context
     if (!this.#warned.has(cause)) logger.warn({ tenant: connector.tenant, connector: connector.name, topic }, cause)

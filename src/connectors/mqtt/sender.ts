@@ -14,7 +14,9 @@ const BATCH_MESSAGES_MAX = 256
 const BATCH_BYTES_MAX = 1024 * 1024
 const ROUTES_CACHED_MAX = 1024
 
-/** The reason codes that blame the message itself. Every other failure is retried. */
+/**
+ * The reason codes which mean that the remote broker will never accept this message. Every other failure is retried.
+ */
 const PERMANENT: ReadonlySet<unknown> = new Set([
   REASON.NOT_AUTHORIZED,
   REASON.TOPIC_NAME_INVALID,
@@ -25,22 +27,27 @@ const PERMANENT: ReadonlySet<unknown> = new Set([
 ])
 
 /**
- * What a bridge partition remembers about a batch of messages that it failed to send. With this, the retry after
- * reconnecting does not simply repeat the same failure.
+ * The state that an MQTT bridge keeps across reconnects about a batch that it failed to send. It lets the retry skip
+ * messages that were already delivered, and find a message that always fails.
  */
 export class RetryState {
-  /** The results of the messages before the first failure, by id. They are not sent again. */
+  /**
+   * The send results that are already known, by message id. When a failed batch is retried, these messages are skipped.
+   */
   readonly results = new Map<string, SendResult>()
-  /** True if the batch is sent one message at a time, to find the message at which the other broker disconnects. */
+  /** True if the retry sends one message at a time, to find out which message makes the remote broker disconnect. */
   isolate = false
   failingId = ''
   attempts = 0
 }
 
-/** An error means that the message must be sent again. */
+/** The result of sending one message to the remote broker. An Error means that the message must be sent again. */
 type Outcome = SendResult | Error
 
-/** What the messages of one local topic have in common. */
+/**
+ * The cached settings for forwarding one local topic to the remote broker. `mark` is the user property value that
+ * detects forwarding loops.
+ */
 interface Route {
   topic: Buffer
   qos: number
@@ -59,7 +66,7 @@ export class Sender {
   readonly #mapping: TopicMapping
   readonly #routes = new Map<string, Route>()
   readonly #packet = new PublishOut()
-  /** Settle when the latest batch has been written, and when it has its results. */
+  /** `#written` settles once the latest batch has been sent. `#finished` settles once its results are known. */
   #written: Promise<unknown> = Promise.resolve()
   #finished: Promise<unknown> = Promise.resolve()
   /** Nothing is written after a failure, because it would overtake the failed message. */
@@ -73,7 +80,8 @@ export class Sender {
     this.#retry = retry
     this.#mapping = new TopicMapping(out, 'out')
     this.#packet.version = protocol === 5 ? 5 : 4
-    // Several batches share the window, so that it stays full while the oldest batch completes.
+    // Split the in-flight message limit among several batches, so that sending continues while the oldest batch waits
+    // for its last acknowledgements.
     const messagesMax = Math.min(BATCH_MESSAGES_MAX, Math.ceil(inFlightMax / 4), 8 * client.limits.receiveMaximum)
     const window = Math.min(inFlightMax, Math.max(client.limits.receiveMaximum, 2 * messagesMax))
     this.limits = { messagesMax, bytesMax: BATCH_BYTES_MAX, batchesMax: Math.floor(window / messagesMax) }
@@ -135,12 +143,18 @@ export class Sender {
     return error
   }
 
-  /** Marks the connection as closed by this side, so that no message is blamed for it. */
+  /**
+   * Records that the bridge is closing the connection on purpose. The resulting send failures then do not count as
+   * failed attempts of any message.
+   */
   cancel(): void {
     this.#failure ??= new BrokerError('CANCELLED', 'The connection is closed')
   }
 
-  /** Runs after all earlier batches have succeeded. */
+  /**
+   * Returns the send results of a batch. If a message failed, records what the retry needs and throws that error. Runs
+   * only after all earlier batches have succeeded.
+   */
   #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
     const retry = this.#retry
     const failed = outcomes.findIndex((outcome) => outcome instanceof Error)
@@ -155,13 +169,17 @@ export class Sender {
     throw error
   }
 
-  /** Decides whether the first failed message becomes a dead letter at the retry. */
+  /**
+   * Records a failed attempt to send a message. If the error is permanent or the attempts are used up, marks the
+   * message as rejected, so that the retry makes it a dead letter.
+   */
   #blame(id: string, error: BrokerError): void {
     const retry = this.#retry
     const { attemptsMax } = this.#connector.definition
     const permanent = PERMANENT.has(error.hint)
     if (!permanent && attemptsMax === null) return
-    // A disconnect can be attributed to a message only if no other message was in flight.
+    // The connection broke, but any of the messages in flight may have caused that. Retry them one at a time to find
+    // out which.
     if (error.code === 'UNAVAILABLE' && !retry.isolate) {
       retry.isolate = true
       return

@@ -12,9 +12,9 @@ const FILTER_FRAMING_BYTES = 3
 const CONNECTORS_REMEMBERED_MAX = 1024
 
 /**
- * The filters that this process last subscribed to on the other broker, by connector id. MQTT cannot list a session's
- * subscriptions, so when a rule is deleted, only a filter remembered here can be unsubscribed. The bridge discards
- * messages that arrive for any other obsolete filter.
+ * The topic filters that this process last subscribed to on each bridge's remote broker, by connector id. MQTT cannot
+ * list a session's subscriptions, so this is the only way to know what to unsubscribe when a rule is deleted. An
+ * obsolete filter that is missing here stays subscribed, and the bridge discards its messages.
  */
 const subscribed = new Map<string, readonly string[]>()
 
@@ -26,7 +26,8 @@ export async function synchronizeSubscriptions(
   const bytesMax = Math.min(client.limits.maximumPacketBytes, definition.packetBytesMax ?? Infinity)
   const rules = new Map(definition.in.map((rule) => [remoteFilter(rule), rule]))
   const obsolete = (subscribed.get(id) ?? []).filter((filter) => !rules.has(filter))
-  // Subscribing comes first, so that a topic that both an old and a new filter match is never without a subscription.
+  // Subscribe to the new filters before unsubscribing from the old ones, so that a topic matched by both misses no
+  // message.
   for (const filters of split([...rules.keys()], bytesMax)) {
     const reasonCodes = await client.subscribe(
       // Retain Handling 1 fetches the retained messages only for a new subscription, not at every reconnect.

@@ -13,7 +13,7 @@ type Parts = Pick<QueueParts, 'router' | 'publisher' | 'hlc' | 'clock'>
 
 interface Pending {
   message: Message
-  /** Null if the message is stored, an error if it failed, and undefined until then. */
+  /** The result of publishing the message: undefined while in flight, null on success, or the error. */
   outcome: Error | null | undefined
   resolve(): void
   reject(error: Error): void
@@ -36,7 +36,10 @@ export class InboundPublisher {
   /** The pending messages that wait for the tenant's rate quota. */
   readonly #throttled = new Fifo<Pending>()
   #throttledSinceMs: number | null = null
-  /** The first temporary failure among the pending messages. Nothing more is routed until they have all settled. */
+  /**
+   * The first temporary error of any pending publish. While it is set, new messages fail instead of being published.
+   * That lasts until no publish is pending.
+   */
   #failure: Error | null = null
   /** The last temporary failure that was reported to a caller. Later pending messages fail with the same error. */
   #reported: Error | null = null
@@ -51,7 +54,8 @@ export class InboundPublisher {
   }
 
   publish({ topic, payload, qos, retain, properties, expirySeconds }: InboundMessage): Promise<void> {
-    // The bytes are copied because they may be views into a driver's read buffer, and the queues keep them.
+    // Copy the payload and properties. They may be views into the connector's read buffer, and subscribers' queues keep
+    // them after this call.
     const message: Message = {
       topic,
       payload: Buffer.from(payload),
@@ -93,8 +97,8 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Defer settling, because this publisher and its recorded failure are discarded once no message is pending.
-      // Further messages that the caller publishes in this event loop turn must fail too.
+      // Settle asynchronously, so that further messages published in this event loop turn fail too. Settling now could
+      // leave no message pending, which would discard this publisher together with its recorded failure.
       queueMicrotask(() => this.#settle())
       return true
     }

@@ -100,8 +100,8 @@ export class RouteLists {
   }
 
   /**
-   * Updates an existing subscription route's options, its version (incarnation) and the number of the reload that last
-   * found it. Returns true if this changes the result of looking up a topic's subscribers.
+   * Overwrites a subscription route's options, its version (`incarnation`) and the id of the storage scan that last saw
+   * it (`stamp`). Returns true if the change affects subscriber lookups.
    */
   update(id: number, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const detail = detailOf(receiver) | 0

@@ -38,8 +38,8 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * A number that identifies this load of the range's subscription routes from storage. Every route found is stamped
-   * with it, so a route in the range with a lower stamp no longer exists in storage.
+   * Used to detect deleted subscription routes. Each load of the range from storage gets a higher number, which is
+   * recorded on every route that the load finds. A route of this range with a lower number no longer exists in storage.
    */
   stamp: number
   /** The storage key at which loading the range's routes continues, or null once all are loaded. */
@@ -47,11 +47,13 @@ interface OpenRange {
 }
 
 /**
- * The in-memory route table of a node: one trie with the routes of all local `dist` replicas, and the match cache.
+ * A node's in-memory table of subscription routes: one trie for all local `dist` replicas, plus a cache of lookups.
  *
- * Stored routes are loaded in slices after {@link opened}, and changes take effect immediately in {@link applied}. Each
- * slice reads the current state without yielding, so the two sources never conflict. The routes of a closed range are
- * swept later, and only if no other range covers them by then, so no route disappears during a split or merge.
+ * Stored routes are loaded in time slices after {@link opened}, while {@link applied} makes live changes immediately.
+ * Each slice reads the current storage state without yielding, so it never undoes a live change.
+ *
+ * The routes of a closed range are removed later, and only if no open range covers them by then. No route therefore
+ * disappears during a split or merge.
  */
 export class RouteTable implements RangeObserver<RouteChange> {
   readonly groupQueues = new GroupQueueIndex()
@@ -67,8 +69,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   /** True while the trie may still contain the routes of a range whose local replica has been closed. */
   #hasClosedRangeRoutes = false
   /**
-   * True if the in-memory trie may hold subscription routes that no longer exist in storage. This happens when a range
-   * is opened before the routes of a closed range have been removed from the trie.
+   * True if the in-memory trie may hold subscription routes that no longer exist in storage. A closed range's routes
+   * are removed in the background, so some may be left when another range opens.
    */
   #mayHaveStaleRoutes = false
   /** The id of the subscription route at which the scan for stale routes continues, or 0 if no scan is in progress. */

@@ -7,8 +7,8 @@ import { TenantFairQueue } from '../../base/fair-queue.ts'
  */
 const ROUND_ENTRIES = 128
 /**
- * The fixed cost of one storage read, expressed as a number of queue entries. The read scheduler limits the entries
- * requested per round, and adds this many to each read's count.
+ * The overhead of one storage read, counted as this many queue entries. It is added to the size of each read when the
+ * scheduler checks its limit on entries per round.
  */
 const READ_ENTRIES = 4
 /**

@@ -1,7 +1,9 @@
 /**
- * The queue of one partition of a connector. It is a session that never expires, with an additional record. It is
- * configured without being attached, so that a change does not disturb its owner. These commands are sent only while
- * the feature gate `connectors` is open.
+ * State machine commands for the queues that hold a connector's outgoing messages. Each queue is stored as a persistent
+ * session that never expires, plus one extra record. Configuring a queue does not take over that session, so the node
+ * that reads the queue is not interrupted.
+ *
+ * These commands are sent only while the feature gate `connectors` is open.
  */
 import type { ConfigureCommand, Response } from './command.ts'
 import { encodeSubscription, NEVER_SECONDS, toQueueLimits } from './records.ts'
@@ -10,9 +12,11 @@ import { create, endSession, subscriptionsOf } from './session.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Creates the queue or updates its limits and subscriptions, unless a later version is stored. The subscriptions change
- * in two steps, so that every route that may exist stays recorded. The first marks all that differ as pending. The
- * second (`routed`) follows the route changes: it confirms the wanted subscriptions and deletes the rest.
+ * Creates a connector's queue, or updates its limits and subscriptions. Does nothing if a later version is stored.
+ *
+ * Changing subscriptions takes two commands, so that the queue has a record of every route that may point to it:
+ * 1. Before the routing table is updated, a command marks every subscription that differs as pending.
+ * 2. After the update, a command with `routed` confirms the wanted subscriptions and deletes the rest.
  */
 export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
   const inbox = txn.inbox(command.key)

@@ -110,8 +110,8 @@ export interface QueueState {
    */
   window: number
   /**
-   * The highest sequence number that was dropped because the queue was full. All entries above `window` and up to this
-   * number count as dropped. Entries up to `window` may be in flight, so they are kept.
+   * The highest sequence number that was dropped because the queue was full. An entry counts as dropped if `window` <
+   * its sequence number <= `droppedTo`. Entries up to `window` are kept, because they may already have been sent.
    */
   droppedTo: number
   /**
@@ -249,7 +249,10 @@ export function decodeConnector(bytes: Uint8Array): ConnectorRecord {
   return record
 }
 
-/** Whether a connector's queue applies backpressure to new messages. The last message may exceed the byte limit. */
+/**
+ * True if a connector's queue must refuse new messages because it is, or recently was, full. The size of the new
+ * message is not considered, so the last accepted message may exceed the byte limit.
+ */
 export function refusesMessages(queue: QueueState, record: ConnectorRecord, nowMs: number): boolean {
   const { messagesMax, bytesMax, dropNewest } = queue.limits
   return dropNewest && (queue.messages >= messagesMax || queue.bytes >= bytesMax || nowMs < record.refusingUntilMs)
@@ -285,9 +288,9 @@ export interface ReceivedId {
 }
 
 /**
- * The counters that number a client's QoS 2 publishes and wills for deduplication. Each new session starts counting at
- * its creation timestamp (its incarnation), so the numbers keep increasing across sessions. A subscriber's queue can
- * therefore detect duplicates by number alone.
+ * The counters that number a client's QoS 2 publishes and wills, so that subscribers' queues can detect duplicates. A
+ * new session starts counting at its creation timestamp. The numbers of one client id therefore keep increasing across
+ * sessions.
  */
 export interface PublishNumbers {
   /** The deduplication number that the client's next QoS 2 publish or will gets. */

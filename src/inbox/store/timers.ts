@@ -85,8 +85,8 @@ export function indexSlice(txn: InboxTxn): 'done' {
 }
 
 /**
- * Returns the writes that combine the timer indexes of two adjacent ranges when they merge. They delete the right-hand
- * range's index, and schedule the timers of its sessions to be added to this range's index.
+ * Returns the writes that combine two ranges' indexes of session timers when the ranges merge. The index of `right` is
+ * deleted. The timers of its sessions are added to this range's index later.
  */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {
@@ -168,8 +168,8 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
 }
 
 /**
- * Finds the start key and the header record (`head`) of the range's timer index. Returns null if the range is empty.
- * `head` is null if the index has not been created yet.
+ * Locates the index of session timers, which is stored at the start of the range. Returns the range's start key and the
+ * index's header (`head`), or null if the range is empty. `head` is null if the index has not been created yet.
  */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
   // The timer index is looked up 50 times per second under load. Try a cached point read first, because opening a

@@ -6,7 +6,7 @@ import { holds, storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules } from './rules.ts'
 import type { ServiceLoads } from './service-loads.ts'
 
-/** The facts that decide which ranges may merge. `ClusterView` implements and documents them. */
+/** The part of the cluster state that is needed to decide which ranges may merge. */
 export interface MergeView extends PlacementView {
   readonly rules: Rules
   readonly ranges: readonly RangeView[]
@@ -68,8 +68,8 @@ function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean 
 }
 
 /**
- * Plans one step towards merging two ranges. Returns the stores of `right`'s voters, with one of them replaced by a
- * store of `left`. The leader's store is replaced last.
+ * Plans one replica move that brings the range `right` closer to having the same stores as `left`, so that they can
+ * merge. Returns the new list of stores for `right`'s voters. The leader's replica is moved last.
  */
 export function votersTowards(view: MergeView, left: RangeView, right: RangeView): readonly string[] {
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]

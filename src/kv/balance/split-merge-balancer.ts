@@ -21,7 +21,7 @@ export function sizeSplitStep(view: ClusterView, range: RangeView): Step | null 
   return { action: { type: 'split', key }, reason }
 }
 
-/** Splits an overloaded range at the key that, according to its service, divides the load in half. */
+/** Plans the split of an overloaded range. The split key is chosen so that each half gets half of the requests. */
 export function loadSplitStep(view: ClusterView, range: RangeView): Step | null {
   const { splitLoad } = view.service(range)
   const key = range.splitHint
@@ -44,7 +44,10 @@ function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
   return { action: { type: 'split', key }, reason: `splitting to spread over ${nodes} nodes: it has ${share}` }
 }
 
-/** Moves a replica of a range to a store of the left neighbour that it is about to be merged into. */
+/**
+ * Prepares a range for merging into its left neighbour, which requires both to be on the same stores. Plans the move of
+ * one replica to a store of that neighbour.
+ */
 export function colocateStep(view: ClusterView, range: RangeView): Step | null {
   const step = responsibleBalancer(view, range) === 'merge' ? membershipStep(view, range) : null
   if (step === null) return null

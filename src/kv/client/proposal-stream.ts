@@ -46,14 +46,15 @@ export interface ProposalStreamLimits {
 }
 
 /**
- * A client's stream of commands to one range: the pending calls, in sequence number order.
+ * The queue of a client's pending commands for one range, in sequence number order. This class only keeps state; the
+ * client decides when to send.
  *
- * `sent` of them have been sent in the current attempt, up to the window size; more would only queue elsewhere and
- * enlarge each retry. After an error or timeout, a new attempt starts from the first pending call (go-back-N), and the
- * range drops duplicates by number. This class only keeps state; the client decides when to send.
+ * `sent` counts the commands sent in the current attempt. A window limits it, because further commands would only queue
+ * elsewhere and make each retry larger. After an error or timeout, a new attempt resends from the first pending command
+ * (go-back-N). The range drops duplicates by sequence number.
  *
- * Calls that a split or merge moves to another range keep their stream id and numbers, in a fork that accepts no new
- * calls. A sequence number therefore always identifies the same call.
+ * A range split or merge can move commands to a separate queue (a fork), which accepts no new commands. They keep their
+ * stream id and sequence numbers there, so a number always identifies the same command.
  */
 export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
@@ -86,19 +87,19 @@ export class ProposalStream<Command, Response> {
   servedMs = 0
   bytes = 0
   /**
-   * Number of commands rejected because too many were pending for the range, and whose callers have not been notified
-   * yet.
+   * The number of overload errors that have yet to be delivered to callers. Each is for a command that was rejected
+   * because too many were pending for the range.
    */
   refusals = 0
   /**
-   * Decides which command queue is sent first after a range split or merge: lower values go first. A normal queue,
-   * which accepts new commands, has 0. A queue that only holds commands moved from another range has a positive value.
+   * Orders the command queues for sending after a range split or merge: the lowest value is sent first. It is 0 for a
+   * normal queue, and positive for a queue of commands that were moved from another range.
    */
   age = 0
   closed = false
   /**
-   * A range split or merge can move pending commands to a new proposal stream (per-range command queue) with the same
-   * id. This set holds all streams with that id, including this one. Null if this is the only one.
+   * All per-range command queues that share this queue's stream id, including this one. Null if no other queue does.
+   * Queues come to share an id when a range split or merge moves pending commands to another range.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
@@ -315,9 +316,9 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Commands are numbered consecutively, but a range split can move some of them to another range. This lists the moved
-   * commands that are still pending in the outgoing batch. Otherwise the receiving range would assume that the missing
-   * numbers were abandoned or acknowledged.
+   * Records in the outgoing batch which earlier sequence numbers are still pending on other ranges. A range split can
+   * move commands to another range, which leaves gaps in this queue's numbers. Without this record, the receiving range
+   * would assume that the missing commands were abandoned or acknowledged.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []

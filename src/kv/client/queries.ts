@@ -93,7 +93,10 @@ export class Queries<Query, QueryResult> {
     return this.#pending.size > 0
   }
 
-  /** Whether the range has been silent for {@link CUT_OFF_MS} and no quorum of its voters is reachable. */
+  /**
+   * True if this node appears to be partitioned from the range: the range has not responded for {@link CUT_OFF_MS}, and
+   * no quorum of its voters is reachable.
+   */
   isCutOff(range: RangeDescriptor, silentMs: number): boolean {
     return silentMs >= CUT_OFF_MS && this.#transport.reachesMajority?.(range) === false
   }

@@ -69,8 +69,8 @@ interface RatedRange extends RangeState {
 
 /**
  * Computes which ranges each node can use, for the readiness probe. A node reports not ready if another node can use
- * more ranges. Nodes that gossip with each other compute the same ranking, so the best-ranked one does not defer to any
- * other.
+ * more ranges. Nodes that gossip with each other compute the same ranking, so they cannot all report not ready in
+ * favour of one another.
  */
 export class Availability {
   readonly #view: AvailabilityView

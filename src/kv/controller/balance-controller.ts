@@ -173,9 +173,9 @@ export class BalanceController {
   }
 
   /**
-   * Returns the ranges that this store leads. A replica behind a broken link is marked as unreachable seconds before
-   * Raft or gossip notice, because transferring leadership to a node that has just died blocks writes for an election
-   * timeout.
+   * Returns the ranges that this store leads, with each replica marked as unreachable if the RPC link to it is down.
+   * The link shows a failure seconds before Raft or gossip do. That avoids transferring leadership to a node that has
+   * just died, which would block writes for an election timeout.
    */
   #led(): RangeStats[] {
     const { store, isLinked } = this.#options

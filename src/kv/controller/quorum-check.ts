@@ -10,8 +10,8 @@ export function hasMajority({ replicas }: Pick<RangeDescriptor, 'replicas'>, nea
 }
 
 /**
- * Whether this node is cut off from all the given ranges: none has a majority of its voters among the reachable nodes
- * (`near`).
+ * True if this node can reach a quorum of none of the given ranges.
+ * @param near the ids of the reachable nodes
  */
 export function isCutOff(ranges: readonly Pick<RangeDescriptor, 'replicas'>[], near: ReadonlySet<string>): boolean {
   return ranges.length > 0 && !ranges.some((range) => hasMajority(range, near))

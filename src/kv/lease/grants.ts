@@ -15,11 +15,11 @@ interface Grant {
 const GRANTS_MAX = 16
 
 /**
- * Tracks the leases that a leader granted in its term, and waits out those that earlier leaders may have granted.
+ * Tracks the leases that a leader has granted in its term, and when the leases of earlier leaders must have expired.
  *
- * No lease extends more than {@link grantMaxMs} past the send time of a heartbeat that a quorum acknowledged. Any later
- * leader needs a vote from that quorum, cast after the acknowledgement. So `leaseMs` after its election, on its own
- * clock, all leases of earlier leaders have expired.
+ * A lease ends at most {@link grantMaxMs} after the leader sent a heartbeat that a quorum acknowledged. The next leader
+ * needs a vote from a member of that quorum, so it is elected after that heartbeat. A new leader therefore only has to
+ * wait `leaseMs` on its own clock for all earlier leases to expire.
  */
 export class LeaseGrants {
   readonly options: LeaseOptions
@@ -79,8 +79,8 @@ export class LeaseGrants {
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // Drop each earlier lease of this holder that the new lease makes redundant: one that expires no later than the new
-    // lease, and requires the same or a higher applied log index.
+    // Keep the holder's list of leases short. An earlier lease is redundant if the new one lasts at least as long and
+    // needs no higher applied log index to become valid.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs

@@ -37,8 +37,9 @@ export const NODE_LEASE: LeaseOptions = {
 }
 
 /**
- * Returns the longest lease that may be granted, in ms. Part of it may elapse on the leader's clock and the rest on the
- * holder's. Even with maximum drift, it expires before `leaseMs` has passed on any other clock:
+ * Returns the longest lease that may be granted, in ms. It is shorter than `leaseMs` to allow for clock drift, both on
+ * the leader's clock and on the holder's. Even if those clocks run slow and another node's runs fast, the lease expires
+ * before that node has counted `leaseMs`:
  *
  *     grantMax / (1 - drift) = leaseMs / (1 + drift)
  */

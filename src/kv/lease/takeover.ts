@@ -26,16 +26,16 @@ export const ACTIVE_MS = 2_400
 const GRACE_MS = 750
 
 /**
- * Decides, for one term of a range's leader, which nodes to fence (treat as failed) before their session leases expire.
- * Times are monotonic ms.
+ * Decides when a range leader fences a node (treats it as failed) before that node's session lease has expired. An
+ * instance covers one Raft term. Times are monotonic ms.
  *
- * A node is fenced early only when a client wants to take over one of its sessions. Otherwise it can be silent for the
- * whole lease and resume without losing a connection.
+ * A silent node is fenced early only if a client wants to take over one of its sessions. Otherwise the node may stay
+ * silent until its lease expires, and can resume before then without losing a connection.
  */
 export class Takeovers {
   /**
-   * The monotonic time from which this range leader measures how long each node has gone without a lease request. The
-   * leader may not know of earlier requests.
+   * The monotonic time at which this leader began to track lease requests. A node's silence is measured from this time
+   * at the earliest, because the leader may have missed earlier requests.
    */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()

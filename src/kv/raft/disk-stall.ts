@@ -1,14 +1,17 @@
 /**
- * Pending disk writes are tracked with one record per Raft tick, up to this many records. At the limit, new writes are
- * added to the newest record. Those writes then look older than they are, so a disk stall may be detected early but
- * never late.
+ * Maximum number of records that track pending disk writes. Each record holds the writes started in one Raft tick. At
+ * the limit, new writes join the newest record and so look older than they are. A disk stall may then be detected
+ * early, but never late.
  */
 const TICKS_KEPT_MAX = 64
 
 /** Tracks how long this replica's disk writes have been in flight, in ticks. */
 export class DiskStallTracker {
   #tick = 0
-  /** For each Raft tick with pending disk writes, the number of the last write started in that tick. Oldest first. */
+  /**
+   * Used to compute the age of the oldest pending disk write. Each element holds a Raft tick and the sequence number of
+   * the last write started during that tick. Oldest first.
+   */
   #pending: { tick: number; write: number }[] = []
   /** The sequence number of the last pending disk write that contains a Raft vote; 0 if all votes are on disk. */
   #vote = 0

@@ -122,8 +122,8 @@ export class RaftLog {
   }
 
   /**
-   * Returns the last position at or before `index` whose term is at most `term`. The returned term is 0 if that entry
-   * is compacted.
+   * Searches backwards from `index` for the first log entry whose term is at most `term`, and returns its position. If
+   * the search reaches a compacted entry, returns that entry's index with term 0.
    */
   lastNotAbove(index: number, term: number): { index: number; term: number } {
     for (let at = Math.min(index, this.lastIndex); ; at--) {

@@ -70,8 +70,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Returns the cached first key of the scanned key span, if it lies before `end`. Returns null if there is no such
-   * key, and undefined if the cache cannot tell.
+   * Uses the cache to find the first key before `end`, without reading storage. Returns null if there is no such key,
+   * and undefined if the cache cannot tell.
    */
   #known(end: Uint8Array): Uint8Array | null | undefined {
     if (this.#head === undefined) return undefined

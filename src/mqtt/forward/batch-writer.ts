@@ -96,8 +96,8 @@ export class BatchWriter {
 
   /**
    * Appends a message to the batch.
-   * @param force applies to shared subscriptions. A member on the destination node must take the message even without
-   * free capacity. If that node has no member, the message is not offered to another node.
+   * @param force for shared subscriptions: the destination node must deliver the message to a group member, even one
+   * that is at capacity. If that node has no member, the message is not offered to another node.
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))

@@ -296,7 +296,8 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Redelivers a message to another member of its group. Always asynchronous, so that it does not re-enter the caller.
+   * Redelivers an unacknowledged message to another member of its shared subscription. This always runs asynchronously,
+   * so that it cannot re-enter the caller.
    */
   #redeliver(unfinished: UnackedSharedMessage, afterMs = 0): void {
     const { clock, redeliver } = this.#options

@@ -1,7 +1,7 @@
 /**
- * Stores the packet ids of refused publishes in a persistent session, for `refused-publishes.ts`. A session already
- * holds a set of packet ids: its unreleased QoS 2 publishes. A refusal is stored in that set as 65,536 plus the packet
- * id, which no MQTT packet can carry. Older broker versions can store such ids too, so this needs no feature gate.
+ * Stores the packet ids of refused publishes in a persistent session. It reuses the session's set of QoS 2 packet ids
+ * that await PUBREL. A refused id is stored there as 65,536 plus the id, so it cannot collide with a real packet id.
+ * Older broker versions can store such numbers too, so this needs no feature gate.
  */
 import type { Attached, Inbox, SessionHandle } from '../../inbox/index.ts'
 import type { RefusalStore } from './refused-publishes.ts'

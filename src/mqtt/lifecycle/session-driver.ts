@@ -42,9 +42,9 @@ const SETTLE_MS = 1000
  */
 const RATE_WAIT_MS = 1_000
 /**
- * Additional time that a CONNECT may wait for the tenant's connection rate limit. A refused client retries, and each retry
- * costs as much as an accepted CONNECT (bench: `isolation`). The total stays below a typical client timeout of 10 s, so
- * the client still gets the reason.
+ * Extra time that a CONNECT over the tenant's connection rate limit may wait before it is refused. Waiting is cheaper
+ * than refusing, because the client would retry, and a retry costs as much as an accepted CONNECT (bench: `isolation`).
+ * The total wait stays below a typical client timeout of 10 s, so the client still receives the reason code.
  */
 const STANDBY_MS = 7_000
 

@@ -10,10 +10,12 @@ import type { ListenerOptions, StageContext } from './contract.ts'
 import { fail, type Handshake, quoted } from './handshake.ts'
 
 /**
- * Limits how many TLS handshakes start per event loop turn, because each blocks this thread for a millisecond or more
- * and delays all messages. A turn starts one handshake, plus one for every `MS_PER_START` ms that the previous turn
- * took. This value must exceed the duration of the slowest handshake, or handshakes alone would keep turns long (bench:
- * `isolation tls-storm`).
+ * Limits how many TLS handshakes start per event loop turn. Each handshake blocks this thread for a millisecond or
+ * more, which delays all messages.
+ *
+ * A turn starts one handshake, plus one more for every `MS_PER_START` ms that the previous turn took. This value must
+ * exceed the duration of the slowest handshake. Otherwise the handshakes of one long turn would make the next turn just
+ * as long (bench: `isolation tls-storm`).
  */
 const MS_PER_START = 8
 const STARTS_MAX = 4
@@ -174,8 +176,8 @@ function keyOf(socket: Socket): string {
 }
 
 function secureOptions({ cert, key, ca, ticketKeys }: Credentials) {
-  // Node's default session id context derives from the command line, which differs between a node and its TLS
-  // processes.
+  // Set a fixed session id context, so that a TLS session can be resumed in the main process or any TLS child process.
+  // Node.js derives the default from the command line, which differs between them.
   const sessions = { ticketKeys, sessionIdContext: 'flockmq' }
   return { cert, key, ...(ca === null ? {} : { ca }), ...sessions, ...tlsPolicy(process.versions.openssl) }
 }

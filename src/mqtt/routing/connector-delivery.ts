@@ -18,7 +18,7 @@ interface Parts {
   events: Pick<EventBus, 'drop' | 'report'>
 }
 
-/** Removes the routes to a queue that no longer exists. */
+/** Removes the subscription routes that point to a connector queue that no longer exists. */
 type RemoveStale = (tenant: TenantId, target: InsertTarget, queues: readonly MatchedInbox[]) => void
 
 const NO_IDS: readonly number[] = []

@@ -80,7 +80,7 @@ export class Fanout {
    * if shared groups or No Local make the list vary by message.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
-  /** The queues of connectors among the topic's inboxes, or null if there are none. */
+  /** The connector queues that receive this topic's messages, or null if there are none. */
   readonly connectors: readonly MatchedInbox[] | null
   /**
    * Reports whether any event listener wants an event for each delivered message. If so, messages go to each subscriber

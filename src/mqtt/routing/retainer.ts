@@ -56,8 +56,8 @@ export class Retainer {
 
   #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
-    // Record a quota rejection in this node's quota state, because only the range that stores the retained messages
-    // knows the tenant's exact usage.
+    // If the store rejected the message for exceeding a quota, mark that quota as exceeded on this node too. Only the
+    // store knows the tenant's exact usage.
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
     }

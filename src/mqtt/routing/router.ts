@@ -75,8 +75,8 @@ export interface RouterParts {
 
 /**
  * Identifies a QoS 2 publish from a persistent session, so that the subscribers' stored queues can drop duplicates.
- * `repeated` means that the publish may have been routed before. Clean sessions and QoS 0 subscriptions cannot detect
- * duplicates, so they do not get a repeated publish.
+ * `repeated` is true if the publish may have been routed before. Such a publish is not sent to clean sessions or QoS 0
+ * subscriptions, because they have no way to drop a duplicate.
  */
 export type DedupKey = (Dedup & { repeated: boolean }) | null
 
@@ -400,9 +400,9 @@ export class Router {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // Normally the publisher's acknowledgement waits until other nodes confirm that they have received the message. An
-    // `early` acknowledgement, sent before the message is on disk, skips that wait. At that point the nodes of the QoS
-    // 0 subscribers may not be known yet.
+    // Normally the publisher is acknowledged only after other nodes confirm that they have received the message. That
+    // wait is skipped for an `early` acknowledgement, which is sent before the message is on disk. The nodes to wait
+    // for, those of the QoS 0 subscribers, may not be known that early.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {

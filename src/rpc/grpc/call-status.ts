@@ -14,7 +14,10 @@ const ERROR = 'flockmq-error-bin'
 /** The trailer that marks a call as refused before its request was read. */
 export const REFUSED = 'flockmq-refused'
 
-/** The error codes for the statuses that grpc-js or a refusal produces. Any other status means UNAVAILABLE. */
+/**
+ * Maps a gRPC status to a broker error code, for calls that failed before reaching a handler or inside grpc-js. Any
+ * other status means UNAVAILABLE.
+ */
 const CODES: Partial<Record<status, ErrorCode>> = {
   [status.CANCELLED]: 'CANCELLED',
   [status.DEADLINE_EXCEEDED]: 'TIMEOUT',
@@ -23,7 +26,7 @@ const CODES: Partial<Record<status, ErrorCode>> = {
   [status.RESOURCE_EXHAUSTED]: 'QUOTA_EXCEEDED',
 }
 
-/** Ends a call on its headers alone, before its request is read. */
+/** An error that rejects a gRPC call based on its headers, before the request body is read. */
 export class Refusal extends Error {
   readonly code: status
   readonly trailers: Readonly<Record<string, string>>

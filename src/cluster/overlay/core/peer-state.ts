@@ -58,8 +58,9 @@ export class PeerState implements Source {
   entries = new VersionedMap()
   rounds = 0
   /**
-   * The highest version of the other node's gossip entries that this node has requested from a peer. No other peer is
-   * asked for it before `requestedUntilMs`. It starts at 1, so that the entries of a newly seen node are requested.
+   * The highest version of the other node's gossip entries that has been requested so far. The request is not repeated
+   * to another peer before `requestedUntilMs`. The initial value is 1, so that a newly seen node's entries get
+   * requested.
    */
   requestedVersion = 1
   requestedUntilMs = 0

@@ -195,8 +195,8 @@ export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
 export interface UninitializedRecord {
   replica: number
   /**
-   * The Raft log position of the snapshot for which this replica deleted its data. If the install does not finish, the
-   * replica votes as if its log ended here; see {@link RaftOptions.emptiedFor}.
+   * The Raft log position of the snapshot that was being installed when this replica deleted its data. If the install
+   * never finishes, the replica votes as if its log ended at this position. See {@link RaftOptions.emptiedFor}.
    */
   emptiedFor: { index: number; term: number } | null
   /**

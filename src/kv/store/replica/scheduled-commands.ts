@@ -21,10 +21,7 @@ export class ScheduledCommands {
    */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
-  /**
-   * Says what happens at `dueMs`. If true, the range's state machine is only asked for its next deadline then. If
-   * false, a command is due then.
-   */
+  /** True if `dueMs` is only the time of the next poll for due commands. False if a command is known to be due then. */
   #pollPending = false
   /**
    * True after due commands (such as expiries) were proposed. More may be due, so the service is asked for its next
@@ -58,8 +55,8 @@ export class ScheduledCommands {
   }
 
   /**
-   * Called after a log entry was applied, which may have created an earlier deadline. Schedules a rate-limited poll of
-   * the service for its next deadline.
+   * Schedules a poll that asks the state machine when its next timed command, such as an expiry, is due. Called after a
+   * log entry was applied, because the entry may have added an earlier one. These polls are rate limited.
    */
   scheduleSoon(nowMs: number): void {
     const pollsNow = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS
@@ -77,8 +74,8 @@ export class ScheduledCommands {
   }
 
   /**
-   * Called when proposed time-triggered commands complete; schedules a retry if they failed. For example, proposals are
-   * rejected during a leadership transfer, and this replica stays leader if the transfer fails.
+   * Called with the result of proposing timed commands, such as expiries. Schedules a retry if the proposal failed and
+   * this replica still leads. That happens, for example, during a leadership transfer that is then aborted.
    */
   readonly onCompleted = (error: Error | null): void => {
     if (error !== null && this.#group.leads) this.dueMs = Math.min(this.dueMs, this.#takenMs + RETRY_MS)
